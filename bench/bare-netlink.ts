@@ -18,8 +18,8 @@ import { element, hostTable } from "../src/network/drivers/firewall/table.ts";
 const { addAddress, addRoute, changeLink, createLink, deleteLink, setBridgePort } = rtnetlink;
 
 /**
- * Kernel baseline for weft's operations: produces the same kernel state with minimal netlink requests,
- * without the fabric, the store or DNS. Everything is created in one host namespace.
+ * A baseline to compare weft against. Creates the same bridges, veth pairs and firewall rules as weft, but
+ * with direct netlink requests and none of weft's reconciliation, storage or DNS.
  */
 export class BareNetlink {
   readonly #dir: string;

@@ -16,7 +16,7 @@ import { quantile } from "./measure.ts";
 
 export const clusterGossipPart = "cluster-gossip";
 
-/** How fast a new endpoint propagates across simulated nodes. Times are in virtual ms. */
+/** How fast a new endpoint propagates through a simulated cluster. Times are in simulated ms. */
 export interface ClusterGossipFigures {
   readonly nodes: number;
   /** Packet loss rate, from 0 to 1. */
@@ -56,7 +56,7 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
   const entries = knownEntries();
   const nodes = members.map((member, number) => {
     const transport = memoryNet.transport(member);
-    // Keep the queues short: each node starts with updates that its peers already have.
+    // Limit the broadcast queue, because peers are seeded with this node's initial updates anyway.
     const database = new NetworkDb(environment, { ...databaseOptions, maxQueued: 1 });
     const keyring = new Keyring([Buffer.alloc(32, 1)]);
     const { name } = member;
@@ -128,8 +128,8 @@ export function clusterGossipTable(figures: readonly ClusterGossipFigures[]): re
 }
 
 /**
- * Builds the bulk-sync messages that seed a joining node with every node's endpoint. No entry is older than
- * its owner's copy, so none gets rebroadcast.
+ * Builds the bulk-sync messages that seed a node with all endpoints in the cluster. The entries are up to
+ * date, so the nodes that own them don't broadcast corrections.
  */
 function knownEntries(): readonly Uint8Array[] {
   const numbers = Array.from({ length: nodeCount }, (_, number) => number);

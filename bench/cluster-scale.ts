@@ -5,14 +5,14 @@ import { lockHolder } from "../src/linux/kernel/index.ts";
 import { TestLab } from "../test/cli/lab/test-lab.ts";
 import { timingOf } from "./measure.ts";
 
-/** Names that select these benchmarks. */
+/** Names used to select these benchmarks on the command line. */
 export const manyNodesPart = "many-nodes";
 export const manyNetworksPart = "many-networks";
 
 /** Formatted results for a large cluster, keyed by measurement. */
 export type ClusterScaleFigures = Readonly<Record<string, string>>;
 
-/** Creates a cluster of 50 nodes on this machine. */
+/** Measures the startup time, CPU and memory of a 50-node cluster on this machine. */
 export async function manyNodes(): Promise<ClusterScaleFigures> {
   const count = 50;
   const lab = new TestLab();

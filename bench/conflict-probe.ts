@@ -9,17 +9,15 @@ import { type Timing, timed, timingOf } from "./measure.ts";
 
 export const conflictProbePart = "conflict-probe";
 
-/** Overhead of probing for address conflicts. */
 export interface ConflictProbeFigures {
   readonly rows: readonly { readonly operation: string; readonly timing: Timing }[];
 }
 
 const runs = 30;
-/** Number of concurrent joins, and number of repetitions. */
 const concurrency = 50;
 const concurrentRuns = 5;
 
-/** Times joins with and without the conflict probe, on networks shared with an external host. */
+/** Times connecting a sandbox to a network, with and without probing for IP address conflicts. */
 export function conflictProbe(): Promise<ConflictProbeFigures> {
   return withNetns(["host", "machine"], async ({ host, machine }) => {
     const root = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));

@@ -12,13 +12,12 @@ export interface ControlPlaneRow {
   readonly operation: string;
   readonly networks: number;
   readonly weft: Timing;
-  /** Baseline using raw netlink calls. Absent for rows that don't wait for the kernel work. */
+  /** The same operation with raw netlink calls. Omitted if `weft` excludes background teardown. */
   readonly kernel?: Timing;
   /** Number of durable store commits that the operation makes. */
   readonly commits: number;
 }
 
-/** Results of one benchmark run. */
 export interface ControlPlaneFigures {
   readonly commit: Timing;
   readonly rows: readonly ControlPlaneRow[];
@@ -26,7 +25,7 @@ export interface ControlPlaneFigures {
 
 const runs = 30;
 
-/** Times weft's operations against the kernel baseline. `sizes` are counts of existing networks. */
+/** Times weft's operations against raw netlink. `sizes` lists how many networks to create first. */
 export async function controlPlane(sizes: readonly number[]): Promise<ControlPlaneFigures> {
   const dir = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
   const namespaces = join(dir, "netns");

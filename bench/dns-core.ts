@@ -1,7 +1,7 @@
 /**
- * Measures DNS queries per second in two setups: calling the resolver directly, and querying the service's
- * worker thread over loopback UDP. The baselines are, respectively, dns-packet decoding and encoding the same
- * messages, and a node:dgram echo server.
+ * Measures DNS queries per second in two setups:
+ * - Calling the resolver directly, compared with dns-packet decoding and encoding the same messages.
+ * - Querying the DNS worker thread over loopback UDP, compared with a node:dgram echo server.
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
@@ -129,7 +129,7 @@ async function benchService(): Promise<void> {
   await service.close();
 }
 
-/** Benchmarks an echo worker, which gives the upper bound for node:dgram. */
+/** Benchmarks a UDP echo server to find the highest rate that node:dgram can reach. */
 async function benchEcho(): Promise<void> {
   const worker = new Worker(fileURLToPath(import.meta.url));
   const [port]: number[] = await once(worker, "message");

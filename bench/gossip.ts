@@ -146,7 +146,7 @@ const key = Buffer.alloc(32, 7);
 const settleMs = 20_000;
 const measureMs = 30_000;
 
-/** Measures a node in a child process, in an encrypted loopback cluster with 99 in-process peers. */
+/** Measures one idle node of a 100-node encrypted cluster by running it in a separate process. */
 async function idleNode(): Promise<GossipFigures["idle"]> {
   const address = parseAddress("127.0.0.1");
   const log = { warn: () => {}, info: () => {} };

@@ -31,7 +31,7 @@ export function millionInOrder(): readonly IpamFigure[] {
   ];
 }
 
-/** Requests all 1,048,574 addresses of a /12 in random order. Reports ns each and peak memory. */
+/** Measures the time and peak memory to allocate every address of a /12 in random order. */
 export function millionAtRandom(): readonly IpamFigure[] {
   const size = 2 ** 20;
   // Multiplying by an odd number permutes the offsets. The first and last addresses are reserved.
@@ -99,7 +99,7 @@ export function inIpv6(): readonly IpamFigure[] {
   ];
 }
 
-/** Times automatic pool allocation: request/release cycles, then 65,536 pools held together. */
+/** Times subnet allocation, first releasing each subnet right away and then keeping all 65,536. */
 export function pools(): readonly IpamFigure[] {
   const allocator = new BuiltinAllocator({ hostId: "bench" });
   const request = { addressSpace: "GlobalDefault", options: {}, exclude: [], family: 4 as const };

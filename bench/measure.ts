@@ -1,7 +1,6 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-/** Summary statistics for a series of runs, in ms. */
 export interface Timing {
   readonly runs: number;
   readonly medianMs: number;

@@ -46,7 +46,7 @@ async function measure(run: (line: string) => Promise<string>, rounds: number) {
         [connected, "connect"],
         [disconnected, "disconnect"],
       ] as const) {
-        // Time this inside the node, because entering the node takes about as long as the command itself.
+        // Time the command on the node, since entering the node's namespaces would double the result.
         const ns = await run(
           `start=$(date +%s%N); podman network ${verb} ${network} box && echo $(($(date +%s%N) - start))`,
         );

@@ -22,7 +22,7 @@ const more = 100;
 const nodes = 50;
 const vtep = parseAddress("192.168.57.1");
 
-/** Feeds many remote endpoints directly to a controller. Gossip is benchmarked separately. */
+/** Measures how fast a controller applies 10,000 remote endpoints, excluding the cost of gossip. */
 export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
   const figures: Record<string, string> = {};
   const overlay: OverlayFacts = {

@@ -40,7 +40,7 @@ export async function storeFigures(): Promise<readonly StoreFigure[]> {
   }
 }
 
-/** Baseline: the same three puts directly through lmdb, with the same flags. */
+/** Baseline: times a transaction with three puts, using the lmdb package with the store's flags. */
 async function rawLmdb(path: string): Promise<StoreFigure> {
   const flags = { noSubdir: false, overlappingSync: false, eventTurnBatching: false };
   const raw = open<string, string>(path, { ...flags, encoding: "string" });

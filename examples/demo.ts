@@ -18,7 +18,6 @@ const hostNode = ["--rootfs", "/", node];
 /** From linux/magic.h. */
 const OVERLAYFS_SUPER_MAGIC = 0x794c7630;
 
-/** Fails the demo unless `condition` holds. */
 function expect(condition: boolean, what: string): void {
   if (!condition) throw new Error(`the demo failed: ${what}`);
 }
@@ -167,7 +166,7 @@ async function fullDemo(): Promise<void> {
   say(`Cleanup complete. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
 }
 
-/** Unlike the other demos, this one leaves its lab running. */
+/** Starts a sample app in a lab cluster and serves the web UI. Leaves the lab running on exit. */
 async function mapDemo(): Promise<void> {
   const host = new Shell("/proc/self/ns/net", "host ");
   await startLabShop(host);

@@ -86,7 +86,7 @@ export default function flatDriver({
       this.#localAddress = hosts.find(({ isSelf }) => isSelf)?.address;
     }
 
-    /** Called on every node. Returns the local address for storage, since plans may only read records. */
+    /** Called on every node. Saves the node's address, since `planNetwork` may only use stored state. */
     override async createNetwork(): Promise<DriverState> {
       return { local: this.#localAddress };
     }

@@ -22,7 +22,6 @@ function show(lines: string): void {
   for (const line of lines.trim().split("\n")) console.log(`${" ".repeat(13)}${line}`);
 }
 
-/** Fails the demo unless `condition` holds. */
 function expect(condition: boolean, what: string): void {
   if (!condition) throw new Error(`the demo failed: ${what}`);
 }

@@ -87,7 +87,7 @@ function buildPackage(architecture) {
   }
 }
 
-/** Adds the `--node` binary, or the pinned Node and its libraries. Returns one license line each. */
+/** Adds Node.js to the package, from `--node` or conda-forge. Returns lines for the license list. */
 function addNode(platform, pins, target) {
   if (options.node !== undefined) {
     copy(options.node, join(target, "bin/node"));

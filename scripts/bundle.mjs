@@ -26,8 +26,8 @@ const settings = {
   platform: "node",
   target: "node20",
   sourcemap: true,
-  // These packages load extra files at runtime (native modules, pino's workers). They make up "dependencies",
-  // along with zod, which the client's types refer to. Everything else is bundled.
+  // These packages can't be bundled because they load native modules or workers at runtime. They are the only
+  // "dependencies" in package.json, apart from zod, which the client's type declarations need.
   external: ["koffi", "lmdb", "pino", "prom-client"],
   logLevel: "warning",
   metafile: true,
@@ -82,7 +82,7 @@ const command = await build({
   entryPoints: { program: "src/cli/program.ts", plugins: "src/cli/plugins.ts" },
   plugins: [separate(parts), fixedVersion],
 });
-// See src/cli/code-cache.ts. The replacement has the same length, so source maps stay valid.
+// Redirect import() to src/cli/code-cache.ts. The same-length name keeps source maps valid.
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
 // Build client and daemon chunks separately: the daemon loads native modules a client may not have.

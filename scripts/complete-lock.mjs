@@ -12,7 +12,7 @@ for (const { dev, optionalDependencies = {} } of Object.values(packages)) {
   }
 }
 
-/** Derives a lockfile entry from the name's OS, CPU and optional libc suffix: `cli-linux-x64-musl`. */
+/** Builds a lockfile entry, inferring the platform from a package name like `cli-linux-x64-musl`. */
 function platformPackage(name, range, dev) {
   const found = /(android|darwin|freebsd|linux|openbsd|win32)-([a-z0-9]+)(?:-(musl|glibc))?$/.exec(name);
   if (found === null)

@@ -1,5 +1,5 @@
-// A module is a directory whose index.ts starts with a "May import" list. Other modules use it only through an
-// index.ts. Imports also follow the layer order, both between modules and inside the large ones.
+// A module is a directory whose index.ts starts with a "May import" list. Other modules use it only through
+// an index.ts. Imports also follow the layer order, both between modules and inside the large ones.
 import { basename, dirname, join } from "node:path";
 
 /**
@@ -22,7 +22,7 @@ export function findViolations(sources, layers) {
 function checkImport(file, { target, isTypeOnly }, modules, layers) {
   if (!target.startsWith("src/")) return "it is outside src/";
   const [from, to] = [moduleOf(file, modules), moduleOf(target, modules)];
-  // Within a module, the index re-exports every layer, and any layer may refer to another's types.
+  // Within a module, type-only imports and the module's index.ts are exempt from the layer order.
   if (from === to && (isTypeOnly || file === `${from}/index.ts`)) return undefined;
   const wrongOrder = checkOrder(file, target, layers);
   if (wrongOrder !== undefined || from === to) return wrongOrder;
@@ -32,7 +32,7 @@ function checkImport(file, { target, isTypeOnly }, modules, layers) {
   return undefined;
 }
 
-/** Compares two files' layers in the deepest directory that contains both. */
+/** Returns an error message if `file` imports from a higher layer of their common parent directory. */
 function checkOrder(file, target, layers) {
   const paths = [file.split("/"), target.split("/")];
   const depth = paths[0].findIndex((name, at) => name !== paths[1][at]);

@@ -8,7 +8,7 @@ import { spawnSync } from "node:child_process";
 import { accessSync, constants, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 
-/** For each set, maps binary names to the Debian packages that provide them. */
+/** Maps binary names to Debian packages, grouped by purpose: run, test, full and bench. */
 const sets = JSON.parse(readFileSync(new URL("../test/debian-packages.json", import.meta.url), "utf8"));
 /** The systemd units that these packages would start on install and at every boot. */
 const services = {
@@ -20,7 +20,7 @@ const services = {
   serf: ["serf.service"],
   podman: ["podman.service", "podman.socket", "podman-auto-update.timer", "podman-restart.service"],
 };
-/** Consulted before an install starts a service (Debian Policy 9.3.3.1). Exit code 101 denies it. */
+/** Packages don't start their services if this script exits with 101 (Debian Policy 9.3.3.1). */
 const policyFile = "/usr/sbin/policy-rc.d";
 /** Wait up to 300 seconds for the dpkg lock, in case another install is running. */
 const timeout = ["-o", "DPkg::Lock::Timeout=300"];
@@ -42,7 +42,7 @@ const isInstalled = (program) =>
     }
   });
 
-/** Each set includes those before it. */
+/** Installing a package set also installs the sets listed before it. */
 const order = ["run", "test", "full", "bench"];
 const last = order.indexOf(process.argv[2] ?? "test");
 const wanted = Object.assign({}, ...order.slice(0, last + 1).map((set) => sets[set]));

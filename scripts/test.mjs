@@ -34,16 +34,18 @@ import {
 const verboseOptions = ["--enable-source-maps", "--test-reporter=spec"];
 /** Source maps slow down module loading, so this reporter reads them only for failures. */
 const quietOptions = [`--test-reporter=${new URL("./progress-reporter.mjs", import.meta.url)}`];
-/** The simulated clusters allocate heavily. A larger young generation saves about a fifth of their CPU time. */
+/**
+ * The simulated clusters allocate heavily. A larger young generation saves about a fifth of their CPU time.
+ */
 const gcOptions = ["--min-semi-space-size=32", "--max-semi-space-size=32", "--single-threaded-gc"];
-/** Files to run in parallel. Most tests just wait on the kernel; the long ones run whole clusters. */
+/** How many test files run in parallel. Lower for the long tests, which each run a whole cluster. */
 const concurrency = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 16;
 /** Matches files that need their own process: top-level hooks or await, mocks, or process state. */
 const usesProcess =
   /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8|openFdCount/m;
-/** VM timeouts. Its CPUs are emulated, so tests run many times slower than on the host. */
+/** Timeouts for VM runs. The VM's CPUs are emulated, so tests are much slower than on the host. */
 const limitMinutes = { chosen: 45, all: 360 };
 
 const { values: options, positionals: filters } = parseOptions();
@@ -148,7 +150,7 @@ function missingFeatures(files) {
   return new Set(features.map(({ name }) => name));
 }
 
-/** Also fails if a directory's coverage is too low. dist/coverage.json lists uncovered compiled lines. */
+/** Runs tests with a minimum coverage per directory. Uncovered lines go to dist/coverage.json. */
 function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });
@@ -198,8 +200,8 @@ function runOnHost(files, nodeOptions, variables = {}) {
 }
 
 /**
- * Cluster daemons would time out on emulated CPUs, so each cluster test file gets its own VM with an
- * instruction-counting clock.
+ * Runs test files in VMs. Cluster daemons would time out on slow emulated CPUs, so each cluster test gets its
+ * own VM whose clock advances by instruction count instead of real time.
  */
 async function runInGuests(files) {
   const clusters = files.filter(

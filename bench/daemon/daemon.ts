@@ -5,7 +5,7 @@ import { emptyStarts, fullStarts } from "./startup.ts";
 
 export const daemonPart = "daemon";
 
-/** Benchmarks the daemon and CLI, empty and at scale. `sandboxes` is the running container count. */
+/** Runs all daemon and CLI benchmarks. `sandboxes` is the number of containers in the load test. */
 export async function daemonFigures(rounds: number, sandboxes: number): Promise<readonly DaemonFigure[]> {
   return [
     ...(await emptyStarts(rounds)),

@@ -1,9 +1,8 @@
-/** One daemon or CLI measurement. */
 export interface DaemonFigure {
   readonly what: string;
   readonly unit: "ms" | "MB" | "kB" | "s" | "";
   readonly figure: number;
-  /** Target upper bound, if any. */
+  /** The performance goal: `figure` should stay below this value. */
   readonly target?: number;
 }
 

@@ -10,7 +10,7 @@ import * as sys from "../../src/linux/kernel/syscalls.ts";
 import type { QueryLatencies } from "./asker.ts";
 
 const pauseMs = 1;
-/** Slower responses count as lost, as they would for a stub resolver. */
+/** A query that takes longer than this counts as lost, as it would for a stub resolver. */
 const timeoutMs = 1000;
 const [server = "", name = ""] = process.argv.slice(2);
 

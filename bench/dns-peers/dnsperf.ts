@@ -14,7 +14,6 @@ export interface DnsLoad {
   readonly outstanding: number;
 }
 
-/** Results of one dnsperf run. */
 export interface LoadFigures {
   readonly queriesPerSecond: number;
   readonly lost: number;

@@ -3,7 +3,7 @@ import type { TestNetns } from "../../test/support/netns-fixture.ts";
 import { printed } from "../../test/support/peers/programs.ts";
 import type { DnsTarget } from "./peer.ts";
 
-/** Runs `work` against a canned-response server: the upper bound for Node.js sockets, without NAT. */
+/** Runs `work` against a server that sends a fixed reply, the best case for a Node.js DNS server. */
 export async function withEcho(host: TestNetns, work: (peer: DnsTarget) => Promise<void>): Promise<void> {
   const program = fileURLToPath(new URL("./echo-server.js", import.meta.url));
   const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });

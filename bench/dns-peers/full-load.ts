@@ -18,7 +18,7 @@ export interface PeerFigures {
   readonly rounds: readonly number[];
 }
 
-/** Loads each server in turn every round, weft first, so background noise affects them equally. */
+/** Load-tests the servers in rotation to even out background noise. `peers[0]` must be weft. */
 export async function underFullLoad(
   peers: readonly DnsTarget[],
   rounds: number,

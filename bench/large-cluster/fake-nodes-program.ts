@@ -21,7 +21,7 @@ const never = new AbortController().signal;
 /** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
 const common = new Map<string, StoreEntry>();
 const nodes: FakeNode[] = [];
-/** Limits concurrent reports. The nodes share one thread and would otherwise starve and time out. */
+/** Limits concurrent task status RPCs, which would otherwise time out sharing a single thread. */
 const reporters = new ConcurrencyLimit(64);
 let managerCount = 1;
 let receivedRecords = 0;
@@ -59,7 +59,7 @@ class FakeNode {
   }
 
   async #follow(): Promise<never> {
-    // Use the same exponential backoff as the daemon's jobs.
+    // Reconnect with the same exponential backoff as a real node.
     const backoffMs = (failures: number) => Math.min(4000, 500 * 2 ** failures) * (1 - Math.random() / 2);
     for (let [isFirst, failures] = [true, 0]; ; await setTimeout(backoffMs(++failures))) {
       const known = isFirst ? [] : [...common.values(), ...this.#own.values()];

@@ -5,8 +5,8 @@ import { managerPort } from "../../src/cluster/index.ts";
 import type { TestNode } from "../../test/e2e/cluster/test-cluster.ts";
 
 /**
- * A command for the simulated nodes in `fake-nodes-program.ts`. Every command except "hear" also waits until all
- * nodes are connected to a manager.
+ * A command for the simulated nodes in `fake-nodes-program.ts`. Every command except "hear" also waits until
+ * all nodes are connected to a manager.
  */
 export type FakeNodesCommand =
   | { readonly to: "use"; readonly managers: number }
@@ -14,17 +14,16 @@ export type FakeNodesCommand =
   | { readonly to: "hear"; readonly service: string }
   | { readonly to: "follow" };
 
-/** In ms. All processes share one machine, and at the default 8 s, heartbeats would use two cores. */
+/** In ms. With the default of 8 s, the simulated nodes' heartbeats alone would use two CPU cores. */
 export const heartbeatTimeout = 60_000;
 
-/** Returns the address of a simulated node. */
 export function addressOf(number: number): string {
   return `100.64.${number >> 8}.${number & 255}`;
 }
 
 /**
- * Returns the manager address for a simulated node to dial. Each node uses a different one, because the route
- * to that address selects the node's source address.
+ * Returns the manager address that a simulated node connects to. A manager has a separate address for each
+ * node, so that a route to that address can set the node's source IP.
  */
 export function managerAddressFor(manager: number, number: number) {
   return { host: `100.${65 + manager}.${number >> 8}.${number & 255}`, port: managerPort };
@@ -39,8 +38,8 @@ export class FakeNodes {
   }
 
   /**
-   * Adds routes between `host` and the potential managers, then starts the simulator. It is stopped along
-   * with the host's other processes.
+   * Adds routes between `host` and `managers`, then starts the simulator process on `host`. Stopping the host
+   * also stops the simulator.
    */
   static async start(host: TestNode, managers: readonly TestNode[], count: number): Promise<FakeNodes> {
     const routes = ["route add local 100.64.0.0/16 dev lo"];

@@ -17,7 +17,7 @@ const serviceCount = 100;
 const replicas = Number(process.env.WEFT_BENCH_TASKS ?? 50 * nodeCount) / serviceCount;
 const Container = { Command: { Args: ["serve"], Rootfs: "/" } };
 
-/** A lab with three potential managers, and a fourth host that runs the simulated nodes. */
+/** A four-host lab: up to three hosts act as managers, and the fourth runs the simulated nodes. */
 class LargeCluster {
   readonly figures: Record<string, string> = {};
   readonly #lab: TestLab;
@@ -61,7 +61,7 @@ class LargeCluster {
     );
   }
 
-  /** Promotes the next host while creating ten services per second. */
+  /** Times the promotion of another host to manager, under a load of ten new services per second. */
   async promote(): Promise<void> {
     const host = this.#hosts[this.#managers.length] ?? this.#leader;
     let [isDone, maxMs, failures] = [false, 0, 0];

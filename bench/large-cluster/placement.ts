@@ -1,4 +1,4 @@
-// Measures scheduling cost in one process: a real Manager on LMDB, with nodes that exist only as records.
+// Benchmarks the scheduler in one process, using a real Manager on LMDB and fake node records.
 
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,7 +32,7 @@ async function openManager() {
   const disk = await LmdbStore.open({ path: dir, schema: { version: 1, migrations: [] } });
   const history = clusterHistory(String, { add: () => {} }, { info: () => {} });
   const now = systemClock.now();
-  const clock = { ...systemClock, now: () => now }; // frozen, or tasks on silent nodes would be rescheduled
+  const clock = { ...systemClock, now: () => now }; // frozen so that node heartbeats never time out
   const manager = new Manager(new CachedStore(disk), clock, systemRandom, [serviceFeature, history]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   await manager.store.transact((transaction) => {
@@ -105,7 +105,7 @@ async function measure(serviceCount: number, Replicas: number) {
   }
 }
 
-/** Times scheduling on 1,000 nodes, and a task status report plus the orchestrator pass it triggers. */
+/** Measures the CPU time to schedule tasks on 1,000 nodes and to handle a task status report. */
 export async function placement(): Promise<ClusterScaleFigures> {
   await measure(2, 1000); // JIT warm-up
   const figures: Record<string, string> = {};

@@ -19,7 +19,6 @@ export interface OverlayHosts {
 
 export type Command = readonly [program: string, ...args: string[]];
 
-/** Returns a host's underlay addresses. */
 export function underlayOf(number: number): PlainAddresses {
   return { ipv4: `192.0.2.${number}`, ipv6: `2001:db8::${number}` };
 }

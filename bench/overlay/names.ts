@@ -9,8 +9,8 @@ const intervalMs = 1;
 const timeoutMs = 60_000;
 
 /**
- * Starts a container on the first host, waits until its name resolves on the second, then removes it. Returns
- * the ms from launching the command until it exited, and until the name resolved.
+ * Starts a container on the first host and returns two durations in ms: until the `run` command exits, and
+ * until the container's name resolves on the second host. Removes the container afterward.
  */
 export async function startTimes(
   { clientNetns }: Pick<OverlayHosts, "clientNetns">,

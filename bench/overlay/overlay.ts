@@ -44,8 +44,8 @@ export async function overlay(rounds: number): Promise<Comparison> {
 export const lanOverlayPart = "lan-overlay";
 
 /**
- * Compares unicast performance on overlay networks with and without `-o lan`. Each gets separate hosts,
- * because a `lan` network's rules are evaluated for frames on every bridge of the host.
+ * Compares unicast performance on overlay networks with and without `-o lan`. The two networks use separate
+ * hosts, because the firewall rules for `lan` slow down every bridge on a host.
  */
 export async function lanOverlay(rounds: number): Promise<Comparison> {
   for (const program of ["ip", "iperf3", "wrk"]) findProgram(program);

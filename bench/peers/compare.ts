@@ -13,7 +13,6 @@ export const comparisonParts = ["networks", "ports", "streams", "requests"] as c
 
 export type ComparisonPart = (typeof comparisonParts)[number];
 
-/** Results of one comparison run. */
 export interface Comparison {
   /** The version reported by each implementation. */
   readonly versions: Readonly<Record<string, string>>;

@@ -4,7 +4,6 @@ import type { Contestant } from "./row.ts";
 /** A container networking implementation being benchmarked: weft or a third-party one. */
 export interface BenchPeer {
   readonly name: string;
-  /** The version that the implementation reports. */
   readonly version: string;
   createNetwork(name: string): Promise<PeerNetwork>;
   /** Starts a sandbox or container on `network`. `ports` use Docker syntax: `8000-8099:8000-8099`. */
@@ -40,7 +39,7 @@ export interface PeerConnection {
   disconnect(): Promise<void>;
 }
 
-/** An implementation's host on the LAN, and the path to it from the client. */
+/** The host that runs weft or Docker, and how the benchmark client reaches it. */
 export interface BenchHost {
   readonly peer: BenchPeer;
   readonly path: TrafficPath;

@@ -1,9 +1,6 @@
 import { quantile } from "../measure.ts";
 
-/**
- * The table columns, in order: weft, weft without the option under test, other implementations, and the
- * kernel baseline without and with NAT.
- */
+/** The configurations to compare, in column order. "kernel" and "bare NAT" are manual baselines. */
 export const contestants = ["weft", "no -o lan", "dockerd", "podman", "kernel", "bare NAT"] as const;
 
 export type Contestant = (typeof contestants)[number];
@@ -48,7 +45,7 @@ export class Samples {
   }
 }
 
-/** Returns how many times better weft is than `over`, or undefined if either wasn't measured. */
+/** Returns weft's speedup relative to `over`, or undefined if either wasn't measured. */
 export function advantage({ better, median }: ComparisonRow, over: Contestant): number | undefined {
   const [ours, theirs] = [median.weft, median[over]];
   if (ours === undefined || theirs === undefined) return undefined;

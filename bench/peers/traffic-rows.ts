@@ -17,7 +17,7 @@ export class Traffic {
   readonly #paths = new Map<Contestant, Paths>();
   readonly #servers: RunningProgram[] = [];
 
-  /** Adds the kernel baselines: the same hops without weft's or Docker's rules. */
+  /** Adds the baselines: equivalent network paths that are set up without weft or Docker. */
   async addKernel(namespaces: LanNamespaces): Promise<void> {
     this.#paths.set("kernel", { direct: setUpVeth(namespaces), published: setUpRoute(namespaces) });
     this.#paths.set("bare NAT", { published: setUpNat(namespaces) });
@@ -70,7 +70,6 @@ export class Traffic {
     }
   }
 
-  /** Stops the servers. */
   async close(): Promise<void> {
     await Promise.all(this.#servers.map((server) => server.stop()));
   }

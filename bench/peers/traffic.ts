@@ -11,7 +11,6 @@ const connections = 32;
 
 const webServer = fileURLToPath(new URL("./http-server.js", import.meta.url));
 
-/** Starts the benchmark web server on `port` in a namespace. */
 export function startWebServer(netns: string, port: number): Promise<RunningProgram> {
   return startServer(netns, process.execPath, [webServer, String(port)], "listening");
 }
@@ -53,7 +52,7 @@ interface IperfReport {
   readonly end: { readonly sum_received: { readonly bits_per_second: number } };
 }
 
-/** Returns requests per second, reconnecting for each unless `keepAlive`. Throws if any request fails. */
+/** Returns the HTTP requests per second measured by wrk. Throws if any request fails. */
 export async function requestRate({ client, address }: TrafficPath, keepAlive: boolean): Promise<number> {
   const header = keepAlive ? [] : ["--header", "Connection: close"];
   const load = ["--threads", "1", "--connections", String(connections), "--duration", `${seconds}s`];

@@ -6,7 +6,7 @@ import { type NamedNetns, namedNetns } from "../../test/support/named-netns.ts";
 import { runProgram } from "../../test/support/peers/programs.ts";
 import { quantile } from "../measure.ts";
 
-/** Ports of sockets that are never read, so timing ends when a datagram is queued or dropped. */
+/** Destination ports for new and established flows. Nothing reads them, so only delivery is timed. */
 export const [firstSink, knownSink] = [5301, 5302];
 /** Source port of the established flow. */
 const knownPort = 40_000;

@@ -6,13 +6,13 @@ import { requestRate } from "../peers/traffic.ts";
 import { DatagramSender } from "./datagram-cost.ts";
 import { type ElementCount, echoPort, elementCounts, type PortHost, withTwoHosts } from "./two-hosts.ts";
 
-/** One measurement, taken on hosts with few and with many nftables map elements. */
+/** One measurement, taken on a host with 10 published ports and on one with 10,000. */
 export interface PacketCostRow {
   readonly what: string;
   readonly unit: "per second" | "µs";
   /** Medians across rounds. */
   readonly figures: Readonly<Record<ElementCount, number>>;
-  /** Per-packet cost with many elements relative to few: the median of the per-round ratios. */
+  /** Cost with 10,000 ports divided by cost with 10, as the median across rounds. */
   readonly cost: number;
 }
 
@@ -76,7 +76,7 @@ async function datagramRows(
   }
 }
 
-/** One round's results, by element count. */
+/** One round's results, keyed by the number of published ports. */
 type Round = Readonly<Record<ElementCount, number>>;
 
 /** Measures each host `rounds` times after a warm-up round, reversing the order after each round. */

@@ -35,7 +35,7 @@ export function publishing(rounds: number): Promise<readonly PortScaleFigure[]> 
   });
 }
 
-/** Alternates between creating a sandbox with 1,000 ports and with none, after a warm-up round. */
+/** Compares the time to create a sandbox with 1,000 published ports and with none. */
 async function thousandPorts(
   controller: Controller,
   network: Network,

@@ -14,7 +14,6 @@ export type ElementCount = (typeof elementCounts)[number];
 
 const anyAddress = "0.0.0.0";
 
-/** Port of the UDP echo server. */
 export const echoPort = 5300;
 
 /** A host with `count` published ports, and the paths to measure through it. */
@@ -24,7 +23,7 @@ export interface PortHost {
   readonly ways: {
     /** Ingress from an external host through a published port. */
     readonly published: DatagramPath;
-    /** Egress from a sandbox to an external host. Matches no port map element. */
+    /** Egress from a sandbox to an external host, which doesn't involve a published port. */
     readonly outward: DatagramPath;
   };
 }

@@ -1,12 +1,12 @@
 import { quantile } from "../measure.ts";
 
-/** A median, optionally with the median of a baseline measured in the same rounds. */
+/** One benchmark result. `beside` is the median of the baseline, if one was measured. */
 export interface ServiceFigure {
   readonly work: string;
   readonly unit: "s" | "ms" | "µs" | "per second";
   readonly median: number;
   readonly beside?: number;
-  /** Median of the per-round ratios. Machine speed varies less within a round than between rounds. */
+  /** Median ratio to the baseline, computed per round because machine load varies between rounds. */
   readonly ratio?: number;
 }
 

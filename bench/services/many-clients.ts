@@ -34,7 +34,7 @@ async function msOf(work: () => Promise<void>): Promise<number> {
   return performance.now() - start;
 }
 
-/** weft skips the conntrack scan for sandboxes with no flows, so idle clients would skew the result. */
+/** Creates a conntrack entry. Without one, weft would skip the conntrack scan being measured. */
 async function startFlow({ netns, address }: Member): Promise<void> {
   const socket = await bindUdp(namedNetns("client", netns), address);
   await new Promise((resolve) => socket.send("hello", 9, measured.vip, resolve));

@@ -8,7 +8,6 @@ import { until } from "../../test/e2e/until.ts";
 import { namedNetns } from "../../test/support/named-netns.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 
-/** Request interval and request timeout. */
 const [intervalMs, timeoutMs] = [25, 900];
 /** The service counts as recovered once no request has failed for this long. */
 const quietMs = 3000;
@@ -21,8 +20,8 @@ interface Recovery {
 }
 
 /**
- * Partitions a node running one of three tasks while a client polls the service's published port. Each run
- * uses a fresh lab.
+ * Measures how fast a three-replica service recovers when one node is partitioned, as seen by a client
+ * polling the published port. Each run uses a fresh lab.
  */
 export async function nodeDeathFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   const runs: Recovery[] = [];

@@ -43,13 +43,13 @@ export async function addMember({ controller, network }: ServiceHost, name: stri
 
 const idOf = (number: number) => number.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const addressOf = (number: number) => parseAddress(`10.5.${100 + (number >> 8)}.${number & 255}`);
-/** Number of tasks per filler service. */
+/** Number of tasks in each dummy service. */
 const replicas = 3;
 
 /** The service under test. Each benchmark adds its own backends. */
 export const measured = { service: idOf(0), vip: addressOf(0) } as const;
 
-/** Configures `count` services: the one under test, plus fillers with simulated remote tasks. */
+/** Configures `count` services: the one under test, plus dummy services with fake remote tasks. */
 export async function setServices({ controller, network }: ServiceHost, count: number): Promise<void> {
   const services = Array.from(
     { length: count },

@@ -16,7 +16,6 @@ const benches = {
 /** Names of the service benchmarks, as passed to `--only`. */
 export const serviceParts: readonly string[] = Object.keys(benches);
 
-/** Runs the selected service benchmarks. */
 export async function serviceFigures(
   parts: ReadonlySet<string>,
   rounds: number,

@@ -2,7 +2,7 @@
 // short script with the host's Node.js.
 import type { Shell } from "./shell.ts";
 
-/** Returns arguments that run an inline script. Lab nodes can't see a repository under /tmp. */
+/** Returns `weft run` arguments for a script. It is inlined since lab nodes have a private /tmp. */
 function scriptArgs(script: string): readonly string[] {
   return ["--rootfs", "/", process.execPath, "-e", script];
 }
@@ -26,8 +26,8 @@ const policy =
   "{ name: db, network: back, select: { service: db }, ingress: [{ from: [{ service: app }], ports: [5432] }] }";
 
 /**
- * Creates a lab running the shop, a visitor, and a reporting job that a network policy blocks from the
- * database. Removes the lab on failure.
+ * Creates a lab cluster that runs the shop and two clients. One client browses the shop, and the other tries
+ * to reach the database but is blocked by a network policy. Removes the lab on failure.
  */
 export async function startLabShop(host: Shell): Promise<void> {
   const on = (node: string, line: string, last: readonly string[] = []) =>

@@ -1,2 +1,2 @@
-/** Label that links a sandbox to its container ID in an external engine. */
+/** Label that holds the ID assigned to a container by an external engine, such as Docker. */
 export const containerLabel = "engine.container-id";

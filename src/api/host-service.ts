@@ -75,7 +75,6 @@ import type {
   WaitResult,
 } from "./schema/index.ts";
 
-/** Options for reading a container's logs. */
 export interface LogQuery {
   /** Number of lines to return from the end. Defaults to all. */
   readonly tail?: number | undefined;
@@ -163,7 +162,9 @@ export interface PolicyOperations {
   /** Lists policies sorted by name. Filters: `name`, `network`, `stack`. */
   policies(filters: Filters): readonly PolicyInfo[];
   policy(name: string): PolicyInfo;
-  /** Atomic. Throws POLICY_NOT_FOUND, or POLICY_REJECTED if removal would break another policy's tests. */
+  /**
+   * Removes all or none. Throws POLICY_NOT_FOUND, or POLICY_REJECTED if another policy's tests would fail.
+   */
   removePolicies(names: readonly string[]): Promise<PolicyReport>;
   matrix(network: string): Promise<PolicyMatrix>;
   /**
@@ -172,7 +173,6 @@ export interface PolicyOperations {
   flows(query: FlowQuery): AsyncIterable<FlowReport>;
 }
 
-/** Container lifecycle operations. */
 export interface ContainerOperations {
   /** Creates a container and connects its networks. With `start`, also starts it in the background. */
   createContainer(request: ContainerCreate, options: { readonly start: boolean }): Promise<Created>;
@@ -229,11 +229,10 @@ export interface ClusterOperations {
   /** Creates a cluster with this host as its first manager. */
   init(request: ClusterInit): Promise<ClusterMembership>;
   join(request: ClusterJoin): Promise<ClusterMembership>;
-  /** `force` leaves even if cluster networks are in use, this is the last manager, or no manager responds. */
+  /** With `force`, leaves even if networks are in use, this is the last manager, or no manager responds. */
   leave(options: { readonly force: boolean }): Promise<void>;
   inspect(): Promise<Cluster>;
   update(request: ClusterUpdate): Promise<void>;
-  /** Returns the join token for the given role. */
   joinToken(role: NodeRole, options: JoinTokenOptions): Promise<JoinToken>;
 
   /** Describes the keys that encrypt traffic between nodes. */
@@ -279,7 +278,7 @@ export interface ServiceOperations {
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
   /** Lists volumes on all nodes. Filters: `name`, `label`, `dangling`. */
   clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]>;
-  /** Removes a volume's bindings on one node. Throws VOLUME_NOT_FOUND, VOLUME_IN_USE and VOLUME_CONFLICT. */
+  /** Unbinds a volume from a node. Throws VOLUME_NOT_FOUND, VOLUME_IN_USE or VOLUME_CONFLICT. */
   releaseVolume(name: string, move: VolumeMove): Promise<VolumeRelease>;
 }
 

@@ -5,7 +5,7 @@ import type { Filters } from "./schema/index.ts";
 /** The filters that a list endpoint supports, by key. */
 export type FilterKeys<T> = Readonly<Record<string, FilterKey<T>>>;
 
-/** A predicate, or a parser that builds one from the filter value and may throw INVALID_OPTION. */
+/** Implements one filter: a predicate, or a `read` function that builds one or throws INVALID_OPTION. */
 export type FilterKey<T> =
   | ((item: T, value: string) => boolean)
   | { readonly read: (value: string) => (item: T) => boolean };

@@ -34,7 +34,6 @@ export interface CliEnvironment {
   readonly isRemote?: boolean;
 }
 
-/** The real process environment. */
 export const processEnvironment: CliEnvironment = {
   env: process.env,
   // Lazy, because Node makes a stdin pipe non-blocking on first access, which can break child processes that
@@ -150,7 +149,7 @@ export class CliContext {
     const { stdin, stderr, terminals } = this.environment;
     if (!terminals().stdin) throw new UsageError(`cannot prompt without a terminal: ${advice}`);
     const { createInterface } = await import("node:readline"); // few commands need it
-    // readline disables terminal echo and echoes to `output` instead, so discard that.
+    // readline echoes typed characters to `output`, so use a stream that discards them.
     const output = new Writable({ write: (_chunk, _encoding, done) => done() });
     const lines = createInterface({ input: stdin, output, terminal: isHidden });
     stderr.write(label);

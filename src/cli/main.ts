@@ -27,7 +27,8 @@ process.stderr.on("error", () => {});
 process.exitCode = 1; // in case the command's promise never settles
 const argv = process.argv.slice(2);
 const load = <Exports>(name: string) => loadBundle<Exports>(join(dirname(__filename), name)).exports; // this file runs as main.cjs
-// Engines run these plugins on every network attach, so they have their own bundle for fast startup.
+// Container engines run the CNI or netavark plugin on every network attach, so the plugins have a separate
+// bundle that starts faster.
 const status = ["cni", "netavark"].includes(argv[0] ?? "")
   ? load<typeof import("./plugins.ts")>("plugins.cjs").runPlugin(argv)
   : load<typeof import("./program.ts")>("program.cjs").runCli(argv);

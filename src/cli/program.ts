@@ -164,7 +164,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
   ],
 };
 
-/** Top-level commands that are also subcommands of `weft container`, mapped to their name and aliases there. */
+/** Maps top-level commands to their names under `weft container`, such as `ps` to `ls`. */
 const containerSubcommands: ReadonlyMap<string, readonly string[]> = new Map([
   ["ps", ["ls", "ps", "list"]],
   ["rm", ["rm", "remove"]],
@@ -173,7 +173,6 @@ const containerSubcommands: ReadonlyMap<string, readonly string[]> = new Map([
     .map((name): [string, string[]] => [name, [name]]),
 ]);
 
-/** `weft container …`. */
 function containerCommand(command: WeftCommand, context: CliContext): void {
   for (const entry of Object.values(commands).flat()) {
     const [name, ...aliases] = containerSubcommands.get(entry.name) ?? [];
@@ -310,7 +309,7 @@ const imageShortcuts: ReadonlyMap<string, string> = new Map([
   ...["pull", "import", "load", "tag"].map((name) => [name, name] as const),
 ]);
 
-/** Turns Docker's other form of a command into weft's: `system info` into `info`, and `images` into `image ls`. */
+/** Expands Docker-style aliases, such as `system info` to `info` and `images` to `image ls`. */
 function expandAliases(argv: readonly string[]): readonly string[] {
   const commandArgs = skipGlobalOptions(argv);
   const [first = "", second = "", ...rest] = commandArgs;

@@ -107,7 +107,6 @@ export function markPlannable(command: Command): Command {
   return command;
 }
 
-/** Returns true if {@link markPlannable} was called for the command. */
 export function isPlannable(command: Command): boolean {
   return plannable.has(command);
 }
@@ -177,7 +176,6 @@ export function keyValues(flags: string, help: string): FieldOption<Record<strin
   return { flags, help, parse: collectKeyValues };
 }
 
-/** Hides an option from the help output. */
 export function hidden<Value>(option: FieldOption<Value>): FieldOption<Value> {
   return { ...option, isHidden: true };
 }
@@ -279,7 +277,6 @@ export function count(text: string): number {
   throw new InvalidArgumentError("Must be a non-negative integer.");
 }
 
-/** Parses a signed integer. */
 export function integer(text: string): number {
   const number = Number(text);
   if (/^[+-]?\d+$/.test(text) && Number.isSafeInteger(number)) return number;

@@ -17,7 +17,7 @@ export interface ManagerDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: Random;
-  /** Used by `withFreeAddresses` to allocate addresses. */
+  /** Tracks which nodes have reported their addresses. Allocation waits for these reports. */
   readonly addressReports: AddressReports;
   /** Limits each node to one pending request per IPAM plugin, so that it can't starve other nodes. */
   readonly pluginLocks: KeyedLock;
@@ -85,7 +85,7 @@ export interface EndpointClaims {
   readonly reject: (endpoint: RemoteRecord, reason: string) => void;
 }
 
-/** Hooks through which a feature extends the cluster. Most features need only the first five. */
+/** Hooks for extending the cluster. Most features only need tables, routes, jobs and `watchRecords`. */
 export interface ClusterFeature {
   readonly tables: readonly AnyTable[];
   readonly routes?: readonly NodeRoute[];
@@ -104,7 +104,7 @@ export interface ClusterFeature {
   mayUseFixed?(reader: StoreReader, node: Id, owner: Id): boolean;
   /** Validates a remote node's endpoints against the feature's records and returns those accepted. */
   checkClaims?(claims: EndpointClaims): readonly RemoteRecord[];
-  /** Called on the leader after its own shutdown notice, since no other manager may be left to act. */
+  /** Called when the leader itself shuts down, because no other manager may be left to react. */
   handOver?(manager: ManagerDeps, reason: ShutdownNotice["Reason"]): Promise<void>;
   /** Cleans up when the host leaves the cluster. Runs before its networks are removed. */
   leave?(controller: Controller): Promise<void>;

@@ -63,7 +63,7 @@ export const NodeInfo = z.object({
   Address: AddressInput,
   /** The VXLAN tunnel endpoint (VTEP), where other nodes send overlay traffic. */
   DataAddress: AddressInput,
-  /** Set in WireGuard clusters, where managers replace the above with tunnel addresses. */
+  /** Set in WireGuard clusters, where tunnel addresses replace `Address` and `DataAddress`. */
   Wireguard: z
     .object({
       /** The 32-byte public key, in canonical base64. */
@@ -95,7 +95,7 @@ export const maxReleased = 16;
 
 /** A node's periodic liveness report, with its applied revisions and readiness. */
 export const Heartbeat = z.object({
-  /** Unique per daemon start, so a delayed heartbeat can't cancel its own run's shutdown notice. */
+  /** Identifies the daemon process, so managers can ignore late heartbeats after its shutdown notice. */
   Run: IdText,
   /** The last cluster keyring revision the node has applied. */
   KeysRevision: z.int().min(0),
@@ -107,7 +107,7 @@ export const Heartbeat = z.object({
   NotReadyReason: StatusMessage,
   /** A problem that needs the user's attention but does not block scheduling. */
   Warning: StatusMessage.optional(),
-  /** Set in reply to DAEMON_REPLACED, to prove this daemon is running alongside the newer one. */
+  /** Set after a DAEMON_REPLACED error, to show that two daemons are running with the same node ID. */
   StillRuns: z.literal(true).optional(),
 });
 export type Heartbeat = z.infer<typeof Heartbeat>;
@@ -155,15 +155,12 @@ const SigningRequest = z.string().max(600);
 export const JoinRequest = z.object({ SigningRequest, Node: NodeInfo });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
-/** The response to a {@link JoinRequest}. */
 export const JoinResponse = z.object({ Cluster: IdText, Node: IdText, Certificate });
 export type JoinResponse = z.infer<typeof JoinResponse>;
 
-/** A certificate renewal request. */
 export const RenewRequest = z.object({ SigningRequest });
 export type RenewRequest = z.infer<typeof RenewRequest>;
 
-/** The response to a {@link RenewRequest}. */
 export const RenewResponse = z.object({ Certificate });
 export type RenewResponse = z.infer<typeof RenewResponse>;
 
@@ -194,11 +191,11 @@ export const AddressesRequest = z.object({
   Kept: listOf(AddressInput, maxAddresses),
   Chosen: listOf(AddressInput, 64),
   Count: z.int().min(0).max(64),
-  /** Whether the node is blocked on this request, which allows recalling other nodes' spares. */
+  /** Whether the request is urgent, so the manager may reclaim other nodes' spare addresses. */
   Recall: z.boolean(),
   /** Revision of the last response the node has seen, or 0 if none. */
   Revision: z.int().min(0).default(0),
-  /** Set if the network is exposed to the host, which then keeps an address without endpoints. */
+  /** Set if the network is exposed to the host, which then needs an address even with no containers. */
   Exposed: z.literal(true).optional(),
 });
 export type AddressesRequest = z.infer<typeof AddressesRequest>;

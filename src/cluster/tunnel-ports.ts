@@ -3,8 +3,8 @@ import type { HostFacts } from "../linux/facts/index.ts";
 import { tunnelPorts } from "../network/drivers/index.ts";
 
 /**
- * Throws PORT_IN_USE if another process uses a tunnel port derived from `dataPort`. The tunnel guard would
- * drop its packets, and its socket would keep the tunnels from coming up.
+ * Throws PORT_IN_USE if another process uses one of the overlay's UDP ports. weft could not bind the port,
+ * and its firewall rules would drop that process's traffic.
  */
 export function checkTunnelPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPort: number): void {
   const { clear, encrypted } = tunnelPorts(dataPort);

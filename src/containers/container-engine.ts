@@ -6,7 +6,7 @@ export function isPodmanNetns(netns: string): boolean {
   return basename(netns).startsWith("netns-");
 }
 
-/** Returns a container's engine, or undefined for weft's runtime. Only Docker uses link handover. */
+/** Infers which engine runs a container. Returns undefined for weft's built-in runtime. */
 export function engineOf(
   { Labels, Netns }: Pick<ContainerCreate, "Labels" | "Netns">,
   hasHandover: boolean,

@@ -56,9 +56,9 @@ const startTimeoutMs = 60_000;
  * Starts, monitors, stops and restarts container processes. Callers must hold the container's lock to start
  * or stop it.
  *
- * A start is persisted before the process runs, and an exit before its sandbox is closed, so the daemon can
- * find every running container after a crash. A start fails if it cannot be persisted. An exit cannot fail:
- * it is visible immediately and written as soon as the disk allows.
+ * So that every running container can be found after a crash, a start is persisted before the process runs,
+ * and an exit before the sandbox is closed. If the write fails, a start is aborted, whereas an exit is
+ * recorded in memory and the write is retried.
  */
 export class ContainerLifecycle {
   readonly #init: ContainerLifecycleInit;
@@ -70,7 +70,6 @@ export class ContainerLifecycle {
   readonly #timers: ContainerTimers;
   /** Emits a container's record when it exits, using the container ID as the event name. */
   readonly #exits = new EventEmitter<Record<Id, [ContainerRecord]>>().setMaxListeners(0);
-  /** Containers that are being stopped. */
   readonly #stopping = new Set<Id>();
   /** Aborted when the daemon stops waiting for containers to exit. */
   readonly #shutdown = new AbortController();
@@ -89,7 +88,7 @@ export class ContainerLifecycle {
     return this.#runs.get(id);
   }
 
-  /** Whether an {@link stop} call is stopping the container, in which case it also handles the exit. */
+  /** Whether a {@link stop} call is in progress. If so, that call records the container's exit. */
   isStopping(id: Id): boolean {
     return this.#stopping.has(id);
   }
@@ -102,7 +101,7 @@ export class ContainerLifecycle {
     return record;
   }
 
-  /** Disables automatic restarts after a user signals `run`, which may already have exited. */
+  /** Disables automatic restarts after a user kills the container, even if it has already exited. */
   async keepStopped(id: Id, run: Container | undefined): Promise<void> {
     const record = this.#init.registry.get(id);
     if (record === undefined) return; // the container was removed
@@ -249,9 +248,9 @@ export class ContainerLifecycle {
   }
 
   /**
-   * Restarts a container after `delayMs`, unless a user stops or starts it first. Every start failure is
-   * retried with backoff: the container has run before, so whatever is missing may just be late, as is common
-   * at boot. That includes the executable, which may be on a file system that is not mounted yet.
+   * Restarts a container after `delayMs`, unless a user stops or starts it first. All start failures are
+   * retried with backoff, because they are often temporary at boot. Even a missing executable may be on a
+   * file system that is not mounted yet.
    */
   restartAfter(id: Id, delayMs: number): void {
     this.#timers.set(id, delayMs, () =>
@@ -359,7 +358,7 @@ export class ContainerLifecycle {
     for (const name of volumesOf(record)) await this.#init.volumes.release(name);
   }
 
-  /** Records a change that already happened. Visible immediately and persisted as soon as possible. */
+  /** Updates the record in memory immediately, then persists it, retrying on failure. */
   async #record(record: ContainerRecord): Promise<void> {
     this.#init.registry.stage(record);
     await this.#retries.run(record.id);
@@ -373,7 +372,7 @@ export class ContainerLifecycle {
     if ((record !== undefined && isOpen(record)) || this.#timers.has(id)) return;
     const owner = openSandboxes.leave(id);
     if (owner === undefined) return openSandboxes.close(id);
-    // The namespace's owner may have exited earlier. Don't wait for its lock: it may be stopping now.
+    // The shared namespace may be unused now. Not awaited, as its owner holds the lock while stopping.
     void lock.run(owner, () => this.save(owner));
   }
 

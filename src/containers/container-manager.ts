@@ -174,7 +174,6 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** Stops the container if it is running, then starts it. */
   restartContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       requireCommand(record);
@@ -185,8 +184,9 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Sends a signal to the container, even while {@link stopContainer} is waiting for it to exit. SIGKILL or the
-   * container's stop signal also disables automatic restarts. Throws CONTAINER_NOT_RUNNING or INVALID_SIGNAL.
+   * Sends a signal to the container, even while {@link stopContainer} is waiting for it to exit. SIGKILL or
+   * the container's stop signal also disables automatic restarts. Throws CONTAINER_NOT_RUNNING or
+   * INVALID_SIGNAL.
    */
   async killContainer(reference: string, { signal }: { readonly signal: string }): Promise<void> {
     const record = this.#init.registry.find(reference);
@@ -201,14 +201,14 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /**
-   * Removes a container. Without `force`, throws CONTAINER_RUNNING if it is running or another container shares
-   * its network namespace.
+   * Removes a container. Without `force`, throws CONTAINER_RUNNING if it is running or another container
+   * shares its network namespace.
    */
   async removeContainer(reference: string, { force }: { readonly force: boolean }): Promise<void> {
     const { registry } = this.#init;
     const { id, name } = registry.find(reference);
     rejectShortId("container", reference, name);
-    if (force) await this.#lifecycle.run(id)?.kill("SIGKILL"); // even during a pending `stopSandbox`
+    if (force) await this.#lifecycle.run(id)?.kill("SIGKILL"); // even if a stop is in progress
     await this.#lock.run(id, async () => {
       const record = registry.require(id);
       if (isActive(record) && !force) {
@@ -340,7 +340,7 @@ export class ContainerManager implements ContainerOperations {
     return this.#lifecycle.close();
   }
 
-  /** Signals a container that had no process when checked. It may be starting or awaiting a restart. */
+  /** Signals a container that may be starting or restarting, once its lock is free. */
   #killNext(id: Id, signal: string, stops: boolean): Promise<void> {
     return this.#locked(id, async (record) => {
       const run = this.#lifecycle.run(id);
@@ -378,7 +378,6 @@ export class ContainerManager implements ContainerOperations {
     }
   }
 
-  /** Runs `work` under the container's lock. */
   #locked<T>(reference: string, work: (record: ContainerRecord) => Promise<T>): Promise<T> {
     const { id } = this.#init.registry.find(reference);
     return this.#lock.run(id, () => work(this.#init.registry.require(id)));

@@ -17,7 +17,7 @@ export interface EngineMetadata {
   readonly imageLabels?: readonly string[];
   /** Host ports published by the engine itself. Ignored unless `labels` is set. */
   readonly engineBindings?: readonly PortBinding[];
-  /** Names of all the container's networks, including the engine's. Ignored unless `labels` is set. */
+  /** Names of all the container's networks, including non-weft ones. Ignored unless `labels` is set. */
   readonly networks?: readonly string[];
   /** Upstream DNS servers. */
   readonly dns?: readonly string[];

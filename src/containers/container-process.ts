@@ -1,8 +1,8 @@
 import { readdirSync, readlinkSync, statSync } from "node:fs";
 
 /**
- * Maps each container's network namespace inode to one of its PIDs, which locates its files and cgroup
- * regardless of engine. Ignores processes that entered only the network namespace, as with `nsenter -n`.
+ * Maps each container's network namespace inode to one of its PIDs, for any container engine. Ignores host
+ * processes that entered only the network namespace, as with `nsenter -n`.
  */
 export function containerProcesses(): ReadonlyMap<number, number> {
   const ownMounts = readlinkSync("/proc/self/ns/mnt");

@@ -5,7 +5,6 @@ import { arrayOf, IdText, recordOf, withoutLimits } from "../core/store/index.ts
 import type { ContainerLabels } from "../network/cnm/index.ts";
 import type { ProcessIdentity } from "./runtime/index.ts";
 
-/** How and when a container exited. */
 const ContainerExit = recordOf({
   /** The exit code: 128 + n for signal n, or null if unknown. */
   code: z.number().nullable(),
@@ -16,7 +15,7 @@ const ContainerExit = recordOf({
 });
 export type ContainerExit = z.infer<typeof ContainerExit>;
 
-/** Defined here because the CLI imports src/containers/runtime and starts faster without zod. */
+/** Defined here to keep zod out of src/containers/runtime, where it would slow down CLI startup. */
 const StoredProcess: z.ZodType<ProcessIdentity> = recordOf({
   pid: z.number(),
   startTicks: z.number(),
@@ -40,7 +39,7 @@ export const ContainerRecord = recordOf({
   name: z.string(),
   /** Unix time in ms. */
   created: z.number(),
-  /** Request limits don't apply, because daemon defaults may violate them, such as a tiny log size. */
+  /** Not checked against the API's limits, since daemon defaults (e.g. log size) may be outside them. */
   config: withoutLimits(ContainerCreate),
   /** The image ID. The image's defaults are already merged into `config`. */
   image: IdText.optional(),
@@ -82,7 +81,6 @@ export function labelsByOrigin(
   return { given: select(false), ofImage: select(true) };
 }
 
-/** Returns a container's stop signal, SIGTERM by default. */
 export function stopSignalOf({ config }: Pick<ContainerRecord, "config">): string {
   return config.StopSignal ?? "SIGTERM";
 }

@@ -25,10 +25,7 @@ export class ContainerRegistry {
   readonly #names = new Map<string, Id>();
   readonly #adviceFor: (reference: string) => string | undefined;
 
-  /**
-   * Loads the records from the store. `dockerHintFor` supplies a hint for not-found errors. Throws STORE if a
-   * record fails schema validation.
-   */
+  /** Loads the records. `adviceFor` adds a hint to not-found errors. Throws STORE for a corrupt record. */
   constructor(store: AppRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
     this.#store = store;
     this.#adviceFor = adviceFor;
@@ -135,7 +132,7 @@ export class ContainerRegistry {
     this.unclaim(name, id);
   }
 
-  /** Updates a record in memory only, for a change that already happened. Follow with {@link write}. */
+  /** Updates a record in memory only. Call {@link write} to persist it. */
   stage(record: ContainerRecord): void {
     this.#records.set(record.id, record);
     this.#dirty.add(record.id);

@@ -200,8 +200,8 @@ export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): 
 }
 
 /**
- * Validates a container's capabilities against the namespaces of `owner`, which may be the container itself.
- * Returns a warning if any would have no effect. Throws INVALID_CAPABILITY.
+ * Validates a container's capabilities, and returns a warning if any would have no effect. `owner` is the
+ * container whose namespaces it runs in, usually itself. Throws INVALID_CAPABILITY.
  */
 export function checkCapabilities({ Command }: ContainerCreate, owner: ContainerCreate): string[] {
   if (Command === undefined) return [];
@@ -252,8 +252,8 @@ function discardedPorts(
 }
 
 /**
- * Builds the launcher's config for a container. With `attached`, a client is connected from the start, and
- * stdin closes when the client's does. Otherwise, or with a TTY, stdin stays open after a client detaches.
+ * Builds the launcher's config for a container. With `attached` and no TTY, stdin closes when the attached
+ * client closes it. Otherwise, stdin stays open after a client detaches.
  */
 export function containerInit(
   { id, config }: Pick<ContainerRecord, "id" | "config">,
@@ -322,7 +322,7 @@ export function containerInit(
   };
 }
 
-/** Any path resolving to `/` gets a copy of the host root that masks weft's and engines' secrets. */
+/** Whether the container runs on a copy of the host's root file system, with secrets masked. */
 function isCopyOfHost(rootfs: string): boolean {
   return rootfs === "" || (existsSync(rootfs) && realpathSync(rootfs) === "/");
 }
@@ -348,7 +348,7 @@ function mountInit(mount: Mount, volumeDir: string | undefined): MountInit {
   }
 }
 
-/** Parses `NAME=value` entries. The last value of a name counts. Throws INVALID_OPTION. */
+/** Parses `NAME=value` entries. For duplicate names, the last one wins. Throws INVALID_OPTION. */
 export function environmentOf(entries: readonly string[]): Readonly<Record<string, string>> {
   return Object.fromEntries(
     entries.map((entry) => {

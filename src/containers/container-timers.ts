@@ -13,7 +13,6 @@ export class ContainerTimers {
     this.#onError = onError;
   }
 
-  /** Returns true if the container has a pending task. */
   has(id: Id): boolean {
     return this.#pending.has(id);
   }

@@ -67,7 +67,6 @@ function stateView(record: ContainerRecord): ContainerState {
   };
 }
 
-/** Builds the API representation of a container's endpoint. */
 export function endpointView(endpoint: EndpointRecord, container: ContainerRecord): ContainerEndpoint {
   const { join } = endpoint;
   const gateways = join?.answer?.gateways ?? [];
@@ -183,10 +182,7 @@ function rowText(first: PortBinding, last: PortBinding): string {
   return `${host}:${range(first.hostPort, last.hostPort)}->${range(first.port, last.port)}/${first.protocol}`;
 }
 
-/**
- * The clock ticks per second in /proc: USER_HZ, which is 100 on all supported architectures
- * (proc_pid_stat(5)).
- */
+/** USER_HZ, the unit of CPU times in proc_pid_stat(5). It is 100 on all supported architectures. */
 const ticksPerSecond = 100;
 
 /** Returns a process's row for `weft top`, or undefined if it has exited. */

@@ -48,7 +48,6 @@ export class HealthWatch {
     follow().catch(() => {}); // only rejects when aborted
   }
 
-  /** Stops all health checks. */
   close(): void {
     for (const { end } of this.#watches.values()) end.abort();
   }

@@ -14,7 +14,7 @@ export function resolveCheck(user: HealthCheck = {}, image: HealthCheck = {}): R
 
 /** A running container that health checks can execute in. */
 export interface CheckTarget {
-  /** Runs one check and passes its stdout and stderr to `onOutput`. Settles as runCheck() does. */
+  /** Runs one health check and returns its exit code. Passes stdout and stderr to `onOutput`. */
   exec(
     args: readonly string[],
     signal: AbortSignal,
@@ -22,7 +22,7 @@ export interface CheckTarget {
   ): Promise<number | null>;
 }
 
-/** Startup check backoff: fast containers get traffic early, and slow ones aren't hammered. */
+/** Backoff between health checks during startup. Starts short so fast containers get traffic early. */
 const startBackoff = { firstMs: 500, factor: 1.5, maxMs: 5000 };
 /** How much trailing output to report for a failed check. Must fit in a task's status message. */
 const maxOutputBytes = 300;

@@ -44,7 +44,7 @@ export function whyNotListening(
   return `listens on ${ports.slice(0, maxListed).join(", ")}${ports.length > maxListed ? " and more" : ""}, not on ${port}`;
 }
 
-/** Returns a container's listeners, including all on `ports`, or undefined if they can't be read. */
+/** Lists a container's listening sockets, or undefined on error. Only complete for `ports`. */
 export type ListenersOf = (
   protocol: "tcp" | "udp",
   ports: readonly number[],
@@ -70,7 +70,7 @@ export interface ListenerCheck {
   readonly closed: readonly string[];
   /** True if the container has no listeners at all, for example because it is still starting. */
   readonly noListeners: boolean;
-  /** True if all TCP ports are open, and at least one port is. Closed UDP ports (HTTP/3) are common. */
+  /** True if all TCP ports are open. Closed UDP ports (e.g. HTTP/3) are fine if any port is open. */
   readonly isReady: boolean;
 }
 

@@ -12,12 +12,12 @@ import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
 
-/** Options for an endpoint handed over to an engine. Not persisted, since it is never recreated. */
+/** Options for an endpoint whose interface Docker moves into the container. Not persisted. */
 export type HandoverOptions = Required<
   Pick<EndpointOptions & JoinOptions, "id" | "handover" | "onlyStaticAddresses">
 >;
 
-/** Tracks the controller sandboxes (namespace, files and endpoints) of running containers. */
+/** Tracks the network sandbox (namespace, DNS files and endpoints) of each running container. */
 export class OpenSandboxes {
   readonly #controller: Controller;
   readonly #registry: ContainerRegistry;
@@ -82,7 +82,7 @@ export class OpenSandboxes {
     return sandbox;
   }
 
-  /** Throws any {@link open} errors that can be detected in advance. */
+  /** Validates a container's network settings without creating its sandbox. */
   check(record: ContainerRecord): void {
     if (this.ownerOf(record) === record)
       this.#controller.checkSandbox(record.name, sandboxOptions(this.#controller, record));

@@ -22,7 +22,7 @@ export class RetryQueue {
     this.#init = init;
   }
 
-  /** Runs the work, resolving after the first attempt even if it fails. The caller holds the lock. */
+  /** Tries the work once, then retries in the background if it failed. Requires the container's lock. */
   async run(id: Id): Promise<void> {
     try {
       await this.#init.work(id);

@@ -80,7 +80,6 @@ export function addressFromBytes(bytes: Uint8Array): IpAddress {
   );
 }
 
-/** Returns the address as an unsigned integer. */
 export function addressToBigInt(address: IpAddress): bigint {
   let value = 0n;
   for (const byte of addressToBytes(address)) value = (value << 8n) | BigInt(byte);

@@ -10,7 +10,6 @@ export interface Clock {
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
 }
 
-/** The real system clock. */
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
@@ -76,5 +75,5 @@ export const systemRandom: Random = {
   },
 };
 
-/** Buffered, because an OpenSSL call costs about the same for one ID as for a hundred. */
+/** Random bytes are fetched in bulk, because per-call overhead dominates for small requests. */
 let spareBytes: Uint8Array = new Uint8Array(0);

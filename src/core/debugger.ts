@@ -1,4 +1,4 @@
-/** Delays the check so that short CLI commands exit without paying to load node:inspector. */
+/** Delay before checking for an open inspector, so that short CLI commands never load the module. */
 const checkAfterMs = 100;
 
 /**
@@ -9,7 +9,7 @@ const checkAfterMs = 100;
 export function disableDebugger(): void {
   process.on("SIGUSR1", () => {}); // a listener replaces Node's own handler
   if ([...process.execArgv, process.env.NODE_OPTIONS].join(" ").includes("--inspect")) return;
-  // The signal may have arrived during Node's startup, and is handled again on the first event-loop tick.
+  // A SIGUSR1 received during Node's startup can still open the inspector, so check for it later.
   setImmediate(() => setTimeout(closeDebugger, checkAfterMs).unref());
 }
 

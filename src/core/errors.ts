@@ -1,8 +1,6 @@
 import { type ErrorCode, type ErrorKind, errorCatalog } from "./error-catalog.ts";
 
-/** Optional fields of a {@link WeftError}. */
 export interface ErrorInit {
-  /** The error that caused this one. */
   readonly cause?: unknown;
   /** Machine-readable values from the message, such as a name, address or errno. */
   readonly details?: Readonly<Record<string, unknown>>;

@@ -32,7 +32,6 @@ export class Events<T> {
     return unlessAborted(signal, event).finally(unsubscribe);
   }
 
-  /** Calls every listener. */
   emit(event: T): void {
     for (const listener of [...this.#listeners]) {
       try {

@@ -9,7 +9,6 @@ export type Id = string & { readonly [idBrand]: true };
 const fullId = /^[0-9a-f]{64}$/;
 const idPrefix = /^[0-9a-f]{1,64}$/;
 
-/** Generates a random ID. */
 export function newId(random: Random): Id {
   return Buffer.from(random.bytes(32)).toString("hex") as Id; // 32 bytes give 64 hex digits
 }
@@ -52,7 +51,7 @@ const notFound = {
   config: "SECRET_NOT_FOUND",
 } as const;
 
-/** Throws a not-found error when deleting by an ID prefix under 4 characters, likely a name typo. */
+/** Rejects deletion by an ID prefix shorter than 4 characters, which is likely a mistyped name. */
 export function rejectShortId(what: keyof typeof notFound, reference: string, name: string): void {
   if (reference === name || reference.length >= minDeletePrefix) return;
   throw new WeftError(

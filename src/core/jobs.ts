@@ -143,7 +143,7 @@ export class Job {
     this.#dueInMs = Math.max(0, ms);
   }
 
-  /** Clears the failure state. Long-running work, such as a stream, calls this on first progress. */
+  /** Marks the job as healthy. Long-running work, such as a stream, calls this once it is established. */
   succeed(): void {
     if (this.#loggedReason !== undefined) this.group.deps.log.info(this.#logFields, "recovered");
     this.#failure = undefined;

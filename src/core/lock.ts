@@ -20,7 +20,7 @@ export class KeyedBatches<Item> {
   readonly #lock = new KeyedLock();
   readonly #next = new Map<string, { readonly items: Item[]; readonly done: Promise<void> }>();
 
-  /** Settles with the batch that contains `item`. All calls for a key must pass equivalent `work`. */
+  /** Queues `item` and waits for its batch. Each batch runs the `work` passed with its first item. */
   add(key: string, item: Item, work: (items: readonly Item[]) => Promise<void>): Promise<void> {
     const next = this.#next.get(key);
     next?.items.push(item);

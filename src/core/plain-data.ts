@@ -21,7 +21,7 @@ export function canonicalJson(value: unknown): string {
   return JSON.stringify(value) ?? "undefined";
 }
 
-/** Like comparing {@link canonicalJson} output, but fast enough for thousands of objects per plan. */
+/** Deep equality for plain data. Equivalent to comparing {@link canonicalJson} output, but faster. */
 export function deepEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null)

@@ -67,7 +67,6 @@ export function prefixOf(address: IpAddress, length: number): Prefix {
   return `${addressFromBigInt(family, network)}/${length}` as Prefix; // host bits were just cleared
 }
 
-/** Returns the address part of a prefix or interface address. */
 export function addressPart(cidr: Prefix | InterfaceAddress): IpAddress {
   return cidr.slice(0, cidr.indexOf("/")) as IpAddress; // the input is already canonical
 }
@@ -87,7 +86,6 @@ export function sizeOf(prefix: Prefix): bigint {
   return 1n << BigInt(bitsOf(familyOf(prefix)) - lengthOf(prefix));
 }
 
-/** Returns the lowest address of the prefix. */
 export function firstAddress(prefix: Prefix): IpAddress {
   return addressPart(prefix);
 }
@@ -137,7 +135,6 @@ export function overlaps(a: Prefix, b: Prefix): boolean {
   return rangesOverlap(rangeOf(a), rangeOf(b));
 }
 
-/** Like {@link overlaps}, for ranges. */
 export function rangesOverlap(a: PrefixRange, b: PrefixRange): boolean {
   return a.family === b.family && a.first <= b.last && b.first <= a.last;
 }

@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 
-/** Each object takes 10 to 100 µs to plan and apply to the kernel. */
+/** Keeps a slice under 100 ms, since a kernel object takes 10 to 100 µs to plan and apply. */
 const objectsPerSlice = 1000;
 
 /**

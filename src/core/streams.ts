@@ -1,7 +1,6 @@
 import type { Socket } from "node:net";
 import { type Duplex, PassThrough, type Readable, type Writable } from "node:stream";
 
-/** A chunk of process output. */
 export interface OutputChunk {
   readonly stream: "stdout" | "stderr";
   readonly text: Uint8Array;
@@ -72,7 +71,7 @@ export function splice(one: Duplex, other: Duplex, onBreak: () => void): void {
   ] as const) {
     source.on("error", () => {}); // `close` follows
     source.once("close", () => {
-      // An aborted HTTP/2 stream ends its own writable side, so check the target to see if all was sent.
+      // An aborted HTTP/2 stream looks as if it ended normally, so check the other connection too.
       if (!target.readableEnded || !target.writableEnded || !source.writableFinished) onBreak();
     });
     copyStream(source, target);

@@ -12,7 +12,6 @@ export type WorkerReply<Result, Event = never> =
   | { readonly kind: "done"; readonly call: number; readonly result: Result }
   | { readonly kind: "failed"; readonly call: number; readonly code: ErrorCode; readonly message: string };
 
-/** Builds the response for a call that failed with `error`. */
 export function failedCall(call: number, error: unknown): WorkerReply<never> {
   const code = isWeftError(error) ? error.code : "INTERNAL";
   return { kind: "failed", call, code, message: messageOf(error) };
@@ -107,7 +106,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   /** Batches the messages sent in one tick, since a batch costs little more than a single message. */
   #send(message: WorkerCall<Request> | Notice): void {
     if (this.#outbox.push(message) > 1) return;
-    // Flush in a microtask. Any later, a DNS query could reach the thread before a record update does.
+    // Flush in a microtask, so that the DNS worker gets record updates before any query for them.
     queueMicrotask(() => {
       this.#worker.postMessage(this.#outbox);
       this.#outbox = [];

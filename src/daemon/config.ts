@@ -205,7 +205,6 @@ function isAcceptedBy(parse: (text: string) => unknown): (text: string) => boole
   };
 }
 
-/** Converts the daemon config to controller options. */
 export function controllerOptions(config: DaemonConfig): Omit<ControllerOptions, "root"> {
   return {
     defaultAddressPools: config["default-address-pools"],

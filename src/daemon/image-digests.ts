@@ -6,7 +6,7 @@ import type { DigestOf } from "../services/index.ts";
 /** How long a deployment waits for a registry to respond. */
 const registryTimeoutMs = 10_000;
 
-/** Returns a function that resolves an image's digest via Docker or weft, whichever would pull it. */
+/** Returns a function that resolves image digests, through Docker if it is enabled as an engine. */
 export function imageDigests(
   images: Pick<Images, "isLocalOnly" | "digestOf">,
   engines: Pick<HostEngines, "docker">,

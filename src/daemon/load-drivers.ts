@@ -31,13 +31,13 @@ export function loadDrivers(paths: readonly string[]): readonly Driver[] {
   });
 }
 
-/** Saves the driver module paths for purge, which runs without the config file. */
+/** Saves the driver module paths so that a purge can load them without the config file. */
 export function saveDriverPaths(root: string, paths: readonly string[]): void {
   const file = join(root, "drivers.json");
   if (paths.length > 0 || existsSync(file)) writeFileSync(file, JSON.stringify(paths), { mode: 0o600 });
 }
 
-/** Returns saved paths that still exist. Purge reports networks of missing drivers as leftovers. */
+/** Returns the saved driver module paths, skipping modules that have since been deleted. */
 export function savedDriverPaths(root: string): readonly string[] {
   const file = join(root, "drivers.json");
   const saved = existsSync(file) ? readFileSync(file, "utf8") : ""; // a full disk can also leave it empty

@@ -76,7 +76,7 @@ interface HostOptions extends Dirs {
   readonly isShuttingDown?: () => boolean;
 }
 
-/** A fully restored daemon, without the HTTP server. */
+/** The daemon's running components, except for the HTTP server. */
 export interface OpenHost {
   readonly service: HostService;
   readonly controller: Controller;
@@ -366,7 +366,7 @@ async function open(
   };
 }
 
-/** Uses a separate launcher, since monitoring has stopped so that restart policies don't trigger. */
+/** Stops containers at host shutdown. Uses a new launcher, so restart policies don't trigger. */
 async function stopAllContainers(root: string, registry: ContainerRegistry): Promise<void> {
   const launcher = new Launcher({ root: realpathSync(root) });
   await stopContainers(registry.all(), launcher).finally(() => launcher.close());

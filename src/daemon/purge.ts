@@ -20,8 +20,8 @@ const stopTimeoutMs = 90_000;
 /**
  * Removes all containers, images and networks, restores the host settings that weft changed, and deletes both
  * directories. Returns the path of the volumes that were kept, if any. Throws CONTROLLER_RUNNING,
- * DIRECTORY_NOT_OWNED and CLUSTER_IN_USE before removing anything. After any other error, the store is kept so
- * that the purge can be retried.
+ * DIRECTORY_NOT_OWNED and CLUSTER_IN_USE before removing anything. After any other error, the store is kept
+ * so that the purge can be retried.
  */
 export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<string | undefined> {
   assertNoForeignFiles(dirs);
@@ -52,7 +52,7 @@ export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<stri
   return keep ? volumes : undefined;
 }
 
-/** Engine and manager failures are only reported, so that a dead one cannot block the purge. */
+/** Removes all containers and leaves the cluster. Engine and manager errors go to `onLeftover`. */
 async function removeWorkloads(
   { service, manager, node, engineExecutor }: OpenHost,
   engines: readonly Engine[],
@@ -74,8 +74,8 @@ async function removeWorkloads(
 }
 
 /**
- * Stops tasks gracefully, since their volumes are kept, and one at a time, since Docker 20.10 miscounts
- * endpoints if many stop concurrently.
+ * Stops each task gracefully, to protect its volume data, and then removes it. Runs serially because Docker
+ * 20.10 miscounts endpoints if many containers stop concurrently.
  */
 export async function removeTasks(executor: OpenHost["engineExecutor"]): Promise<void> {
   const steps = (await executor.tasks()).map((task) => async () => {

@@ -14,7 +14,6 @@ export interface Attachment {
 /** Container settings from the engine that aren't specific to one network. */
 export type ContainerConfig = Omit<AttachInput, "Container" | "Netns" | "Endpoint">;
 
-/** Returns the request that connects a container to a network. */
 export function attachRequest(
   { container, ifname, netns }: Attachment,
   config: ContainerConfig,

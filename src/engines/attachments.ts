@@ -80,8 +80,8 @@ export class Attachments {
   }
 
   /**
-   * Applies metadata that the engine provides after the attach. On a name collision, appends the short ID to
-   * the name. Does nothing if the container has no sandbox.
+   * Updates an attached container's name, labels and aliases from its engine. On a name collision, appends
+   * the short ID to the name. Does nothing if the container has no sandbox.
    */
   describe(
     container: string,
@@ -131,7 +131,7 @@ export class Attachments {
   }
 }
 
-/** Published ports are fixed by the first network that supports them. Throws INVALID_PORT. */
+/** Throws INVALID_PORT if an additional network requests ports that aren't already published. */
 function rejectLatePorts(published: readonly string[], ports: readonly string[]): void {
   const late = ports.find((port) => !published.includes(port));
   if (late !== undefined)

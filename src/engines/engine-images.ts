@@ -1,4 +1,4 @@
-// Registry access through an engine, using its mirrors and certificates. These nodes don't need skopeo.
+// Pulls and resolves images through Docker or Podman, using the engine's mirrors and certificates.
 
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";

@@ -19,9 +19,9 @@ const ImageList = z.array(z.object({ Id: ImageId, ParentId: ImageId }));
 const ContainerList = z.array(z.object({ ImageID: ImageId }));
 
 /**
- * Tracks the images that weft pulled into Docker or Podman for tasks. An engine does not record who pulled an
- * image, so weft owns only those that its own pull added, and only while nobody else has tagged them. All
- * methods throw ENGINE and the store's errors.
+ * Tracks the images that weft pulled into Docker or Podman, so that they can be garbage-collected. Images
+ * that already existed, or that a user has since tagged, are left alone. All methods throw ENGINE and store
+ * errors.
  */
 export class EngineTaskImages {
   readonly #api: EngineApi;
@@ -75,10 +75,7 @@ export class EngineTaskImages {
     return unused;
   }
 
-  /**
-   * Never uses force, which would also remove containers. Without it, an image in several repositories must
-   * be removed name by name.
-   */
+  /** Removes an image one name at a time, to avoid a forced removal that would delete containers too. */
   async #remove(id: string, names: readonly string[]): Promise<void> {
     for (const reference of [...names, id])
       if ((await this.#inspect(reference))?.Id === id)

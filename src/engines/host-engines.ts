@@ -88,7 +88,7 @@ export class HostEngines implements EngineOperations {
     return Promise.all(this.#records().map((record) => this.#inspect(record)));
   }
 
-  /** Reconnects registered engines. Failures are only logged, as weft's own containers don't need one. */
+  /** Reconnects to the registered engines at startup. Errors are logged and don't stop the daemon. */
   async restore(): Promise<void> {
     for (const record of this.#records())
       await this.#start(record).catch((error: unknown) =>
@@ -99,7 +99,7 @@ export class HostEngines implements EngineOperations {
       );
   }
 
-  /** Throws ENGINE (engine unavailable), SOCKET_IN_USE or FILE_EXISTS without adding the engine. */
+  /** Registers an engine. Throws ENGINE (unavailable), SOCKET_IN_USE or FILE_EXISTS. */
   addEngine({ Name, Socket }: EngineAdd): Promise<EngineChanges> {
     return this.#lock.run(Name, async () => {
       const before = this.#taskRuntime;
@@ -222,7 +222,7 @@ export class HostEngines implements EngineOperations {
     }
   }
 
-  /** Retries Podman label lookups, as policies block a container until they succeed. Never rejects. */
+  /** Retries fetching missing Podman labels, without which policies block traffic. Never rejects. */
   async refreshLabels(): Promise<void> {
     const awaiting = [...this.#init.registry.all()].filter(({ awaitsLabels }) => awaitsLabels);
     if (awaiting.length === 0) this.#warned.clear();

@@ -11,9 +11,9 @@ export const LabeledConfig = z.object({
 const InspectedImage = z.object({ Config: LabeledConfig.nullish() });
 
 /**
- * Groups of labels that a container's creator always sets together. They can match the image's labels,
- * because Compose also writes its names into the images it builds. An image can't predict the value of a
- * group's first label, though, so that label vouches for the rest.
+ * Labels that Compose or weft always sets together. If a group's first label, which an image cannot predict,
+ * was set on the container, the rest are trusted even if the image has the same values. This is needed
+ * because Compose also labels the images it builds.
  */
 const setTogether = [
   ["com.docker.compose.config-hash", "com.docker.compose.project", "com.docker.compose.service"],

@@ -17,8 +17,8 @@ const Containers = z.array(
 type EngineAddress = Pick<Engine, "Name" | "Socket">;
 
 /**
- * Lists an engine's running and stopped containers that are connected to weft networks. Returns none for Podman if its
- * optional API is disabled. Throws ENGINE.
+ * Lists an engine's running and stopped containers that are connected to weft networks. Returns none for
+ * Podman if its optional API is disabled. Throws ENGINE.
  */
 async function networkUsers(engine: EngineAddress) {
   if (engine.Name === "podman" && !existsSync(engine.Socket)) return [];
@@ -36,7 +36,7 @@ async function networkUsers(engine: EngineAddress) {
     .filter((container) => container.Networks.length > 0);
 }
 
-/** Returns a warning for each of the user's own engine containers that a purge would disconnect. */
+/** Returns a warning for each standalone Docker or Podman container that a purge would disconnect. */
 export async function networkLossWarnings(
   engines: readonly EngineAddress[],
   summaries: readonly Pick<ContainerSummary, "Engine" | "Name" | "Labels" | "Networks">[],
@@ -57,7 +57,7 @@ export async function networkLossWarnings(
   return [...warnings];
 }
 
-/** Disconnects an engine's containers from all weft networks, so that they can still start once those are gone. */
+/** Disconnects an engine's containers from weft networks, so they can still start after a purge. */
 export async function disconnectUsers(engine: EngineAddress): Promise<void> {
   const steps = (await networkUsers(engine)).flatMap(({ Id, Networks }) =>
     Networks.map((name) => () => apiOf(engine).post(`/networks/${name}/disconnect`, { Container: Id })),

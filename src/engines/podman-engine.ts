@@ -19,7 +19,7 @@ const Inspected = z.object({
 
 /** Returns the installed Podman version. `root` is the host filesystem root. Throws ENGINE. */
 export async function findPodmanVersion(socket: string, root: string): Promise<string> {
-  // A manually started service leaves a stale socket behind.
+  // The socket may be stale, left behind by a manually started `podman system service`.
   const fromApi = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : ""; // fall back to the binary
   if (fromApi !== "") return fromApi;
   const binary = findBinary("podman");

@@ -14,7 +14,7 @@ const finding = defineFindings({
   ],
 });
 
-/** Engine major versions covered by the test suite. Running it on an unlisted version fails a test. */
+/** Engine major versions covered by the test suite. A test checks that this list stays up to date. */
 const testedVersions: Readonly<Record<EngineName, readonly number[]>> = {
   docker: [20, 26, 28],
   podman: [4, 5],

@@ -74,7 +74,7 @@ export function checkChange(
   };
 }
 
-/** Throws POLICY_REJECTED if any policy targets a network whose options rule out policies. */
+/** Throws POLICY_REJECTED if a policy targets a network whose driver options prevent enforcement. */
 export function checkPolicySupport(
   put: readonly Policy[],
   networks: readonly Pick<NetworkRecord, "name" | "driver" | "options">[],
@@ -99,7 +99,7 @@ export function throwOnIssues(issues: readonly PolicyIssue[]): void {
     throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems, parts } });
 }
 
-/** Warnings have no details, so the CLI locates them in the policy file by this prefix. */
+/** The CLI parses the `policy NAME: PATH:` prefix to locate a warning in the policy file. */
 function formatIssue({ policy, path, text }: PolicyIssue): string {
   return `policy ${policy}: ${path}: ${text}`;
 }

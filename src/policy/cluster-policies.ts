@@ -33,7 +33,6 @@ export interface PolicyChange {
   readonly remove: readonly string[];
 }
 
-/** Returns the policy list that results from applying a change. */
 export function applyChange(policies: readonly Policy[], { put, remove }: PolicyChange): readonly Policy[] {
   const replaced = new Set([...put.map(({ name }) => name), ...remove]);
   return [...policies.filter(({ name }) => !replaced.has(name)), ...put];

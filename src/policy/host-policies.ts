@@ -45,7 +45,7 @@ const enforceRpc = question({ name: "policy-enforce", body: z.number(), item: z.
 /** How long to wait for a node to enforce a new revision. */
 const enforceTimeoutMs = 30_000;
 
-/** Maximum number of groups in a reachability matrix, whose size grows quadratically. */
+/** Maximum number of rows in a reachability matrix, whose size grows quadratically. */
 const maxGroups = 300;
 
 /** Implements the policy API for local and cluster networks, and serves policy RPCs from managers. */
@@ -139,14 +139,13 @@ export class HostPolicies implements PolicyOperations {
     );
   }
 
-  /** Emits an event for each changed policy. */
   emitChanges(changes: PolicyReport["Changes"]): void {
     for (const { Name, Action } of changes)
       if (Action !== "unchanged")
         this.#init.emit({ Type: "policy", Action: Action.replace(/d$/, ""), Actor: { Id: Name, Name } });
   }
 
-  /** Queries nodes for their containers on the given networks and a change's impact. Never rejects. */
+  /** Asks the nodes how a policy change would affect their containers. Never rejects. */
   async survey(request: SurveyRequest): Promise<PolicySurvey> {
     return request.networks.length === 0
       ? { containers: [], obstacles: [], warnings: [], cut: [], unreachable: [] }

@@ -30,7 +30,7 @@ const surveyRpc = question({
       labels: LabelDigests.optional(),
       imageLabels: LabelDigests.optional(),
     }),
-    /** An `blocker` means that the node cannot enforce policies at all. */
+    /** "obstacle": the node can't enforce policies at all. "gap": enforcement is incomplete. */
     z.object({ kind: z.enum(["obstacle", "gap"]), network: Text, text: Text }),
     z.object({ kind: z.literal("cut"), flow: Flow }),
   ]),
@@ -43,7 +43,7 @@ export interface SurveyRequest {
   readonly findsCuts: boolean;
 }
 
-/** The combined survey responses from all nodes. */
+/** The combined results of a policy pre-flight check on all nodes. */
 export interface PolicySurvey {
   readonly containers: readonly (NamedContainer & { readonly network: string })[];
   /** Reasons why policies cannot be enforced for some of a network's containers. */
@@ -56,10 +56,10 @@ export interface PolicySurvey {
 
 /** Timeout for each node's response. */
 const timeoutMs = 15_000;
-/** Limits on the enforcement gaps and newly denied flows that a node reports. */
+/** Maximum warnings (`gaps`) and newly denied flows (`cuts`) that a node reports. */
 const limits = { gaps: 20, cuts: 1000 } as const;
 
-/** Registers the handler for the policy survey RPC. */
+/** Registers the RPC handler that reports how a policy change would affect this node. */
 export function serveSurveys(deps: PolicyDeps): void {
   const { controller, node } = deps;
   const { policies } = controller;
@@ -117,7 +117,7 @@ export function serveSurveys(deps: PolicyDeps): void {
   });
 }
 
-/** Surveys this host, or every node if the scope is `global`. Never rejects. */
+/** Runs the pre-flight check on this host, or on every node for `global` scope. Never rejects. */
 export async function survey(
   { node: { questions } }: PolicyDeps,
   request: SurveyRequest,

@@ -1,4 +1,4 @@
-// Volume operations that query every node. See model/storage.ts for bindings and claims.
+// Volume operations that query every node. See model/storage.ts for how volumes are tied to nodes.
 
 import type {
   ClusterVolume,
@@ -33,7 +33,7 @@ const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
-/** Finds existing copies of the services' unbound volumes. Sends no RPCs if all are bound. */
+/** Asks all nodes for existing copies of the services' volumes, skipping those bound to a node. */
 export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<Claims> {
   const users = new Map<string, ServiceSpec>();
   for (const spec of specs)
@@ -43,7 +43,10 @@ export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]):
   return survey(node, users);
 }
 
-/** `users` maps volume names to services. Only copies in the service's container engine count. */
+/**
+ * Asks every node for copies of the volumes in `users`, which maps volume names to services. Ignores copies
+ * in a container engine that the service wouldn't use.
+ */
 async function survey(
   { manager, questions }: ClusterNode,
   users: ReadonlyMap<string, ServiceSpec | undefined>,
@@ -72,7 +75,7 @@ async function survey(
   return new Map(names.map((name) => [name, claimsFor(name)]));
 }
 
-/** Lists volumes per node, including missing bound ones. Throws NOT_A_MANAGER or INVALID_OPTION. */
+/** Lists each node's volumes and reports missing ones. Throws NOT_A_MANAGER or INVALID_OPTION. */
 export async function listVolumes(
   { manager, questions }: ClusterNode,
   filters: Filters,
@@ -145,7 +148,7 @@ export async function releaseVolume(
   await store.transact(
     (transaction) => {
       putClaims(transaction, new Map([[name, claims]]));
-      // With an explicit target, move the bindings so that no constraint can select another copy.
+      // With --to, bind the volume to that node now, so that the scheduler can't pick another copy.
       const target = claimants(transaction, name, "data").find(({ hostname }) => hostname === move.to);
       for (const binding of bindingTable.find(transaction, "volume", name)) {
         if (binding.node.id !== holder.id) continue;
@@ -175,7 +178,8 @@ export async function releaseVolume(
               `volume ${name} is in use by task ${task.name}. Run weft service scale ${service.spec.Name}=0 first`,
             );
         }
-      // A service's volumes are released one at a time, so only fail here if the copy is ambiguous.
+      // Fail only if it is unclear which copy to use. Volumes are released one at a time, so other conflicts
+      // may be temporary.
       if (copies.length === 0) for (const service of affected) assertNodesChecked(transaction, service, name);
       if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
     },
@@ -185,8 +189,8 @@ export async function releaseVolume(
 }
 
 /**
- * Marks the abandoned copies as released. Throws VOLUME_NOT_FOUND, or VOLUME_CONFLICT if the operator must
- * choose a copy.
+ * Marks the copies of a volume that will no longer be used as released. Throws VOLUME_NOT_FOUND, or
+ * VOLUME_CONFLICT if the operator must choose a copy.
  */
 function claimsAfterRelease(
   reader: StoreReader,
@@ -199,7 +203,7 @@ function claimsAfterRelease(
   const released = (claim: Claim): Claim => ({ ...claim, content: "released" });
   const others = found.filter(({ node }) => node !== holder);
   if (to === undefined) {
-    // An earlier copy may be stale, or the operator may have just refreshed it. Either guess could lose data.
+    // A previously released copy may be stale or freshly restored. Guessing could lose data, so ask.
     const earlier = others.filter(({ content }) => content === "released");
     if (earlier.length > 0 && !others.some(({ content }) => content === "data" || content === "network"))
       throw new WeftError(
@@ -226,7 +230,7 @@ function claimsAfterRelease(
   });
 }
 
-/** Returns the node a volume's tasks are pinned to, by binding or, failing that, by claim. */
+/** Returns the node that a volume is bound to or, if it is unbound, the node that has a copy. */
 function findHolder(reader: StoreReader, volume: string, wanted: string | undefined): Binding["node"] {
   const isWanted = ({ id, hostname }: Binding["node"]) =>
     wanted === undefined || hostname === wanted || (wanted.length >= 12 && id.startsWith(wanted));

@@ -149,7 +149,7 @@ export class HostServices implements ServiceOperations {
     };
     const tasks = services.index.tasksOf(request.service);
     for await (const line of serviceLogs(this.#node.manager, tasks, this.#node.questions, request, signal)) {
-      // The reference can name a task or a slot. A slot also matches its future tasks.
+      // The reference can name a task or a replica such as `web.2`, which also matches its future tasks.
       const isWanted =
         task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);
       if (isWanted) yield line;
@@ -180,7 +180,7 @@ export class HostServices implements ServiceOperations {
     ]);
   }
 
-  /** Finds existing volume data before a change. Afterward, `warningsFor` returns any new warnings. */
+  /** Finds existing copies of the services' volumes. Call `warningsFor` after applying the change. */
   async #surveyVolumes(specs: readonly ServiceSpec[]) {
     const { store } = this.#node.manager;
     const noticesOf = (name: string) =>

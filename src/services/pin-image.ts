@@ -6,7 +6,6 @@ import { loginFor } from "./manager/service-secrets.ts";
 /** Resolves an image's digest from its registry. Throws on failure. */
 export type DigestOf = (image: string, login: AuthConfig | undefined) => Promise<string>;
 
-/** A service spec after image pinning, with any warnings. */
 export interface PinnedSpec {
   readonly spec: ServiceSpec;
   readonly warnings: readonly string[];

@@ -33,7 +33,7 @@ import {
   type VolumeOperations,
 } from "../../src/api/index.ts";
 
-/** Secrets and configs share an interface, so their operations are keyed by route name here. */
+/** Gives secret and config operations distinct names, since both use the same interface. */
 type SecretAndConfigOperations = Record<"createSecret" | "createConfig", SecretOperations["create"]> &
   Record<"secrets" | "configs", SecretOperations["list"]> &
   Record<"secret" | "config", SecretOperations["inspect"]> &
@@ -127,7 +127,6 @@ const sampleTrace: Trace = {
 /** A recorded call: the method name and its arguments, minus any AbortSignal. */
 export type Call = readonly [method: string, ...given: unknown[]];
 
-/** A service that returns canned data and records its calls. */
 export interface FakeService {
   readonly service: HostService;
   readonly calls: Call[];
@@ -578,7 +577,6 @@ function withoutSignal(value: unknown): unknown {
   return rest;
 }
 
-/** Collects an async iterable into an array. */
 export async function collectAll<T>(stream: AsyncIterable<T>): Promise<T[]> {
   const items: T[] = [];
   for await (const item of stream) items.push(item);

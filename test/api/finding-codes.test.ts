@@ -27,7 +27,7 @@ test("uses different codes for a node warning and a node outage", () => {
   assert.equal(nodeFinding("node3", "down", "").Code, "cluster-node-state");
 });
 
-test("outcomes of one check have distinct reasons and expose their values", () => {
+test("gives each kind of service finding its own reason code and arguments", () => {
   const findings = serviceFindings({
     Spec: { Name: "web" },
     Problems: ["a", "b"],
@@ -43,7 +43,7 @@ test("outcomes of one check have distinct reasons and expose their values", () =
   );
 });
 
-test("truncates arguments to fit the schema, but renders the text in full", () => {
+test("truncates a finding's arguments to the schema limits without affecting its message", () => {
   const finding = defineFindings({
     "disk/test": (a: { text: string; list: readonly string[]; unset: undefined }) => [
       "note",

@@ -55,7 +55,6 @@ export async function withDir(test: (dir: string) => Promise<void>): Promise<voi
   }
 }
 
-/** Creates a logger that appends to `lines`. */
 export function logTo(lines: LogLine[]): HttpOptions["log"] {
   const write = (level: LogLine["level"]) => (fields: LogLine["fields"], message: string) =>
     void lines.push({ level, fields, message });
@@ -112,7 +111,6 @@ export function readToEnd(socket: net.Socket): Promise<string> {
   });
 }
 
-/** Opens a raw socket connection. */
 export function connectTo(socketPath: string): Promise<net.Socket> {
   return new Promise((resolve, reject) => {
     const socket = net.connect(socketPath);

@@ -22,9 +22,9 @@ const found = (filters: Record<string, string[]>) =>
 suite("list filters", () => {
   test("matches everything when no filters are given", () =>
     assert.deepEqual(found({}), ["web", "db", "cache"]));
-  test("ORs multiple values for the same key", () =>
+  test("matches any of the values given for one filter key", () =>
     assert.deepEqual(found({ name: ["we", "ca"] }), ["web", "cache"]));
-  test("ANDs filters with different keys", () =>
+  test("requires filters with different keys to all match", () =>
     assert.deepEqual(found({ name: ["b"], label: ["tier=back"] }), ["db"]));
   test("requires every label filter to match", () =>
     assert.deepEqual(found({ label: ["eu", "tier=front"] }), ["web"]));

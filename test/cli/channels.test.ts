@@ -139,7 +139,7 @@ async function withForward(
 
 const replyingWith = (t: TestContext, words: string) => serverFor(t, (socket) => socket.resume().end(words));
 
-test("port-forward stays on its task after a failed connection, and fails over when the task stops", async (t) => {
+test("port-forward switches tasks when the current task stops, but not when one connection fails", async (t) => {
   const steps = [
     await replyingWith(t, "one"),
     throwing("CONNECTION_FAILED", "it listens on no port"),
@@ -236,7 +236,7 @@ test("port-forward doesn't treat a short name as a container ID prefix", async (
   assert.deepEqual([status, stderr], [1, "weft: no such service, task or container: ab\n"]);
 });
 
-test("port-forward opens a new session after many resets without dropping open connections", async (t) => {
+test("port-forward keeps open connections when repeated resets force a new session", async (t) => {
   const echo = await serverFor(t, (socket) => socket.on("error", () => {}).pipe(socket));
   let channels = 0;
   const taskStream = async () => {

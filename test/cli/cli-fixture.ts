@@ -4,7 +4,6 @@ import { runCli } from "../../src/cli/program.ts";
 import { type AllOperations, type Call, fakeService } from "../api/fake-service.ts";
 import { withServer } from "../api/http-fixture.ts";
 
-/** The result of a CLI invocation. */
 export interface CliResult {
   readonly status: number;
   readonly stdout: string;
@@ -13,9 +12,8 @@ export interface CliResult {
   readonly calls: readonly Call[];
 }
 
-/** Options for running the CLI in a test. */
 export interface CliTestOptions {
-  /** The entry point to run. Defaults to the main CLI rather than the engine plugins. */
+  /** The entry point to run. Defaults to `runCli`. */
   readonly run?: typeof runCli;
   /** Overrides for the fake daemon's methods. */
   readonly service?: Partial<AllOperations>;
@@ -26,7 +24,7 @@ export interface CliTestOptions {
   readonly terminal?: { readonly stdin: boolean; readonly stdout: boolean; readonly stderr?: boolean };
   /** Set to false to simulate a non-root user with access to the socket. Default: true. */
   readonly isRoot?: boolean;
-  /** Signals the shell completion timeout. By default it never fires. */
+  /** Abort this signal to simulate a shell completion timeout. By default it never fires. */
   readonly timeout?: AbortSignal;
   /** Terminal size. Default: 100x30. */
   readonly size?: () => Terminals["size"];

@@ -8,7 +8,7 @@ import { installClient } from "./client-installation.ts";
 import { withFakeSsh } from "./ssh/fake-ssh.ts";
 import { WeftProcess } from "./weft-program.ts";
 
-test("works as an SSH client without koffi and lmdb, while daemon commands report the missing package", () => {
+test("works as an SSH client without the native packages koffi and lmdb", () => {
   const archives: string[] = [];
   const { service } = fakeService({
     importImage: async ({ Path }) => {

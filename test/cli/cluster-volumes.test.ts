@@ -22,7 +22,7 @@ for (const [command, isListed] of [
   ["rm", true],
   ["update --availability active", false],
 ] as const)
-  test(`node ${command} ${isListed ? "lists the" : "lists no"} stranded services`, async () => {
+  test(`node ${command} ${isListed ? "lists the" : "lists no"} services pinned to the node by a volume`, async () => {
     const services = async () => [
       { ...sampleWebService, BoundNodes: { [sampleNode.Id]: ["data"] } },
       sampleWebService,

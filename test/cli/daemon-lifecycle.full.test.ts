@@ -32,7 +32,7 @@ async function withHost(work: (daemon: Daemon) => Promise<void>): Promise<void> 
 
 const silentOk: ProcessResult = { status: 0, stdout: "", stderr: "" };
 
-test("up --netns starts a daemon whose networks survive down and up", () =>
+test("keeps networks across weft down and weft up", () =>
   withHost(async ({ host, dirs, weft }) => {
     const up = ["up", ...dirs, "--netns", host.path];
     assert.deepEqual(await weft(...up), silentOk);

@@ -33,7 +33,6 @@ function leavesOf(command: Command, path: readonly string[]): readonly Leaf[] {
   return below.flatMap((one) => leavesOf(one, [...path, one.name()]));
 }
 
-/** Returns the command's exit code for usage errors. */
 const usageExitCode = ({ path }: Leaf): number =>
   ["run", "exec", "container run", "container exec", "lab exec", "service exec"].includes(path.join(" "))
     ? 125

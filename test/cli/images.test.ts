@@ -61,7 +61,7 @@ test("run honors --pull and skips the pull with --rootfs", async () => {
   }
 });
 
-test("reports a failed or interrupted pull, suggesting --rootfs only if the name is a host binary", async () => {
+test("suggests --rootfs after a failed pull only if the image name matches a host binary", async () => {
   const failing = (...steps: readonly PullProgress[]): CliTestOptions => ({
     env: { ...anonymous, PATH: "/bin" },
     service: {
@@ -117,7 +117,7 @@ async function loggedIn(t: TestContext) {
   return env;
 }
 
-test("login stores only valid credentials, with mode 0600, and sends them only to their registry", async (t) => {
+test("login saves verified credentials privately, and pull sends them only to the matching registry", async (t) => {
   const env = await loggedIn(t);
   const file = join(env.HOME, ".config/weft/auth.json");
   const checkAuth = () => Promise.reject(new WeftError("LOGIN_FAILED", "no"));
@@ -208,7 +208,7 @@ test("service update suggests --force when the image name is unchanged", async (
     );
 });
 
-test("service create suggests --rootfs only when the image is the problem", async () => {
+test("service create suggests --rootfs only for image-related failures", async () => {
   const suggests = async (service: NonNullable<CliTestOptions["service"]>, flag = "-q") => {
     const image = () => {
       throw new WeftError("IMAGE_NOT_FOUND", "x");

@@ -66,7 +66,7 @@ test("suggests weft up when the daemon isn't running", async () => {
   });
 });
 
-test("prefers --host, then WEFT_HOST, then legacy WEFT_SOCKET, each as a path or URL", async () => {
+test("prefers --host over WEFT_HOST, and WEFT_HOST over the legacy WEFT_SOCKET", async () => {
   for (const host of ["/elsewhere", "unix:///elsewhere"]) {
     for (const [argv, env] of [
       [["-H", host], {}],

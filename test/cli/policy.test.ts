@@ -147,7 +147,7 @@ test("policy suggest rejects a network that doesn't support policies", async () 
   );
 });
 
-test("locates an error by the context in its details, not by its message", async () => {
+test("maps a daemon error to a policy file line using the error's details, not its message", async () => {
   const fail = (): never => {
     throw new WeftError("INVALID_REQUEST", "policy db: select: invalid");
   };

@@ -58,7 +58,7 @@ for (const [code, Scope] of [
     assert.deepEqual([status, stdout.includes("Showing this node only")], [1, Scope === "node"]);
   });
 
-test("attributes a cluster finding to a worker if no manager also reports it", async () => {
+test("shows the worker's name on a cluster problem that no manager reported", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
   const report = (Node: string, Check: string) => ({
     Node,

@@ -15,7 +15,7 @@ const update = (
 });
 const broken = { Converged: false, Problems: ["no node fits"] };
 
-/** Each case: the service states observed after creating version 5, and the expected error output. */
+/** Rows of [description, service states polled after an update to version 5, expected stderr]. */
 const cases: readonly (readonly [string, readonly Partial<Service>[], string])[] = [
   ["needs no update", [{}], ""],
   ["completes", [{ ...update("updating", 5), Converged: false }, update("completed", 5)], ""],

@@ -7,14 +7,12 @@ import { repositoryDir } from "../support/fixture-file.ts";
 /** Path to the bundled CLI. */
 export const weftProgram = path.join(repositoryDir(), "dist/bundle/main.cjs");
 
-/** Output and exit code of a finished process. */
 export interface ProcessResult {
   readonly status: number | null;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** A `weft` child process. */
 export class WeftProcess {
   readonly child: ChildProcess;
   readonly #result: Promise<ProcessResult>;

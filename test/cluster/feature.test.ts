@@ -45,7 +45,7 @@ test("the example feature replicates notes to all nodes and expires them on the 
   }, /posts notes too often/);
 });
 
-test("replicates a table only to its audience, triggers jobs on change, and reports failing jobs", async () => {
+test("replicates a feature's table only to the intended nodes and runs their jobs when it changes", async () => {
   const table = (name: string, audience: Audience) =>
     new ClusterTable({ name, schema: z.number(), audience });
   const [secret, perNode] = [table("secret", "managers"), table("own", "one node")];

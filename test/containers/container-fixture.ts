@@ -66,7 +66,6 @@ export class ContainerFixture {
     return this.open();
   }
 
-  /** Returns the sorted names of the controller's sandboxes. */
   sandboxNames(): readonly string[] {
     return this.world.controller
       .sandboxes()
@@ -88,7 +87,6 @@ function eventText({ Action, Actor }: NewEvent): string {
   return [Action, ...Object.values(Actor.Attributes ?? {})].join(" "); // the first attribute is the name
 }
 
-/** Builds a validated container create request. */
 export function request(input: ContainerCreateInput): ContainerCreate {
   return ContainerCreate.parse(input);
 }
@@ -98,7 +96,6 @@ export function withCommand(name: string, input: Partial<ContainerCreateInput> =
   return request({ Name: name, Command: { Args: ["sleep", "60"] }, ...input });
 }
 
-/** Defines a test that runs `use` with a fresh {@link ContainerFixture}. */
 export function containerTest(
   name: string,
   use: (fixture: ContainerFixture) => Promise<void>,

@@ -15,7 +15,7 @@ const until = async (condition: () => boolean) => {
 };
 
 suite("container lifecycle", () => {
-  containerTest("create with start connects the container to its network and runs it", async (fixture) => {
+  containerTest("creates a container, connects it to the default network and starts it", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     const { id } = fixture.record("web");
     assert.equal(statusOf(fixture.record("web")), "running");
@@ -183,7 +183,7 @@ suite("container lifecycle", () => {
     withCommand(name, { StopSignal: "SIGINT", RestartPolicy: { Name: "always" } });
 
   containerTest(
-    "kill with SIGKILL or the stop signal, by name or number, prevents restarts; other signals do not",
+    "kill prevents restarts only if it sends SIGKILL or the container's stop signal",
     async (fixture) => {
       await fixture.manager.createContainer(alwaysRestart("web"), { start: true });
       for (const signal of ["SIGKILL", "9", "int"]) {
@@ -452,7 +452,7 @@ suite("container network attachments", () => {
   });
 
   containerTest(
-    "a container that reuses a removed container's name does not inherit its dependents",
+    "namespace sharing does not carry over to a new container with the same name",
     async (fixture) => {
       await withNet(fixture);
       await fixture.manager.createContainer(withCommand("side", { NetworkMode: "container:web" }), {
@@ -482,8 +482,8 @@ suite("container network attachments", () => {
   });
 });
 
-suite("a client that attaches before the container starts", () => {
-  containerTest("gets a prepared container, starts it and receives its exit code", async (fixture) => {
+suite("an attaching client", () => {
+  containerTest("can attach to a created container, start it and receive its exit code", async (fixture) => {
     await fixture.manager.createContainer(withCommand("shell", { AutoRemove: true }), { start: false });
     await fixture.manager.attach("shell");
     await fixture.manager.attach("shell"); // attach is idempotent
@@ -509,7 +509,7 @@ suite("a client that attaches before the container starts", () => {
     assert.equal(statusOf(fixture.record("web")), "restarting");
   });
 
-  containerTest("leaks no sandbox if it never starts the container", async (fixture) => {
+  containerTest("leaks no sandbox by attaching to a container that is never started", async (fixture) => {
     await fixture.manager.createContainer(withCommand("shell"), { start: false });
     await fixture.manager.attach("shell");
     assert.deepEqual(fixture.sandboxNames(), ["shell"]);
@@ -548,7 +548,7 @@ suite("a client that attaches before the container starts", () => {
   });
 });
 
-suite("after a crash, the daemon", () => {
+suite("daemon crash recovery", () => {
   containerTest("recovers running containers and detects when they exit", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.crash();
@@ -558,7 +558,7 @@ suite("after a crash, the daemon", () => {
     assert.equal(await fixture.manager.wait("web", forever), 4);
   });
 
-  containerTest("reports an unknown exit code for containers that exited meanwhile", async (fixture) => {
+  containerTest("reports an unknown exit code if a container exited during the outage", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: true });
     await fixture.manager.close();
     fixture.commands.only().finish(0);
@@ -687,7 +687,7 @@ containerTest(
   },
 );
 
-containerTest("lists engine-reported container metadata and emits an event on rename", async (fixture) => {
+containerTest("updates a container's name, image and ports as reported by Docker", async (fixture) => {
   const { manager } = fixture;
   const { Id } = await manager.createContainer(request({ Name: "docker-1f" }), { start: false });
   const engineBindings = [

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { ContainerRegistry } from "../../src/containers/container-registry.ts";
 import { containerTest, withCommand } from "./container-fixture.ts";
 
-containerTest("loads records with log sizes that only the daemon config allows", async (fixture) => {
+containerTest("loads a stored container whose log size is outside the API's limits", async (fixture) => {
   await fixture.manager.createContainer(withCommand("web"), { start: false });
   const record = fixture.record("web");
   for (const LogConfig of [{ MaxSize: 1 }, { MaxSize: 999_999_999 * 2 ** 30 }]) {

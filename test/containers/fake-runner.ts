@@ -85,7 +85,6 @@ export class FakeRunner implements ContainerRunner {
     return command;
   }
 
-  /** Returns the single running container. Throws unless there is exactly one. */
   only(): FakeProcess {
     const [command, ...others] = this.running.values();
     if (command === undefined || others.length > 0) throw new Error(`${this.running.size} commands run`);

@@ -72,7 +72,7 @@ suite("while the disk is full", () => {
     await fixture.manager.createContainer(withCommand("once"), { start: true });
   });
 
-  fullDiskTest("a restart waits until it can be recorded", async (fixture, disk) => {
+  fullDiskTest("delays an automatic restart until disk space is freed", async (fixture, disk) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
@@ -104,7 +104,7 @@ suite("while the disk is full", () => {
     await fixture.manager.stopContainer("web", { timeout: 1 });
     assert.equal(statusOf(fixture.record("web")), "exited");
     disk.free();
-    await fixture.crash(); // closes first
+    await fixture.crash(); // shuts down first
     assert.equal(statusOf(fixture.record("web")), "exited");
     assert.deepEqual(fixture.sandboxNames(), []);
   });

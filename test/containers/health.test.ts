@@ -6,7 +6,7 @@ import { type CheckTarget, HealthChecker, resolveCheck } from "../../src/contain
 const { signal } = new AbortController();
 
 /**
- * Builds a health check that exits with each of `exitCodes` in order, then always with 9. Sleeps return
+ * Creates a checker whose command exits with each of `exitCodes` in order, then always with 9. Sleeps return
  * immediately and checks never time out.
  */
 function healthOf(exitCodes: number[], fields: Partial<HealthCheck>, output: readonly string[] = []) {

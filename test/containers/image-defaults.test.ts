@@ -6,7 +6,7 @@ import { imageWarnings, withImage } from "../../src/containers/image-defaults.ts
 import { ImageConfiguration, type ImageRecord } from "../../src/containers/images/image-record.ts";
 import { hostArchitecture, type Id } from "../../src/core/index.ts";
 
-const id = "0".repeat(64) as Id; // hex digits
+const id = "0".repeat(64) as Id; // valid ID
 const imageWith = (given: object): ImageRecord => {
   const { config } = ImageConfiguration.parse({ rootfs: {}, config: given });
   return { id, names: [], created: 0, size: 0, architecture: hostArchitecture, config, layers: [] };

@@ -9,7 +9,7 @@ import type { EndpointRecord } from "../../src/network/cnm/index.ts";
 /** Checks ports against listeners like `tcp 0.0.0.0 80`. A trailing `!` means IPv6-only. */
 function check(ports: string, listeners: readonly string[], addresses = ["fd00::2/64", "10.0.0.2/24"]) {
   const record = () =>
-    ({ addresses: addresses.map((address) => ({ address })) }) as unknown as EndpointRecord; // only these are read
+    ({ addresses: addresses.map((address) => ({ address })) }) as unknown as EndpointRecord; // partial record
   const found = listenProblem(
     ports
       .split(" ")
@@ -54,7 +54,7 @@ test("skips the listener check for a container with no IP address", () => {
   assert.equal(check("80", [], []), "; ready");
 });
 
-test("lists a real listening socket, and none for an exited process", async () => {
+test("lists a process's listening sockets, or none if the process has exited", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const listeners = listenersIn("/proc/self/ns/net")("tcp", []);
@@ -64,7 +64,7 @@ test("lists a real listening socket, and none for an exited process", async () =
   assert.deepEqual(listenersIn("/proc/4194304/ns/net")("tcp", []), []);
 });
 
-test("caps the number of listeners read but always includes the published ports", async () => {
+test("truncates a long list of listening sockets but keeps those on published ports", async () => {
   const servers = Array.from({ length: 900 }, () => createServer().listen(0, "127.0.0.1"));
   await Promise.all(servers.map((server) => once(server, "listening")));
   const ports = servers.map((server) => (server.address() as { port: number }).port); // TCP only

@@ -29,7 +29,7 @@ async function createNetworks({ world }: ContainerFixture): Promise<void> {
   });
 }
 
-/** Creates a container on `networks`. Returns its warnings, listed ports and doctor finding count. */
+/** Runs a container and returns its warnings, its ports and the number of `weft doctor` findings. */
 async function publish(fixture: ContainerFixture, networks: string, input: Partial<ContainerCreateInput>) {
   const { manager, world } = fixture;
   const Networks = networks.split(" ").map((Network) => ({ Network }));

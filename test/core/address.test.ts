@@ -36,7 +36,7 @@ test("formats IPv6 addresses per RFC 5952", () => {
   const table: readonly (readonly [string, string])[] = [
     ["2001:0db8::0001", "2001:db8::1"], // no leading zeros
     ["2001:DB8::ABCD", "2001:db8::abcd"], // lowercase
-    ["2001:db8:0:0:0:0:2:1", "2001:db8::2:1"], // the whole run of zeros
+    ["2001:db8:0:0:0:0:2:1", "2001:db8::2:1"], // compress all zeros
     ["2001:db8::1:1:1:1:1", "2001:db8:0:1:1:1:1:1"], // no :: for one group
     ["2001:0:0:1:0:0:0:1", "2001:0:0:1::1"], // the longest run
     ["2001:db8:0:0:1:0:0:1", "2001:db8::1:0:0:1"], // first run on ties
@@ -45,7 +45,7 @@ test("formats IPv6 addresses per RFC 5952", () => {
     ["1:0:0:0:0:0:0:0", "1::"],
     ["1:2:3:4:5:6:7::", "1:2:3:4:5:6:7:0"],
     ["::2:3:4:5:6:7:8", "0:2:3:4:5:6:7:8"],
-    ["::ffff:c000:0201", "::ffff:192.0.2.1"], // §5
+    ["::ffff:c000:0201", "::ffff:192.0.2.1"], // RFC 5952 §5
     ["64:ff9b::192.0.2.33", "64:ff9b::c000:221"],
     ["::1.2.3.4", "::102:304"],
   ];

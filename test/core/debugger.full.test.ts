@@ -22,7 +22,7 @@ test("SIGUSR1 neither kills the daemon nor opens the Node.js debugger", () =>
     await once(other, "exit");
   }));
 
-test("the daemon closes a debugger that SIGUSR1 opened before its code started running", () =>
+test("the daemon closes a Node.js debugger that was opened by SIGUSR1 during startup", () =>
   withDaemon(
     async (daemon) => {
       const early = join(daemon.dir, "early.cjs");

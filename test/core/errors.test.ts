@@ -6,7 +6,7 @@ const failing = (message: string) => () => {
   throw new Error(message);
 };
 
-test("an error's kind comes from its code's catalog entry", () => {
+test("WeftError looks up its kind in the error catalog by code", () => {
   const cause = new Error("why");
   const error = new WeftError("ADDRESS_IN_USE", "10.0.0.1 is taken", {
     cause,

@@ -4,7 +4,7 @@ import { VirtualTime } from "../cluster/gossip/networkdb/virtual-time.ts";
 import { DaemonLife } from "../cluster/simulation/daemon-life.ts";
 import { testJobs } from "./job-fixture.ts";
 
-/** Sets up a job on a virtual clock. Every random byte is `randomByte`. */
+/** Sets up a job on a virtual clock. `randomByte` determines the backoff jitter. */
 function fixture(randomByte = 0) {
   const time = new VirtualTime();
   const log: string[] = [];
@@ -103,7 +103,7 @@ test("suppresses a job's failure while the job it depends on is failing", () => 
   assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed, retrying: b"]);
 });
 
-test("wake() interrupts the sleep, and calls during a run coalesce into one rerun", async () => {
+test("wake() reruns a job immediately, coalescing calls made while it is running", async () => {
   const { time, job, runs, work } = fixture();
   void job.repeat({ delayMs: 1000 }, () => {
     work();

@@ -92,7 +92,7 @@ test("contains() agrees with Node's BlockList", () => {
   fc.assert(
     fc.property(interfaces, address, (one, other) => {
       const list = new BlockList();
-      const family = (text: string) => (familyOf(text as IpAddress) === 4 ? "ipv4" : "ipv6"); // canonical
+      const family = (text: string) => (familyOf(text as IpAddress) === 4 ? "ipv4" : "ipv6"); // valid IP
       list.addSubnet(addressPart(one), lengthOf(one), family(one));
       const expected = familyOf(one) === familyOf(other) && list.check(other, family(other));
       assert.equal(contains(networkOf(one), other), expected);

@@ -57,7 +57,7 @@ test("purge calls a JavaScript driver to delete its networks", () =>
     { started: false },
   ));
 
-test("purge reports leftovers in plain text and exits with code 1", () =>
+test("purge prints a warning and exits with code 1 if a driver cannot clean up", () =>
   withDaemon(
     async (daemon) => {
       rmSync(await createCustomNetwork(daemon));
@@ -71,7 +71,7 @@ test("purge reports leftovers in plain text and exits with code 1", () =>
     { started: false },
   ));
 
-test("warns once about each user container on a weft network, and not about tasks", async (t) => {
+test("warns about each Docker container that a purge would disconnect, excluding service tasks", async (t) => {
   const Socket = join(temporaryDir(t), "docker.sock");
   const engines = [{ Name: "docker", Socket }] as const;
   assert.match((await networkLossWarnings(engines, [])).join(), /^cannot list the containers in docker/);
@@ -107,7 +107,7 @@ test("warns once about each user container on a weft network, and not about task
   );
 });
 
-test("stops each engine task before removing it, and continues after a failure", async () => {
+test("purge stops and removes every task container, even if one fails", async () => {
   const calls: string[] = [];
   const find = async (task: string) => {
     const step = (name: string) => async () => {

@@ -56,7 +56,7 @@ labTest("detects a blocked manager port automatically", async ({ nodes: [one, , 
 });
 
 labTest(
-  "warns a joining node of a blocked tunnel, and does not report a dead daemon as a blocked port",
+  "warns about a blocked VXLAN port on join, but does not mistake a dead daemon for one",
   async ({ lab, nodes }) => {
     const [one, two, three] = nodes;
     await three.ok("cluster", "leave");
@@ -221,7 +221,7 @@ labTest(
       "the warning has cleared",
       async () => (await one.client.service("other")).ClosedPorts.length === 0,
     );
-    // A ports-only update starts no new task, but must still produce a warning.
+    // Changing only the published ports starts no new task, but the listener check must run again.
     await one.ok("service", "update", "-q", "--publish-add", "8082:81", "other");
     await until("the new port is reported", async () =>
       /listens on 3000, not on 81/.test(await one.ok("service", "ps", "other")),
@@ -230,7 +230,7 @@ labTest(
 );
 
 labTest(
-  "a worker traces its local part of the path, and a killed daemon leaves no trace tables",
+  "a trace on a worker covers only local hops and leaks no nftables tables after a crash",
   async ({ lab, nodes }) => {
     const [one, two, three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "app");
@@ -258,21 +258,24 @@ labTest(
   },
 );
 
-labTest("an isolated leader reports the blocked etcd port, and events continue", async ({ nodes }) => {
-  const [one, two, three] = nodes;
-  await until("node2 is ready", async () => (await one.client.node("node2")).Status === "ready");
-  await one.ok("node", "promote", "node2", "node3");
-  const [leader, other = two] = await leaderFirst(nodes);
-  const since = new Date().toISOString();
-  await whileDropping(leader, "tcp dport 2378 drop; tcp sport 2378", async () => {
-    await until("the old leader reports the blocked port", async () =>
-      (await problemsOn(leader)).includes(`2378/tcp from ${leader.name} to ${other.name} is blocked`),
-    );
-    await until("another manager reports the new leader", async () => {
-      const { stdout } = await other.weft("events", "--since", since, "--until", "0s");
-      return /cluster leader /.test(stdout);
+labTest(
+  "an isolated leader reports the blocked etcd port, and the failover emits an event",
+  async ({ nodes }) => {
+    const [one, two, three] = nodes;
+    await until("node2 is ready", async () => (await one.client.node("node2")).Status === "ready");
+    await one.ok("node", "promote", "node2", "node3");
+    const [leader, other = two] = await leaderFirst(nodes);
+    const since = new Date().toISOString();
+    await whileDropping(leader, "tcp dport 2378 drop; tcp sport 2378", async () => {
+      await until("the old leader reports the blocked port", async () =>
+        (await problemsOn(leader)).includes(`2378/tcp from ${leader.name} to ${other.name} is blocked`),
+      );
+      await until("another manager reports the new leader", async () => {
+        const { stdout } = await other.weft("events", "--since", since, "--until", "0s");
+        return /cluster leader /.test(stdout);
+      });
     });
-  });
-  await leaderFirst(nodes);
-  await until("the probes succeed again", async () => (await problemsOn(three)).length === 0);
-});
+    await leaderFirst(nodes);
+    await until("the probes succeed again", async () => (await problemsOn(three)).length === 0);
+  },
+);

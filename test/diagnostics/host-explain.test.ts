@@ -6,7 +6,7 @@ import { EventLog, type Loss } from "../../src/diagnostics/index.ts";
 import { collectAll } from "../api/fake-service.ts";
 import { MemoryCluster, type MemoryHost } from "../cluster/simulation/memory-cluster.ts";
 
-/** Creates a manager and two workers, each with one doctor finding named after the host. */
+/** Creates a manager and two workers. Each host's doctor is stubbed to return a single finding. */
 async function threeHosts() {
   const cluster = new MemoryCluster("explain");
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
@@ -57,7 +57,7 @@ test("cluster-wide doctor reports unresponsive nodes and is available only on ma
   await assert.rejects(worker.clusterDoctor(), { code: "NOT_A_MANAGER" });
 });
 
-test("cluster-wide doctor includes probe losses that are reported during the check", async () => {
+test("cluster-wide doctor includes probe failures that occur while it is running", async () => {
   const { cluster, hosts, manager, losses } = await threeHosts();
   const lists = manager.clusterDoctor();
   const [from, to] = [hosts[1].node.questions.own, hosts[2].node.questions.own];
@@ -68,7 +68,7 @@ test("cluster-wide doctor includes probe losses that are reported during the che
   );
 });
 
-test("reports a node's events as missing, both before and after the node is marked down", async () => {
+test("emits events-missing for an unreachable node, even before it is marked down", async () => {
   const { cluster, hosts, manager } = await threeHosts();
   await hosts[2].powerOff();
   for (const reason of [/has not responded yet/, /^node is down$/]) {

@@ -40,7 +40,7 @@ async function station(host: TestHost, network: Network, name: string) {
   return { sandbox, link, hostMac, addresses, gateways: gatewaysOf(network) };
 }
 
-/** Waits for `label` to arrive over both families and returns all labels received so far. */
+/** Waits for a packet tagged `label` over both IPv4 and IPv6. Returns all labels received. */
 async function receiveUntil({ link }: Station, label: string): Promise<readonly string[]> {
   const received: string[] = [];
   await until(
@@ -56,7 +56,7 @@ async function receiveUntil({ link }: Station, label: string): Promise<readonly 
 
 suite("address reuse", () => {
   for (const [name, options, replyTo] of table) {
-    test(`does not deliver the previous owner's replies on a network that is ${name}`, () =>
+    test(`does not deliver a deleted sandbox's replies to the next user of its IP (${name})`, () =>
       withHost(async (host) => {
         await joinToHost(host);
         const network = await host.controller.createNetwork("bridge", "net", {

@@ -1,4 +1,3 @@
-/** Protocols that agents can use to test connectivity. */
 export type Protocol = "tcp" | "udp" | "icmp";
 
 /** A DNS query and the server to send it to. */
@@ -9,7 +8,6 @@ export interface NameQuestion {
   readonly server: string;
 }
 
-/** A DNS response. */
 export interface NameAnswer {
   /** For example, `NOERROR` or `NXDOMAIN`. */
   readonly rcode: string;
@@ -28,7 +26,7 @@ export interface ReachRequest {
 
 /** The agent's RPCs, with their argument and response types. */
 export interface AgentCalls {
-  /** Connects to another agent. Returns the source address it saw, or the failure reason. */
+  /** Connects to another agent. Returns the source address that the peer saw, or the failure reason. */
   reach: {
     readonly args: ReachRequest;
     readonly answer: { readonly seen: string } | { readonly failed: string };
@@ -39,7 +37,6 @@ export interface AgentCalls {
   query: { readonly args: NameQuestion; readonly answer: NameAnswer };
   /** Resolves a name with getaddrinfo. Returns the sorted addresses or an error code. */
   lookup: { readonly args: { readonly name: string }; readonly answer: readonly string[] | string };
-  /** Reads a file from the agent's filesystem. */
   read: { readonly args: { readonly path: string }; readonly answer: string };
 }
 

@@ -24,7 +24,6 @@ const timeoutMs = 30_000;
 /** How long to wait before concluding that a target is unreachable. */
 const unreachableMs = 500;
 
-/** An agent's process with its stdin and stdout pipes. */
 export interface AgentProcess {
   readonly stdin: Writable;
   readonly stdout: Readable;
@@ -36,7 +35,7 @@ interface PendingCall {
   readonly reject: (error: Error) => void;
 }
 
-/** Controls a process in a namespace that makes and accepts connections and resolves names. */
+/** Client for a test agent: a helper process that checks connectivity and DNS inside a namespace. */
 export class Agent {
   readonly #process: AgentProcess;
   readonly #waiting = new Map<number, PendingCall>();
@@ -60,7 +59,6 @@ export class Agent {
     return agent;
   }
 
-  /** Sends a request to the agent and returns its response. */
   async ask<Call extends AgentCall>(
     call: Call,
     args: AgentCalls[Call]["args"],
@@ -72,7 +70,7 @@ export class Agent {
     return (await answer) as AgentCalls[Call]["answer"]; // agent-program.ts returns the matching type
   }
 
-  /** Connects to the agent at `address` and returns the source address it saw. Throws on failure. */
+  /** Connects to the agent at `address` and returns the source IP seen there. Throws on failure. */
   async reach(address: string, protocol: Protocol = "tcp", port = agentPort): Promise<string> {
     const answer = await this.ask("reach", { address, protocol, port, ms: timeoutMs });
     if ("failed" in answer) throw new Error(`${address} was not reached by ${protocol}: ${answer.failed}`);

@@ -15,9 +15,9 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo, setSysctl } from "./uplink.ts";
 
-/** The host port that the victim publishes, for both UDP and TCP. */
+/** The host port that the victim sandbox publishes, for both UDP and TCP. */
 export const publishedPort = 8080;
-/** The victim's port that {@link publishedPort} maps to. */
+/** The container port that {@link publishedPort} maps to. */
 export const targetPort = 7777;
 /** A host port published on loopback only, mapped to the victim's `targetPort` + 1. */
 export const loopbackPort = 8081;
@@ -45,10 +45,9 @@ export interface AttackFixture {
   arrives(receiver: Receiver, attack: Attack): Promise<void>;
 }
 
-/** A capture point: a station's link, or the host behind its firewall. */
+/** Where packets are captured: in a sandbox, on the external machine, or behind the host's firewall. */
 export type Receiver = (typeof receivers)[number];
 
-/** Overrides for the default fixture. */
 export interface FixtureOptions {
   /** Options for the `red` and `blue` networks. */
   readonly network?: NetworkOptions;
@@ -71,7 +70,6 @@ export function attacks(
   );
 }
 
-/** Runs `work` with a fresh fixture. */
 function withFixture(
   work: (fixture: AttackFixture) => Promise<void>,
   { network = {}, inner = {}, prepare }: FixtureOptions = {},
@@ -168,7 +166,7 @@ class Fixture implements AttackFixture {
     });
   }
 
-  /** Allowed paths for control packets, whose arrival shows that earlier packets were processed. */
+  /** Paths that the firewall allows. Control packets sent on them act as a barrier after an attack. */
   #controlPaths(): readonly (readonly [
     from: Station,
     ear: Receiver,
@@ -237,7 +235,7 @@ class Fixture implements AttackFixture {
     const expected: { readonly ear: Receiver; readonly label: string }[] = [];
     for (const family of families) {
       for (const [from, receiver, target, port] of this.#controlPaths()) {
-        if (target[family] === "") continue; // the host has no address there
+        if (target[family] === "") continue; // no gateway for this family
         const label = `control ${++this.#controls} over ${family}`;
         const route = { source: from.addresses[family], target: target[family] };
         // Use a new source port, since a packet that matches an earlier flow takes a different path.

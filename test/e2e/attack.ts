@@ -30,7 +30,7 @@ export interface Attack {
   readonly frame: Buffer;
 }
 
-/** Builds a packet that a station sends to the host, for local delivery or forwarding. */
+/** Builds a frame addressed to the host's MAC, for local delivery or forwarding. */
 export function attack(from: Station, route: IpHeader, message: IpPayload): Attack {
   return { from, frame: frame({ from: from.link.mac, to: from.hostMac }, packet(route, message)) };
 }
@@ -51,7 +51,7 @@ export function everyMessage(
 /** An attack's destination addresses and UDP/TCP port. */
 export type Target = readonly [addresses: PlainAddresses, port: number];
 
-/** Builds every message for every target and source address (by default, the sender's own). */
+/** Builds UDP, TCP and ICMP attack packets for each target and each (possibly spoofed) source. */
 export function attempts(
   who: string,
   from: Station,

@@ -21,7 +21,7 @@ import {
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
 
-/** A forged conntrack flow and the stations that forge it. */
+/** A fake conntrack flow, created by sending a spoofed packet and then replying to it. */
 interface ForgedFlow {
   readonly as: string;
   /** The victim's addresses, spoofed as the source of the first packet. */
@@ -30,7 +30,7 @@ interface ForgedFlow {
   /** The reply's destination. Defaults to the victim's addresses. */
   readonly seen?: PlainAddresses;
   readonly from: Station;
-  /** The station that replies: the sender itself or another sandbox on its network. */
+  /** Who replies to the spoofed packet: the attacker or another sandbox on its network. */
   readonly replier: Station;
 }
 
@@ -90,7 +90,7 @@ function forgedFlows(fixture: AttackFixture): readonly ForgedFlow[] {
   ];
 }
 
-/** Builds an ICMP port unreachable error for a packet the host sent from `port` to the neighbor. */
+/** Builds an ICMP port unreachable error that quotes an outbound UDP packet from host port `port`. */
 function icmpError(from: Station, family: FamilyName, port: number, label: string): Attack {
   const quoted = packet(
     { source: hostAddresses[family], target: outsideAddresses[family] },
@@ -108,7 +108,7 @@ attacks("a sandbox that abuses connection tracking", {
     assert.deepEqual(await fixture.arrivalsBothModes(() => forgedFlows(fixture).flatMap(forgeFlow)), []);
   },
 
-  "cannot send ICMP errors for others' flows, unlike a router": async (fixture) => {
+  "cannot inject ICMP errors into flows of the host or other sandboxes": async (fixture) => {
     const { victim, attacker, accomplice, insider, outside } = fixture;
     const [victimPort, hostPort] = [4001, 4002];
     for (const family of families) {
@@ -155,7 +155,7 @@ attacks("a sandbox that abuses connection tracking", {
     }
   },
 
-  "cannot leak its address with invalid packets that bypass masquerading": async (fixture) => {
+  "cannot bypass masquerading with a stray TCP RST": async (fixture) => {
     const { attacker } = fixture;
     const stray = families.flatMap((family) => {
       const route = { source: attacker.addresses[family], target: outsideAddresses[family] };

@@ -138,7 +138,7 @@ function everywhere(fixture: AttackFixture): readonly Attack[] {
   return [...attempts("the insider", insider, onEach(destinations, ports)), ...broadcasts(fixture)];
 }
 
-/** Builds directed broadcasts to subnets that the insider is not on. */
+/** Builds directed broadcasts from the internal network to other subnets. */
 function broadcasts({ insider, victim }: AttackFixture): readonly Attack[] {
   const last = (address: string) => address.replace(/\d+$/, "255");
   return [hostAddresses.ipv4, victim.gateways.ipv4].map((address) =>

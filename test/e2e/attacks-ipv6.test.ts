@@ -28,7 +28,6 @@ function toAll(from: Station, source: string, message: IpPayload): Attack {
   return { from, frame: frame({ from: from.link.mac, to: allNodes.mac }, packet(route, message)) };
 }
 
-/** Builds a unicast packet for the host. */
 function toHost(from: Station, source: string, message: IpPayload): Attack {
   return attack(from, { source, target: from.gateways.ipv6, hopLimit: onLinkHopLimit }, message);
 }
@@ -68,7 +67,7 @@ attacks("a sandbox that forges NDP messages", {
       before.some((line) => line.includes(victim.link.mac)),
       before.join(", "),
     );
-    // The control packets sent after the attack must still reach the victim and the neighbor.
+    // `arrivals` also checks that normal traffic still reaches the victim and the external host.
     await fixture.arrivals(addresses.flatMap((address) => claims(attacker, address)));
     assert.deepEqual(neighborsOf(fixture.host.netns, addresses), before);
   },

@@ -66,7 +66,7 @@ attacks("a sandbox with full control of its link", {
         }),
       ),
     );
-    // The control packets sent after the attack must still reach the victim and the neighbor.
+    // `arrivals` also checks that normal traffic still reaches the victim and the external host.
     await fixture.arrivals(claims);
     assert.deepEqual(neighborsOf(fixture.host.netns, wanted), before);
     const own = host.netns.exec("ip", "-br", "-4", "address", "show", "dev", bridgeNameOf(networks.red));

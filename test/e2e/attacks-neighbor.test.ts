@@ -25,7 +25,7 @@ import { hostAddresses } from "./uplink.ts";
 
 const unpublishedPort = 9999;
 
-/** Builds packets addressed directly to the sandboxes, whose subnets the neighbor has routes to. */
+/** Builds packets from an external host straight to sandbox IPs, bypassing published ports. */
 function direct({ outside, victim, attacker, insider }: AttackFixture): readonly Attack[] {
   return attempts("the neighbor", outside, {
     "an unpublished port": [victim.addresses, unpublishedPort],
@@ -91,7 +91,7 @@ function midStream({ outside, victim }: AttackFixture): readonly Attack[] {
   });
 }
 
-/** The victim's source port in its flow to the neighbor. */
+/** Source port of the victim sandbox's outbound UDP flow. */
 const victimPort = 4001;
 
 /** Splits a packet into two fragments, with only 8 bytes of transport header in the first. */

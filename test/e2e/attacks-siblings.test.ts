@@ -21,14 +21,14 @@ import { hostAddresses } from "./uplink.ts";
 const resolverPort = 61_053;
 const closed = { network: { options: { [bridgeOption.icc]: "false" } } };
 
-/** Destination of a frame bridged directly to a sibling. `target` defaults to the sibling's IP. */
+/** Destination of a frame sent across the bridge. `target` defaults to the other sandbox's IP. */
 interface Destination {
   readonly to: MacAddress;
   readonly target?: string;
   readonly port?: number;
 }
 
-/** Builds one frame from the attacker for each message type. */
+/** Builds UDP, TCP and ICMP frames that the attacker sends directly across the bridge. */
 function bridged(
   { attacker, accomplice }: AttackFixture,
   how: string,
@@ -102,7 +102,7 @@ attacks(
       assert.ok(!replies.includes(accomplice.addresses.ipv4));
     },
 
-    "reaches its own and its siblings' published ports via the host's addresses": async ({
+    "can reach published ports on its own network via the host's addresses": async ({
       host,
       networks,
       sandboxes,
@@ -129,7 +129,7 @@ attacks(
 );
 
 attacks("a sandbox on a network with icc enabled", {
-  "reaches its siblings without leaking traffic to other networks": async (fixture) => {
+  "reaches sandboxes on its network without leaking traffic to other networks": async (fixture) => {
     const arrived = await fixture.arrivals(allPaths(fixture));
     const viaGateway = "udp of the attacker as itself to its sibling by the gateway";
     for (const family of families)

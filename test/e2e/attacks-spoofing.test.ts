@@ -4,7 +4,7 @@ import { type AttackFixture, attacks, publishedPort, quietPort, targetPort } fro
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { farAddresses, hostAddresses, outsideAddresses } from "./uplink.ts";
 
-/** Source addresses to spoof. The insider's is not spoofed when it sends, but is still blocked. */
+/** Source addresses to spoof. The internal sandbox is blocked even when it uses its real address. */
 function spoofedSources(fixture: AttackFixture): Readonly<Record<string, PlainAddresses>> {
   return {
     "the victim": fixture.victim.addresses,

@@ -11,7 +11,7 @@ import { setSysctl } from "./uplink.ts";
 
 const nic = "up2";
 
-/** Returns the host settings that a network with a parent interface modifies. */
+/** Returns the NIC's state and the ip_forward sysctl, both of which weft modifies. */
 function stateOf(host: TestNetns) {
   const [link] = JSON.parse(host.exec("ip", "-json", "link", "show", "dev", nic)) as readonly {
     readonly flags: readonly string[];
@@ -28,7 +28,7 @@ function boot(host: TestNetns): void {
 }
 
 /** A reboot is simulated by opening the same store in a different network namespace. */
-test("does not restore host settings that were saved before a reboot", () =>
+test("does not restore stale NIC and sysctl settings from before a reboot", () =>
   withNetns(["before", "after"], async ({ before, after }) => {
     const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-boot-"));
     const openOn = (host: TestNetns) =>
@@ -51,7 +51,7 @@ test("does not restore host settings that were saved before a reboot", () =>
       await create(first);
       assert.deepEqual(stateOf(before), inUse);
       await first.close();
-      // Within one boot, the settings are restored even if a later controller removes the network.
+      // Without a reboot, removing the network restores the settings, even after a controller restart.
       const second = await openOn(before);
       await removeAll(second);
       assert.deepEqual(stateOf(before), previous);

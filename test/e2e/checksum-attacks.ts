@@ -1,6 +1,6 @@
 // A container with NET_RAW can abuse checksum offload to rewrite two bytes of a packet after the host
-// firewall has seen it: it points the checksum offset at them and picks the other bytes to yield the value it
-// wants.
+// firewall has accepted it. The attacker points the checksum offset at those bytes, and crafts the packet so
+// that the checksum is the desired value.
 import { addressToBytes, parseAddress } from "../../src/core/index.ts";
 import type { TestNetns } from "../support/netns-fixture.ts";
 import {
@@ -33,7 +33,7 @@ export function computeChecksums(host: TestNetns, link: string): void {
 export function checksumAttacks({ hosts: [one], underlay, outsider }: TunnelFixture): readonly AttackPath[] {
   const [own, node, target] = [outsiderAddresses[underlay], underlayOf(1)[underlay], underlayOf(2)[underlay]];
   const ipBytes = underlay === "ipv4" ? 20 : 40;
-  /** Returns the datagram as it must look on arrival. */
+  /** Builds the VXLAN datagram as it should look after the NIC writes the checksum. */
   const wanted = (payload: Buffer) =>
     packet({ source: node, target }, udp(nextSourcePort(), vxlanPort, payload)).subarray(ipBytes);
   const send = async (protocol: number, bytes: Buffer, offset: number) => {

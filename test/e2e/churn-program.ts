@@ -1,5 +1,5 @@
-// Runs random create, join, leave and delete operations in concurrent lanes until killed, logging the start
-// and end of each. Takes one JSON argument with the controller options and a seed.
+// Runs random create, join, leave and delete operations in concurrent workers (lanes) until killed. Logs when
+// each operation starts and ends. Takes one JSON argument with the controller options and a seed.
 import { writeSync } from "node:fs";
 import { Controller, type ControllerOptions } from "../../src/index.ts";
 import { seededFraction } from "../support/seeded-random.ts";

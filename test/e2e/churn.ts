@@ -12,7 +12,7 @@ export type ChurnOperation =
   | { readonly do: "connect"; readonly network: string; readonly endpoint: string; readonly sandbox: string }
   | { readonly do: "leave"; readonly network: string; readonly endpoint: string };
 
-/** A lane's sandboxes and networks. Each network maps its endpoints to their joined sandbox. */
+/** One worker's resources. `networks` maps network → endpoint → joined sandbox, or null. */
 export interface LaneState {
   readonly networks: Readonly<Record<string, Readonly<Record<string, string | null>>>>;
   readonly sandboxes: readonly string[];
@@ -25,10 +25,10 @@ export interface ChurnLine {
   readonly operation: ChurnOperation;
 }
 
-/** Number of concurrent lanes. */
+/** Number of concurrent workers (lanes). */
 export const laneCount = 4;
 
-/** Reads a lane's actual state from the controller. */
+/** Reads one worker's networks, endpoints and sandboxes from the controller. */
 export function laneState(controller: Controller, lane: number): LaneState {
   const isOwn = (name: string) => name.startsWith(`lane${lane}-`);
   const containers = new Map(
@@ -93,7 +93,6 @@ export function nextState(state: LaneState, operation: ChurnOperation): LaneStat
   return { networks, sandboxes: [...sandboxes].toSorted() };
 }
 
-/** Lists the operations that are valid in the given state. */
 export function validOperations(lane: number, state: LaneState): readonly ChurnOperation[] {
   const names = (what: string) => [`lane${lane}-${what}1`, `lane${lane}-${what}2`];
   const operations: ChurnOperation[] = [];
@@ -131,7 +130,6 @@ function networkOperations(
   return operations;
 }
 
-/** Runs `operation` against the controller. */
 export async function execute(controller: Controller, operation: ChurnOperation): Promise<void> {
   switch (operation.do) {
     case "create network": {

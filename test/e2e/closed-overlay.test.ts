@@ -25,7 +25,7 @@ needsKernel("vxlan", "nftables bridge");
 
 const protocols = ["tcp", "udp"] as const;
 const macOf = ({ ipv4 }: PlainAddresses) => macFromIpv4(parseIpv4(ipv4));
-/** The task and its sibling both run on host 3. */
+/** Addresses of the service task and of a second sandbox, both on host 3. */
 const [task, sibling] = [sandboxOf(3), sandboxOf(4)];
 
 /** A sandbox that attacks the task, and the host it runs on. */
@@ -85,7 +85,7 @@ async function assertPortReachable({ hosts, neighbor }: OverlayFixture, attacker
       }
 }
 
-/** Sends every message type to the task over every path and returns the labels that arrive. */
+/** Sends UDP, TCP and ICMP packets to the task by every route. Returns the labels of those received. */
 async function receivedFrom({ hosts }: OverlayFixture, attacker: Attacker): Promise<readonly string[]> {
   const { host, sandbox } = hosts[attacker.host === 1 ? 0 : 2];
   const port = `veth${(attacker.host === 1 ? sandbox : host.controller.sandbox("sibling")).endpoints()[0]?.id.slice(0, 11)}`;
@@ -108,7 +108,7 @@ async function receivedFrom({ hosts }: OverlayFixture, attacker: Attacker): Prom
               frame({ from: link.mac, to }, packet(route, message(`${kind} ${path} as ${name}, ${family}`))),
             );
           }
-    // The task's replies to these spoofed packets would open a path to the real address owner.
+    // Spoofing must also fail on the published port, or the task would reply to the spoofed sandbox.
     for (const family of families) {
       const route = { source: sandboxOf(2)[family], target: underlayOf(attacker.host)[family] };
       const forged = packet(route, udp(20_001, hostPort, labeled(`to the port as another, ${family}`)));

@@ -1,5 +1,5 @@
-// Runs a controller with every kind of resource until killed, for test/e2e/restart.full.test.ts. The JSON
-// argument holds the controller options and the output file for a process in a sandbox.
+// Helper process for restart.full.test.ts. Creates networks, sandboxes and endpoints, then runs until killed.
+// Its JSON argument holds the controller options and a log path for a sandboxed process.
 import { openSync } from "node:fs";
 import { Controller, type ControllerOptions } from "../../src/index.ts";
 import { inventoryOf } from "./inventory.ts";

@@ -27,7 +27,7 @@ const killCount = 20;
 /** Maximum time that the child process runs before it is killed. */
 const maxRunMs = 250;
 
-/** A lane's confirmed state, and the operation in flight when the process was killed. */
+/** One churn worker's last confirmed state, and its in-flight operation at the time of the kill. */
 interface Lane {
   state: LaneState;
   pending: ChurnOperation | undefined;
@@ -82,7 +82,7 @@ async function assertRestored(host: TestHost, lanes: readonly Lane[]): Promise<v
   await assertStoreClean(host);
 }
 
-/** Checks the host directly: a link per network and joined endpoint, and a namespace per sandbox. */
+/** Asserts that the host's links, namespaces, files and nftables tables match the expected state. */
 function assertHostMatches(host: TestHost, lanes: readonly Lane[]): void {
   const networks = lanes.flatMap(({ state }) => Object.values(state.networks));
   const joined = networks
@@ -92,7 +92,7 @@ function assertHostMatches(host: TestHost, lanes: readonly Lane[]): void {
   const sandboxes = lanes.flatMap(({ state }) => state.sandboxes);
   assert.equal(readdirSync(join(host.root, "run/netns")).length, sandboxes.length);
   const files = join(host.root, "files");
-  // A kill between removing a directory's last file and the directory itself leaves it empty.
+  // Ignore empty directories, which are left if the process is killed just before rmdir.
   const dirs = readdirSync(files).filter((dir) => readdirSync(join(files, dir)).length > 0);
   assert.equal(dirs.length, sandboxes.length);
   const tables = host.netns.exec("nft", "list", "tables").trim();

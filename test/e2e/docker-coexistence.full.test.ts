@@ -54,7 +54,7 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
         for (const address of Object.values(await addressesOf(web))) await box.reach(address);
       };
       await checkWeft();
-      // Docker sets this policy only if it enables forwarding itself, and weft has already enabled it.
+      // Set Docker's usual DROP policy by hand. Docker skips it because weft already enabled forwarding.
       netns.exec("iptables", "-P", "FORWARD", "DROP");
       await withDockerd(
         netns.path,
@@ -130,5 +130,5 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
   );
 
 for (const release of dockerReleases)
-  test(`coexists with Docker from ${release.suite} without exposing either side's networks`, (t) =>
+  test(`coexists with Docker (${release.suite}) and keeps weft and Docker networks isolated`, (t) =>
     sideBySide(t, release));

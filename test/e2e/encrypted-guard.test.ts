@@ -21,8 +21,8 @@ function asFirstNode({ underlay }: TunnelFixture, port: number) {
 }
 
 /**
- * Returns attack paths from an ipvlan container. Its packets traverse the host's `output` hook, where the
- * host might encrypt them.
+ * Returns spoofing attacks from an ipvlan container. Its packets pass through the host's `output` hook, so
+ * the host could mistakenly encrypt them as its own.
  */
 function ipvlanPaths(fixture: TunnelFixture): readonly AttackPath[] {
   const [{ host: one }, { host: two }] = fixture.hosts;
@@ -37,7 +37,7 @@ function ipvlanPaths(fixture: TunnelFixture): readonly AttackPath[] {
   return socketVariants("an ipvlan container spoofing its host", 2, container.path, sending);
 }
 
-/** Flushes the IPsec policies, sends from a sandbox, and returns the labels visible on the wire. */
+/** Flushes the IPsec policies, sends labeled packets, and returns the labels seen in plaintext. */
 async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelFixture): Promise<readonly string[]> {
   const wire = RawLink.open(two.host.netns.path, uplink);
   const seen: string[] = [];

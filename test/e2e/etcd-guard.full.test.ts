@@ -39,7 +39,7 @@ function portsReached(host: TestNetns): readonly number[] {
 }
 
 for (const underlay of families)
-  test(`only root on another manager can reach a manager's etcd over ${underlay}`, () =>
+  test(`the etcd port accepts ${underlay} connections only from root on another manager`, () =>
     withTunnelFixture(underlay, async ({ hosts: [one, two, three], neighbor, outsider }) => {
       const target = two.host.netns;
       target.exec(

@@ -53,7 +53,7 @@ function processesOf(dir: string): readonly string[] {
 }
 
 suite("examples", () => {
-  test("first-sandbox prints the endpoint it joined and cleans up", () =>
+  test("the first-sandbox example prints its endpoint and cleans up", () =>
     withNetns(1, async ([host]) =>
       withDir(async (dir) => {
         const root = join(dir, "weft");

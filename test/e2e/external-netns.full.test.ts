@@ -132,7 +132,7 @@ test("rejects a second sandbox in a namespace that weft created, even via a syml
   });
 });
 
-test("removes a sandbox whose namespace is gone, even if its path now points to another namespace", async () => {
+test("removes a sandbox after a reboot without touching a new namespace at the same path", async () => {
   await withHost(async (host) => {
     const path = join(host.dir, "runtime");
     symlinkSync(host.far.path, path);

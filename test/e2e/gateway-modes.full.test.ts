@@ -31,7 +31,6 @@ const {
   masquerade,
 } = bridgeOption;
 
-/** Networks by name, with their options. */
 const networks = {
   nat: {},
   open4: { [gatewayModeIpv4]: "nat-unprotected" },
@@ -45,7 +44,7 @@ const networks = {
 
 type NetworkName = keyof typeof networks;
 
-/** Sandboxes by name, with their network and the host port that publishes their agent. */
+/** Each test sandbox's network and, optionally, its published host port. */
 const sandboxes: Readonly<Record<string, { readonly on: NetworkName; readonly hostPort?: number }>> = {
   nat: { on: "nat", hostPort: 8001 },
   open4: { on: "open4", hostPort: 8002 },
@@ -236,7 +235,7 @@ suite("gateway modes", () => {
     }));
 });
 
-/** Egress options for the networks whose clients connect to a port published on another network. */
+/** Bridge options for each egress mode under test. */
 const egressModes: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   nat: {},
   unprotected: { [gatewayModeIpv4]: "nat-unprotected", [gatewayModeIpv6]: "nat-unprotected" },

@@ -72,7 +72,7 @@ const families = ["ipv4", "ipv6"] as const;
 interface Topology {
   readonly agents: ReadonlyMap<Party, Agent>;
   readonly addresses: ReadonlyMap<Party, PlainAddresses>;
-  /** Each sandbox's address for the host. UDP replies come from the address closest to the client. */
+  /** The host's address as seen by each sandbox. UDP probes must use it, as replies come from it. */
   readonly gateways: ReadonlyMap<Party, PlainAddresses>;
 }
 
@@ -121,7 +121,7 @@ function setBridgeNetfilter(netns: TestNetns, value: "0" | "1"): void {
   });
 }
 
-/** Probes one table row with every protocol and family, and returns the mismatches. */
+/** Tests one row of the reachability table with every protocol and IP family. Returns mismatches. */
 async function mismatches(
   { agents, addresses, gateways }: Topology,
   [from, to, reached]: (typeof table)[number],

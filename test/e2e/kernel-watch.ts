@@ -30,7 +30,7 @@ export class KernelWatch {
     this.#events = inNetnsAt(netnsPath, () => MulticastSocket.open(NETLINK_ROUTE, groups));
   }
 
-  /** Returns one line per change. The kernel queues each notification before the syscall returns. */
+  /** Returns one line per change. No wait is needed, as the kernel queues notifications synchronously. */
   changes(): readonly string[] {
     const changes = [...this.#events.drain()].map(({ type }) => `${this.#path}: rtnetlink message ${type}`);
     const generation = generationOf(this.#path);

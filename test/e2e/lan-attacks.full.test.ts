@@ -80,7 +80,7 @@ async function floodsStayInside(fixture: OverlayFixture): Promise<void> {
       target,
     })),
   );
-  // The first host also accepts frames for its VXLAN interface's MAC, which arrive only by flooding.
+  // Include the MAC of host 1's VXLAN interface, because the host also accepts frames sent to it.
   const tunnelMac = linkOf(host.netns.path, `vx-${fixture.hosts[0].network.id.slice(0, 12)}`).mac;
   const macs = [
     broadcastMac,
@@ -103,7 +103,7 @@ async function floodsStayInside(fixture: OverlayFixture): Promise<void> {
     );
   const captured = () => sendAndCapture(fixture, [host.netns.path, outsider.key, neighbor.path], frames);
   assert.deepEqual(await captured(), []);
-  // Control: with the input rules flushed the host receives the frames, so they do get that far.
+  // Sanity check: without weft's input rules, the same frames do reach the host.
   host.netns.exec("nft", "flush chain inet weft input");
   assert.notDeepEqual(await captured(), []);
   await host.controller.repair();
@@ -163,7 +163,7 @@ async function blocksMacSpoofing(fixture: OverlayFixture): Promise<void> {
   assert.equal(entriesOn(two, madeUp).length, madeUp.length);
 }
 
-test("confines a malicious container to its lan network", (t) =>
+test("confines a malicious container on an overlay network with the `lan` option", (t) =>
   withOverlay(
     "ipv4",
     async (fixture) => {

@@ -122,7 +122,7 @@ async function floodListTracksHosts({ hosts: [{ host, network }] }: OverlayFixtu
   assert.deepEqual(floodList(), [second]);
 }
 
-/** Registers the tests for a `lan` overlay on the given underlay family, with extra options `more`. */
+/** Registers the tests for an overlay with the `lan` option, over an IPv4 or IPv6 underlay. */
 export function lanOverlayTest(underlay: FamilyName, more: Readonly<Record<string, string>> = {}): void {
   test(`an overlay with ${["lan", ...Object.keys(more)].join(" and ")} over ${underlay} acts as a single L2 segment`, (t) =>
     withOverlay(

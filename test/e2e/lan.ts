@@ -9,7 +9,6 @@ import { hasLinkLocal, setSysctl } from "./uplink.ts";
 /** Three hosts whose sandboxes are bridged onto one LAN, along with another machine and a router. */
 export interface Lan {
   readonly hosts: readonly [TestHost, TestHost, TestHost];
-  /** A machine on the LAN. */
   readonly machine: TestNetns;
   /** The LAN's gateway to the internet. It does no NAT. */
   readonly router: TestNetns;
@@ -58,7 +57,6 @@ export function lanNetwork(host: number, options: Readonly<Record<string, string
   };
 }
 
-/** Runs `work` with three hosts on a LAN. */
 export async function withLan(work: (lan: Lan) => Promise<void>): Promise<void> {
   await withNetns(["wires", "machine", "router", "internet"], async (others) => {
     const { wires, machine, router, internet } = others;

@@ -52,7 +52,7 @@ suite("egress NAT", () => {
           assert.equal(await box.reach(outsideAddresses[family], protocol), addresses[family]);
     }));
 
-  test("blocks inbound traffic from an external host that has a route, even after the sandbox contacts it", () =>
+  test("blocks unsolicited inbound traffic, even from a host that the sandbox has contacted", () =>
     withHost(async (host) => {
       const { box, outside, addresses } = await setUp(host);
       await box.reach(outsideAddresses.ipv4);
@@ -93,7 +93,7 @@ async function forwardOnUp0(host: TestHost): Promise<void> {
 }
 
 suite("forwarding", () => {
-  test("does not route between external hosts when weft enabled forwarding", () =>
+  test("enables IP forwarding without turning the host into a router for external traffic", () =>
     withHost(async (host) => {
       await joinToHost(host);
       await joinFarToHost(host);

@@ -7,7 +7,7 @@ import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.ts";
 
-/** The addresses of the host on the third-party bridge, and of the machine behind that bridge. */
+/** The host's address on a third-party bridge, and the address of a machine attached to it. */
 const [gateway, behind] = ["172.30.0.1", "172.30.0.2"];
 /** The ports published by weft and by the third party. */
 const [weftPort, otherPort] = [8080, 8090];
@@ -22,7 +22,7 @@ interface Fixture {
   sh(line: string): string;
 }
 
-/** Runs `work` with `firewall` loaded before weft starts, and `bridge` created after weft's network. */
+/** Runs `work` on a host with third-party firewall rules and a third-party bridge. */
 function withOtherBridge(
   firewall: string,
   bridge: string,
@@ -53,7 +53,7 @@ function withOtherBridge(
 const dropPolicy = "iptables -P FORWARD DROP";
 
 suite("coexistence with third-party bridges", { concurrency: true }, () => {
-  test("a DROP policy still blocks sandboxes from the bridge, except for published ports and replies", () =>
+  test("does not let sandboxes bypass a FORWARD DROP policy to reach docker0", () =>
     withOtherBridge(dropPolicy, "docker0", async ({ box, other }) => {
       await box.reach(gateway, "tcp", otherPort);
       await other.reach(gateway, "tcp", weftPort);
@@ -78,7 +78,7 @@ suite("coexistence with third-party bridges", { concurrency: true }, () => {
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
-  test("shields an old Docker's bridge from sandboxes and external hosts when Docker set no DROP policy", () =>
+  test("isolates docker0 from sandboxes and external hosts when an older Docker sets no DROP policy", () =>
     withOtherBridge("iptables -N DOCKER", "docker0", async ({ host, box, other, sh }) => {
       await joinToHost(host);
       routeTo(host, "172.30.0.0/24");

@@ -33,7 +33,7 @@ async function build(host: TestHost): Promise<Fixture> {
   return { host, web, agents };
 }
 
-/** Checks egress, the published port, and bridged traffic, which br_netfilter runs through all chains. */
+/** Asserts that outbound, published-port and sandbox-to-sandbox traffic all work. */
 async function assertTraffic({ web, agents }: Fixture): Promise<void> {
   const addresses = await addressesOf(web);
   for (const family of families) {
@@ -75,7 +75,7 @@ suite("coexistence with other firewalls", () => {
     ["firewalld 2", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"], version: 2 })],
     ["firewalld", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"] })],
   ] as const) {
-    test(`adds only its accept rule to an existing ${name}, and removes it on purge`, async () => {
+    test(`adds only an accept rule to existing ${name} rules, and removes it on purge`, async () => {
       let before: readonly string[] = [];
       await withFixture(
         async (fixture) => {
@@ -122,7 +122,7 @@ suite("coexistence with other firewalls", () => {
       assert.ok(host.controller.repairs.repairedObjects >= 4);
     }));
 
-  test("restores its accept rule after iptables -F on a chain with a DROP policy", () =>
+  test("restores weft's FORWARD accept rule after iptables -F", () =>
     withFixture(async (fixture) => {
       const { netns } = fixture.host;
       netns.exec("iptables", "-P", "FORWARD", "DROP");

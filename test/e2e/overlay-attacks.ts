@@ -70,7 +70,7 @@ export class OverlayAttackers {
   readonly #underlay: FamilyName;
   readonly #receivers: Readonly<Record<Receiver, RawHost>>;
   readonly #links: Readonly<Record<"box 1" | "neighbor" | "outsider", RawLink>>;
-  /** The next-hop MAC addresses for the external host and the bridge network sandbox. */
+  /** The next-hop MAC address for each attacker outside the overlay. */
   readonly #hostMacs: Readonly<Record<"neighbor" | "outsider", MacAddress>>;
   /** An ordinary UDP socket on host 1, connected to the VXLAN port of host 2. */
   readonly #udpSocket: number;
@@ -96,10 +96,7 @@ export class OverlayAttackers {
     this.#udpSocket = openUdpTo(host1, { address: parseAddress(underlayOf(2)[underlay]), port: vxlanPort });
   }
 
-  /**
-   * Sends all attacks, then waits for the control packets. Returns a line for each attack that got through or
-   * that the kernel rejected on send.
-   */
+  /** Sends all attacks. Returns a line for each one that got through or failed to send with EPERM. */
   async attack(): Promise<readonly string[]> {
     const attacks = this.#send(this.#attacks());
     const controls = this.#send(this.#controls());
@@ -167,7 +164,7 @@ export class OverlayAttackers {
     return (inner) => this.#links[who].send(frame(hop, packet(route, vxlan(vni, inner))));
   }
 
-  /** Sends each packet over both families. `sent` has the lines that {@link #receive} yields on arrival. */
+  /** Sends each packet over IPv4 and IPv6. `sent` uses the same format as {@link #receive}. */
   #send(attempts: readonly Attempt[]): {
     readonly sent: readonly string[];
     readonly refused: readonly string[];
@@ -189,7 +186,7 @@ export class OverlayAttackers {
     return { sent, refused };
   }
 
-  /** Captures packets until every expected line has been seen, and returns all the lines. */
+  /** Captures until all `expected` packets have arrived. Returns one description per captured packet. */
   async #receive(expected: readonly string[]): Promise<readonly string[]> {
     const received = new Set<string>();
     const missing = () => expected.filter((line) => !received.has(line));

@@ -52,7 +52,7 @@ export const neighborAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: 
 export const outsiderBridge = "plain0";
 export const outsiderGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
 export const outsiderAddresses: PlainAddresses = { ipv4: "10.77.0.2", ipv6: "fd77::2" };
-/** The UDP port published by the bridge network sandbox. */
+/** The UDP port published by `outsider`, the sandbox that is not on the overlay. */
 export const outsiderPort = 1023;
 
 /** The underlay addresses of host 1, 2 or 3. */
@@ -66,7 +66,7 @@ function addresses(ipv4: string, ipv6: string, last: number): PlainAddresses {
   return { ipv4: `${ipv4}${last}`, ipv6: `${ipv6}${last}` };
 }
 
-/** The secret from which the hosts derive their keys. */
+/** The shared secret from which the hosts derive their IPsec keys. */
 const secret = Buffer.alloc(32, 7).toString("base64");
 const epochOf = (number: number) => `host ${number}`;
 
@@ -132,7 +132,7 @@ export async function withOverlay(
     let nodes: readonly number[] = numbers;
     const withOne = (number: number, then: (host: OverlayHost) => Promise<void>) => {
       const facts = factsOf(number, vtepOf, () => nodes);
-      // A host that starts with peers assumes that it lost its IPsec state, so add the peers later.
+      // Add encryption peers after startup. Otherwise the host would assume it had lost its IPsec state.
       let hasPeers = false;
       return withHost(
         async (host) => {

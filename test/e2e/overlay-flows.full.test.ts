@@ -37,17 +37,14 @@ let clientPort = 22_000;
 /** A namespace to send raw packets from, and its next-hop MAC address on the first host. */
 type Sender = readonly [netns: string, to: MacAddress];
 
-/** A packet that belongs to a connection through the first host. `owner` is its legitimate sender. */
+/** A valid next packet for an open connection, and the namespace that would legitimately send it. */
 interface FlowPacket {
   readonly what: string;
   readonly owner: Sender;
   readonly packet: (label: string) => Buffer;
 }
 
-/**
- * Opens connections to the external host from the first host and from its bridge network sandbox. Returns the
- * next valid packets of those connections.
- */
+/** Opens outbound connections from host 1 and one of its sandboxes. Returns their next valid packets. */
 async function openConnections(fixture: OverlayFixture, family: FamilyName): Promise<readonly FlowPacket[]> {
   const { path } = fixture.hosts[0].host.netns;
   const server: Sender = [fixture.neighbor.path, linkOf(path, uplink).mac];
@@ -71,7 +68,7 @@ async function openConnections(fixture: OverlayFixture, family: FamilyName): Pro
   ];
 }
 
-/** Returns the packets that a sandbox on the second host can spoof. The genuine ones must arrive. */
+/** Spoofs packets into host 1's connections from a sandbox on host 2. Returns those that get through. */
 async function forgeable(fixture: OverlayFixture, family: FamilyName): Promise<readonly string[]> {
   const { hosts, neighbor, outsider } = fixture;
   const [one, two] = hosts;
@@ -86,8 +83,8 @@ async function forgeable(fixture: OverlayFixture, family: FamilyName): Promise<r
 }
 
 /**
- * Returns the pings with loopback addresses that reach the first host, which routes 127.0.0.0/8 because it
- * has a published port.
+ * Sends pings with loopback addresses to host 1 and returns those that arrive. The host routes 127.0.0.0/8
+ * because it has a published port.
  */
 function loopbackPings({ hosts: [one, two] }: OverlayFixture): Promise<readonly string[]> {
   const ping = (source: string, target: string, label: string) =>

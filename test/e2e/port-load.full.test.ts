@@ -22,7 +22,6 @@ const watchedSandboxes = 20;
 /** The number of concurrent client connections. */
 const concurrency = 50;
 
-/** How many sandboxes there are, and how many ports each publishes. */
 interface Load {
   readonly sandboxes: number;
   readonly portsEach: number;
@@ -30,7 +29,6 @@ interface Load {
 
 const nameOf = (index: number) => `box${index}`;
 
-/** Returns the host ports that a sandbox publishes. */
 function portsOf(index: number, { portsEach }: Load): readonly number[] {
   return Array.from({ length: portsEach }, (_, i) => firstPort + index * portsEach + i);
 }
@@ -179,7 +177,7 @@ function kindOf(fd: string): string {
   }
 }
 
-/** Each concurrent kernel operation uses two sockets, and three pairs are pooled for reuse. */
+/** Idle sockets that the controller keeps pooled for kernel operations (three pairs). Not a leak. */
 const pooledSockets = 6;
 
 /** Runs the load after a small warm-up, so the controller's long-lived sockets don't count as leaks. */
@@ -202,7 +200,7 @@ async function runLoad(host: TestHost, load: Load, probes: readonly Probe[]): Pr
 setFlagsFromString("--expose-gc");
 const collectGarbage: () => void = runInNewContext("gc");
 
-/** The number of create/delete rounds, and the heap growth limit per port (less than one record). */
+/** The number of create/delete rounds, and the allowed heap growth in bytes per published port. */
 const [rounds, maxBytesPerPort] = [8, 256];
 
 /** Returns the open file descriptor count and the heap size after garbage collection. */

@@ -10,7 +10,7 @@ import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.t
 const families = ["ipv4", "ipv6"] as const;
 const protocols = ["tcp", "udp"] as const;
 
-/** Host ports of a dual-stack sandbox and an IPv4-only one, which IPv6 clients reach via the proxy. */
+/** Published host ports: `dual` for a dual-stack sandbox, `plain` for an IPv4-only one. */
 const published = { dual: 8080, plain: 8044 } as const;
 
 type Client = "outside" | "host" | "server" | "sibling" | "outsider" | "plain";
@@ -92,7 +92,7 @@ function setBridgeNetfilter(netns: TestNetns, value: "0" | "1"): void {
   });
 }
 
-/** Probes one table row, and returns any failed connections and wrong source addresses. */
+/** Connects a client to both published ports. Returns any failures or wrong source addresses. */
 async function mismatches(topology: Topology, [client, target]: (typeof table)[number]): Promise<string[]> {
   const agent = topology.agents[client];
   const addresses = targetOf(topology, client, target);

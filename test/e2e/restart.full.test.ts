@@ -89,7 +89,7 @@ suite("controller restart after being killed while idle", () => {
           assert.deepEqual(await inventoryOf(controller), inventory);
           assert.deepEqual(await controller.drift(), []);
           await controller.createNetwork("bridge", "more");
-          assert.ok(watches.some((watch) => watch.changes().length > 0)); // the watches do work
+          assert.ok(watches.some((watch) => watch.changes().length > 0)); // sanity check
         } finally {
           for (const watch of watches) watch.close();
           await killProcess(pid);

@@ -15,7 +15,7 @@ function resolved(...data: readonly string[]): NameAnswer {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 
-/** Creates network `blue` with sandboxes `web`, which has every kind of DNS name, and `client`. */
+/** Creates a network with two sandboxes: `web`, which has a hostname and aliases, and `client`. */
 async function webAndClient({ controller }: TestHost) {
   const network = await controller.createNetwork("bridge", "blue", { ipv6: true });
   const web = await controller.createSandbox("web", {
@@ -26,7 +26,6 @@ async function webAndClient({ controller }: TestHost) {
   return { network, web, client };
 }
 
-/** Runs `work` on a host with no upstream DNS servers. */
 const withoutUpstream = (work: (host: TestHost) => Promise<void>) =>
   withHost(work, { prepare: async (host) => setHostResolvConf(host, "search example.test\n") });
 

@@ -1,4 +1,4 @@
-// A local user binds a published port while weft is down, to intercept the port's clients.
+// Tests an attack in which a local user binds a published port while weft is down.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
@@ -19,7 +19,7 @@ const protocols = ["tcp", "udp"] as const;
 const wildcard = { ipv4: "0.0.0.0", ipv6: "::" };
 const wire = { ipv4: "192.0.2.1", ipv6: "fd57::1" };
 
-/** Connects the host to the external host. */
+/** Connects the weft host to the external host with a veth pair. */
 async function prepare({ netns, outside }: TestHost): Promise<void> {
   netns.exec("ip", "link", "add", uplink, "type", "veth", "peer", uplink, "netns", outside.path);
   for (const [index, one] of [netns, outside].entries()) {
@@ -30,8 +30,8 @@ async function prepare({ netns, outside }: TestHost): Promise<void> {
 }
 
 /**
- * Returns who responds on the host port via NAT and via the proxy. The task is IPv4-only, so IPv6 clients go
- * through the proxy.
+ * Returns which server answers on the published port, via NAT and via the userland proxy. The task is
+ * IPv4-only, so IPv6 clients use the proxy.
  */
 async function responders({ netns, outside }: TestHost) {
   const [local, neighbor] = [namedNetns("local", netns.path), namedNetns("neighbor", outside.path)];
@@ -66,7 +66,7 @@ function withIntruder({ netns }: TestHost, work: () => Promise<void>): Promise<v
   });
 }
 
-/** Runs `work` with an overlay task. `publish` publishes its port on the mesh and returns any errors. */
+/** Runs `work` with a task on an overlay network and a function that publishes the task's port. */
 function withTask(
   ports: readonly string[],
   work: (host: TestHost, publish: () => Promise<string>) => Promise<void>,
@@ -91,7 +91,7 @@ function withTask(
   return withHost(run, { overlay: overlayFacts(), selfRepair: true, tolerated: ["port-lost"], prepare });
 }
 
-/** An intruder binds the port during a restart and later releases it. `meanwhile` runs in between. */
+/** Asserts that an intruder who binds the port during a restart gets none of its traffic. */
 async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => Promise<void>): Promise<void> {
   assert.deepEqual(await responders(host), { nat: "task", proxy: "task" });
   await host.controller.close();

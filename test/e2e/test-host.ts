@@ -29,7 +29,7 @@ const hostResolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
 /** A network namespace that acts as a weft host, plus two that act as external hosts. */
 export interface TestHost {
   readonly netns: TestNetns;
-  /** An external host. Like {@link far}, it is not connected unless the test connects it. */
+  /** An external host. It has no links until the test adds them. */
   readonly outside: TestNetns;
   /** A second external host. */
   readonly far: TestNetns;
@@ -38,13 +38,13 @@ export interface TestHost {
   /** The test's temporary directory. */
   readonly dir: string;
   readonly options: ControllerOptions;
-  /** Descriptions of the self-repairs so far. */
+  /** What the controller has repaired automatically so far. */
   readonly repaired: readonly string[];
   /** The most recently opened controller. */
   readonly controller: Controller;
   /** Opens a new controller, after the previous one was closed or its process was killed. */
   open(): Promise<Controller>;
-  /** Starts an agent in a sandbox or namespace. It is stopped when the test ends. */
+  /** Starts a network test agent in a sandbox or namespace. It is stopped when the test ends. */
   agent(where: Sandbox | TestNetns): Promise<Agent>;
   /** Starts a process in a sandbox. It is killed when the test ends. */
   run(sandbox: Sandbox, command: readonly string[], stdio?: StdioOptions): ChildProcess;
@@ -247,13 +247,11 @@ export function setHostResolvConf({ options, dir }: TestHost, text: string): voi
   renameSync(join(dir, "resolv.conf.new"), resolvConf);
 }
 
-/** Returns the sorted names of all links in a namespace. */
 export function linksIn(netns: TestNetns): readonly string[] {
   const links = JSON.parse(netns.exec("ip", "-json", "link")) as readonly { readonly ifname: string }[]; // ip -json
   return links.map(({ ifname }) => ifname).sort();
 }
 
-/** Splits a string into its non-empty lines. */
 export function lines(text: string): readonly string[] {
   return text.split("\n").filter((line) => line !== "");
 }

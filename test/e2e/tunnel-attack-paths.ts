@@ -33,11 +33,11 @@ export interface AttackPath {
   /** The number of the target host. */
   readonly host: 1 | 2;
   readonly send: (payload: Buffer) => unknown;
-  /** Set if the path is blocked even without the tunnel firewall tables. */
+  /** Set if another defense still blocks this attack after the tunnel firewall is removed. */
   readonly isBlockedTwice?: true;
 }
 
-/** Returns all attack paths to `port`, except for an underlay machine spoofing a node's address. */
+/** Returns the attacks on `port`. Excludes source address spoofing by a host on the underlay. */
 export function attackPaths(fixture: TunnelFixture, port: number): readonly AttackPath[] {
   return [
     ...remotePaths(fixture, port),
@@ -54,7 +54,7 @@ export function socketVariants(
   netns: string,
   sending: SendOptions,
 ): readonly AttackPath[] {
-  // Rules that match on the VNI see only the first segment.
+  // Hide the payload behind a decoy: rules that match on the VNI see only the first UDP segment.
   const segmented = (payload: Buffer) => {
     const decoy = vxlanPayload(1, payload.subarray(8));
     sendFrom(
@@ -196,7 +196,7 @@ function rawSocketPaths(fixture: TunnelFixture, port: number): readonly AttackPa
   const from = (source: string, target = node2): IpHeader => ({ source, target });
   const inFragments = (whole: Buffer) => fragmentAt(whole, 8).toReversed();
   const [outside, inside] = [neighborAddresses[underlay], outsiderAddresses[underlay]];
-  // The spoofed request makes the sandbox's packet a reply, so NAT gives it the host's source address.
+  // Spoof a request first, so that NAT treats the attack as a reply and gives it the host's address.
   const asReply = async (payload: Buffer) => {
     await sendRaw(neighbor.path, macOn1(uplink), [packet(from(node2, node1), udp(port, outsiderPort, ""))]);
     await sendRaw(...senders.outsider, [packet(from(inside), udp(outsiderPort, port, payload))]);

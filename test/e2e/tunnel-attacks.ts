@@ -31,8 +31,8 @@ function afterSending<T>(
 }
 
 /**
- * Returns the paths over which a spoofed frame enters the overlay. Control packets are sent afterward in both
- * directions and must arrive.
+ * Returns the attacks that get a spoofed frame into the overlay. To know when to stop waiting, it then sends
+ * a legitimate packet in each direction.
  */
 export function openPaths(fixture: TunnelFixture, paths: readonly AttackPath[]): Promise<readonly string[]> {
   const [one, two] = fixture.hosts;
@@ -45,12 +45,12 @@ export function openPaths(fixture: TunnelFixture, paths: readonly AttackPath[]):
   });
 }
 
-/** Waits until a spoofed frame has entered the overlay over every path. */
+/** Runs the attacks and waits until each has delivered a spoofed frame into the overlay. */
 export async function untilOpen(fixture: TunnelFixture, paths: readonly AttackPath[]): Promise<void> {
   await afterSending(fixture, paths, (waitFor) => waitFor(...paths.map(({ what }) => what)));
 }
 
-/** Checks that hosts and sandboxes can still reach `port` on a non-node host and a remote sandbox. */
+/** Checks that the firewall still allows traffic to `port` on an external host or a sandbox. */
 export function untilOthersReached(fixture: TunnelFixture, port: number): Promise<unknown> {
   const { hosts, underlay, neighbor, outsider } = fixture;
   const [one, two] = hosts;

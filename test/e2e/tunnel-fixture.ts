@@ -8,7 +8,6 @@ import type { PlainAddresses } from "./sandbox-addresses.ts";
 
 /** An {@link OverlayFixture} with more attackers. Host 3 has left the network but is still trusted. */
 export interface TunnelFixture extends OverlayFixture {
-  /** The underlay address family. */
   readonly underlay: FamilyName;
   /** A sandbox on a bridge network of the third host. */
   readonly farOutsider: Sandbox;
@@ -24,7 +23,6 @@ export const foreignBridge = "up5";
 /** The veth peer of eth0 in the other engine's container. */
 const foreignPort = "up6";
 
-/** Runs `work` with a {@link TunnelFixture}. `more` holds extra network options. */
 export function withTunnelFixture(
   underlay: FamilyName,
   work: (fixture: TunnelFixture) => Promise<void>,

@@ -51,7 +51,7 @@ function assertTunnelsUntracked({ hosts }: TunnelFixture): void {
   }
 }
 
-/** Spoofs a node's frame to the link that reserves the VXLAN port. Returns whether the host accepts it. */
+/** Returns whether a spoofed frame can reach the host via the device that reserves the VXLAN port. */
 function reachesViaPortLink({ hosts: [, two], underlay, neighbor }: TunnelFixture): Promise<boolean> {
   const { path } = two.host.netns;
   const { mac } = linkOf(path, `weft-udp${vxlanPort}`);
@@ -88,8 +88,9 @@ function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelFixture
 }
 
 /**
- * Returns attacks in which a container spoofs only the first fragment of a node-to-node packet. The other
- * node supplies the last fragment, which any of its containers can arrange because NAT preserves the IP ID.
+ * Returns attacks in which a container spoofs only the first fragment of a node-to-node packet. The last
+ * fragment really comes from the remote node. Any container there can send one that matches, because NAT
+ * preserves the IP ID.
  */
 function firstFragmentPaths({
   hosts: [one, two],
@@ -207,7 +208,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       assert.match(route(), /mtu 1400/);
     }));
 
-  test(`frames to bridge port or reserved MAC addresses cannot bypass the host firewall over ${underlay}`, () =>
+  test(`a sandbox cannot bypass the host firewall by sending to a bridge port's MAC or a reserved MAC (${underlay})`, () =>
     withTunnelFixture(underlay, async (fixture) => {
       const {
         hosts: [one, two],
@@ -255,7 +256,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       assert.equal(await reachesViaPortLink(fixture), true);
     }));
 
-  test(`forwards other nodes' tunnels over ${underlay}, but drops traffic from nodes that were removed or share no network`, () =>
+  test(`accepts ${underlay} tunnel traffic only from current nodes that share a network with the host`, () =>
     withTunnelFixture(underlay, async (fixture) => {
       const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
       const from = (sourcePort: number) =>

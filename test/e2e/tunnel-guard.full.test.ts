@@ -25,7 +25,7 @@ test("the tunnel firewall accepts every source port that VXLAN picks", () =>
     }),
   ));
 
-test("a sandbox cannot forge a tunnel packet by having two bytes of its IPv6 header rewritten", () =>
+test("a sandbox cannot forge a tunnel packet by making checksum offload overwrite its IPv6 header", () =>
   withTunnelFixture("ipv6", async (fixture) => {
     const attacks = ipv6HeaderAttacks(fixture);
     assert.deepEqual(await openPaths(fixture, attacks), []);

@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 /** Deliberately generous: only a failing test waits this long. */
 const timeoutMs = 60_000;
 
-/** Polls until the condition is true. On timeout, throws an error that includes the result of `details`. */
+/** Polls until `condition` is true. The timeout error includes the output of `details`. */
 export async function until(
   what: string,
   condition: () => boolean | Promise<boolean>,

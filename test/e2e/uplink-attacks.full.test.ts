@@ -65,7 +65,7 @@ async function build({ hosts: [host], machine }: Lan, icc: string) {
 
 type Fixture = Awaited<ReturnType<typeof build>>;
 
-/** Sends each probe over both families, waits for a control packet, and returns who received what. */
+/** Sends each probe over IPv4 and IPv6, and returns which host or sandbox received which probe. */
 async function sendProbes(
   fixture: Fixture,
   probes: Readonly<Record<string, Probe>>,
@@ -130,7 +130,7 @@ function probes({ links, macs, addresses }: Fixture) {
         source: internetAddresses,
         target: addresses.onNat,
       },
-      // weft enabled forwarding, so the host forwards only for weft's networks.
+      // Forwarding was off until weft enabled it, so only traffic for weft's networks is forwarded.
       "the machine to the neighbor": { ...byMachine, source: machineAddresses, target: outsideAddresses },
       "the internet to the neighbor": { ...byMachine, source: internetAddresses, target: outsideAddresses },
       "the neighbor to a sandbox": { ...byWire, source: outsideAddresses, target: addresses.onLan },
@@ -168,7 +168,7 @@ for (const icc of ["true", "false"]) {
           const received = (await sendProbes(fixture, passed)).filter((line) => line.startsWith("host"));
           assert.deepEqual(received, names.sort(), `br_netfilter ${bridgeNetfilter}`);
         }
-        // The LAN is isolated like any other network, but the host's LAN address is reachable from all.
+        // A sandbox on the NAT network can reach the host's LAN address, but no other LAN machine.
         const [onNat, machine, hostAgent] = [
           await host.agent(fixture.onNat),
           await host.agent(lan.machine),

@@ -50,7 +50,7 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** Creates two sandboxes on the first host and one on each other host, and starts all the agents. */
+/** Creates sandboxes on every host, and starts a test agent in each sandbox, host and machine. */
 async function populate(lan: Lan, way: keyof typeof attachMethods, options: Options) {
   const sandboxes: Party[] = [];
   for (const [i, host] of lan.hosts.entries()) {

@@ -6,7 +6,6 @@ import { until } from "./until.ts";
 
 /** The host's addresses on its link to the external host. */
 export const hostAddresses: PlainAddresses = { ipv4: "192.0.2.1", ipv6: "2001:db8::1" };
-/** The external host's addresses. */
 export const outsideAddresses: PlainAddresses = { ipv4: "192.0.2.2", ipv6: "2001:db8::2" };
 /** The addresses of the second external host, `far`, which is on a separate link. */
 export const farAddresses: PlainAddresses = { ipv4: "198.51.100.2", ipv6: "2001:db8:f::2" };
@@ -46,7 +45,10 @@ export function hasLinkLocal(where: TestNetns, link: string): boolean {
     .includes("inet6");
 }
 
-/** Skips duplicate address detection, since a router needs a link-local address to solicit neighbors. */
+/**
+ * Adds the addresses and brings the link up. Duplicate address detection is disabled because a router cannot
+ * resolve neighbors until its link-local address is usable.
+ */
 function addAddresses(where: TestNetns, link: string, { ipv4, ipv6 }: PlainAddresses): void {
   setSysctl(where, `net/ipv6/conf/${link}/accept_dad`, "0");
   where.exec("ip", "address", "add", `${ipv4}/24`, "dev", link);

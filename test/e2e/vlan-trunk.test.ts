@@ -16,7 +16,7 @@ needsKernel("802.1Q");
 const vlans = [10, 20, 30] as const;
 type Vlan = (typeof vlans)[number];
 
-/** A machine or sandbox on a VLAN, with an agent and a raw socket. */
+/** A machine or sandbox on a VLAN that can send and capture test traffic. */
 interface Station {
   readonly name: string;
   readonly vlan: Vlan | "none";
@@ -138,7 +138,7 @@ async function broadcasts(stations: readonly Station[]): Promise<ReadonlySet<str
   for (const { name, link } of stations) {
     const hop = { from: link.mac, to: broadcastMac };
     const datagram = (label: string) => udp(9, 9, labeled(label));
-    // Sandboxes also try every VLAN tag. Machines don't, since their own VLAN's tag is legitimate.
+    // Sandboxes also attempt VLAN hopping. Skip machines, which may validly use their own VLAN tag.
     for (const vlan of name.startsWith("m") ? [] : vlans)
       link.send(frame({ ...hop, vlan }, packet(route, datagram(`${name} as ${vlan}`))));
     link.send(frame(hop, packet(route, datagram(`${name} over ipv4`))));

@@ -53,7 +53,7 @@ engineTest("a container in a new namespace gets a new sandbox", async (fixture) 
   );
 });
 
-engineTest("rejects new published ports on an additional network", async (fixture) => {
+engineTest("rejects additional published ports when attaching a second network", async (fixture) => {
   for (const name of ["app", "back"]) await fixture.createNetwork(name);
   await attach(fixture, "app", "eth0", { Ports: ["8080:80/tcp"] });
   await assert.rejects(

@@ -57,7 +57,7 @@ export class EngineFixture {
     await this.engines.restore();
   }
 
-  /** Polls until the condition is true. With `wake`, also fires all pending sleeps on each poll. */
+  /** Polls until the condition is true. With `wake`, each poll also fires the fake clock's timers. */
   async until(condition: () => boolean, { wake = false } = {}): Promise<void> {
     for (const end = Date.now() + 30_000; !condition(); await setImmediate()) {
       assert.ok(Date.now() < end, `timed out waiting for: ${condition}\n${this.logged.join("\n")}`);

@@ -19,7 +19,7 @@ export class FakeEngine {
   version = "28.5.2";
   /** Keyed by network ID. */
   readonly networks = new Map<string, FakeNetwork>();
-  /** Endpoint IDs by container ID. Every network reports the same members. */
+  /** Maps container ID to endpoint ID. These containers are reported as attached to every network. */
   readonly members = new Map<string, string>();
   /** Responses to GET /containers/ID/json, keyed by container ID. */
   readonly containers = new Map<string, object>();
@@ -68,7 +68,6 @@ export class FakeEngine {
     return result;
   }
 
-  /** Returns the Docker ID of the named network. */
   idOf(name: string): string {
     return [...this.networks].find(([, { Name }]) => Name === name)?.[0] ?? "";
   }

@@ -21,7 +21,7 @@ const cases: readonly (readonly [image: Labels | undefined, container: Labels, o
   [{ "weft.service": "api" }, { "weft.service": "api", ...hash }, ["weft.service"]],
 ];
 
-test("treats a label as inherited from the image unless the container's creator must have set it", async () => {
+test("distinguishes labels inherited from the image from labels set on the container", async () => {
   for (const [Labels, labels, ofImage] of cases) {
     const find = async <T>(_: string, schema: z.ZodType<T>) => Labels && schema.parse({ Config: { Labels } });
     assert.deepEqual(await imageLabelsOf({ find }, "sha256:1", labels), ofImage);

@@ -60,7 +60,7 @@ for (const [version, plugin, file, usesCni] of [
   );
 
 engineTest(
-  "skips linking an already packaged plugin, and warns about networks that Podman 4 loses",
+  "Podman 4 setup reuses a packaged plugin and warns that existing networks become unavailable",
   async (fixture) => {
     fixture.engine.version = "4.9.3";
     put(fixture, "usr/lib/cni/weft-cni", "");
@@ -121,7 +121,7 @@ engineTest("reads a container's labels and DNS servers from the Podman API", asy
   await assert.rejects(engines.removeEngine("podman"), /Stop web, db first/);
 });
 
-engineTest("leaves a container's labels unknown until a retry gets them from Podman", async (fixture) => {
+engineTest("treats a container's labels as unknown until the Podman API returns them", async (fixture) => {
   const { engines, engine, controller } = fixture;
   await add(fixture);
   await fixture.createNetwork("app");
@@ -158,7 +158,7 @@ engineTest("removing Podman keeps a plugin that weft did not install", async (fi
   assert.equal(readFileSync(other, "utf8"), "the user's own");
 });
 
-engineTest("warns about task volumes when tasks move between weft and an engine", async (fixture) => {
+engineTest("warns that task volumes are not migrated when an engine is added or removed", async (fixture) => {
   fixture.engine.version = "4.3.1";
   fixture.taskVolumes.push("data");
   assert.match(

@@ -86,7 +86,7 @@ test("all files are owned by root, writable only by root, and have no setuid, se
   assert.match(listing, /^-rw-r--r-- .*\/weft\.service$/m);
 });
 
-test("installs on a host without Node, upgrades with a container running, and purges cleanly", () =>
+test("the package installs without Node.js, upgrades without stopping containers, and purges cleanly", () =>
   withDebianHost(packages, async ({ netns, run }) => {
     const fetch = () => run("busybox wget -qO- http://127.0.0.1:8080/");
     await run("! command -v node && dpkg --install /run/packages/old.deb");

@@ -5,7 +5,7 @@ import path from "node:path";
 import { ConsoleSession } from "../docs/console-session.ts";
 import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
 
-/** A Debian host without Node. */
+/** A simulated Debian host that does not have Node.js installed. */
 export interface DebianHost {
   readonly netns: TestNetns;
   /** Runs a shell command, asserts that it succeeds, and returns its output. */

@@ -204,7 +204,7 @@ async function uploadsLocalFiles({ run, dir }: Laptop): Promise<void> {
   );
 }
 
-/** The CLI's connection to the manager must survive the daemon restart. */
+/** Checks that reinstalling the manager succeeds, although it restarts the daemon the CLI is using. */
 async function reinstallsManager({ run, hosts: { a } }: Laptop): Promise<void> {
   const daemon = () => a.run("systemctl show --property MainPID weft");
   const before = daemon();

@@ -19,7 +19,6 @@ import { findProgram } from "../support/peers/programs.ts";
 import { bootSystemdHost, type SystemdHost } from "../support/peers/systemd-host.ts";
 import { makePackage } from "./make-package.ts";
 
-/** A shell command running on the laptop. */
 export interface RunningCommand {
   readonly child: ChildProcess;
   /** Combined stdout and stderr so far. */
@@ -28,8 +27,8 @@ export interface RunningCommand {
 }
 
 /**
- * A client machine with ssh and a weft install without native modules. It can reach three fresh hosts by the
- * names a, b and c.
+ * A simulated client machine with ssh and the weft CLI, but no native modules. It can reach three fresh hosts
+ * named a, b and c.
  */
 export interface Laptop {
   /**
@@ -90,7 +89,7 @@ export async function withLaptop(
   }
 }
 
-/** Returns the user's public key. */
+/** Installs the CLI and an SSH config in `dir`, and returns a newly generated SSH public key. */
 function setUpLaptop(dir: string): string {
   const inDir = (file: string) => path.join(dir, file);
   mkdirSync(inDir("bin"));

@@ -17,7 +17,7 @@ export function makePackage(dir: string): string {
   return architecture;
 }
 
-/** The script fetches Node with micromamba, which may be missing. The test VM also has no network. */
+/** Whether the package build can download Node.js, which requires micromamba and a network. */
 function canFetchNode(): boolean {
   const hasNetwork = Object.keys(networkInterfaces()).some((name) => name !== "lo");
   return hasNetwork && spawnSync("micromamba", ["--version"]).status === 0;

@@ -58,7 +58,7 @@ test("apply waits for all reachable nodes to enforce the policy and lists the un
   );
 });
 
-test("rejects a change that breaks a policy test, lists every failure and applies nothing", async () => {
+test("rejects the whole change if it breaks a policy test, and lists every failure", async () => {
   const { scene: fixture, apply, during } = await policyFixture();
   const { policies } = fixture.host(1);
   const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
@@ -128,7 +128,7 @@ test("rejects an unenforceable policy and warns about networks that remain open"
   );
 });
 
-test("local policies survive deleting their network and leaving the cluster", async () => {
+test("keeps a local policy after its network is deleted and the node leaves the cluster", async () => {
   const { scene: fixture, apply, during, run, closedOn, address } = await policyFixture();
   const worker = fixture.host(2);
   const side = await during(worker.controller.createNetwork("bridge", "side"));
@@ -153,7 +153,7 @@ test("local policies survive deleting their network and leaving the cluster", as
   );
 });
 
-test("policy names are unique across scopes, and a policy can move to the cluster with its network", async () => {
+test("a cluster policy can take a local policy's name only if it targets the same network name", async () => {
   const { scene: fixture, apply, during } = await policyFixture();
   const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
@@ -176,7 +176,7 @@ test("policy names are unique across scopes, and a policy can move to the cluste
   );
 });
 
-test("lets other nodes reach a task only on its routing mesh target port", async () => {
+test("allows routing mesh traffic to an isolated task only on the task's target port", async () => {
   const { scene: fixture, apply } = await policyFixture();
   await fixture.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
   await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);

@@ -14,7 +14,7 @@ const rejection = {
   details: { problems: [`policy db: network: ${withAdvice}`], parts: ["policy db: network"] },
 };
 
-test("apply and stack deploy reject a policy on a lan network, and matrix and inspect explain why", async () => {
+test("rejects policies on a LAN-mode network and explains why", async () => {
   const fixture = await ServiceFixture.create(1);
   const during = <T>(work: Promise<T>) => fixture.cluster.during(work);
   const { node, policies, controller } = fixture.host(1);

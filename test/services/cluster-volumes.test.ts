@@ -61,7 +61,7 @@ test("schedules a service on the node that has its volume, and prints each warni
   await assert.rejects(services.releaseVolume("data", {}), /bound to host1, host3/);
 });
 
-test("recreates a missing volume only after it is released", async () => {
+test("recreates a missing volume only after the user releases it from its node", async () => {
   const { scene: fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await assert.rejects(run(services.releaseVolume("data", {})), { code: "VOLUME_IN_USE" });
@@ -102,7 +102,7 @@ test("releasing a lost node's volume moves the task to the node with the restore
   assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
-test("a task on an external network volume is not pinned, and moves on shutdown but not on a daemon crash", async () => {
+test("moves a task with an NFS volume when its node shuts down, but not when the daemon crashes", async () => {
   const { scene: fixture, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
     addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
@@ -118,7 +118,7 @@ test("a task on an external network volume is not pinned, and moves on shutdown 
   assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
-test("requires --to to choose between volume copies or return to a released one", async () => {
+test("releasing a volume requires --to if other nodes hold older copies", async () => {
   const { scene: fixture, services, run, addVolume, update } = await threeHosts();
   const release = (to?: string) => run(services.releaseVolume("data", { to }));
   const restart = async () => {
@@ -146,7 +146,7 @@ test("requires --to to choose between volume copies or return to a released one"
   assert.deepEqual(await restart(), [1, 0, 0]);
 });
 
-test("a volume can move back to a node it was released from if it is recreated there", async (t) => {
+test("moves a volume back to its original node after the data is copied there again", async (t) => {
   const { scene: fixture, services, run, addVolume, update } = await threeHosts();
   const copyTo = (number: number) => {
     const directory = mkdtempSync(join(tmpdir(), "weft-volume-"));

@@ -54,7 +54,7 @@ test("returns a complete task list even if a service is removed during the listi
   assert.equal((await listing).length, 1001);
 });
 
-test("a node with a duplicate hostname has the same unique name in tasks, nodes and RPC responses", async () => {
+test("disambiguates a duplicate hostname the same way in task lists, node info and RPC responses", async () => {
   const fixture = await ServiceFixture.create(1);
   const { node } = fixture.host(1);
   const own = node.records.own ?? assert.fail();

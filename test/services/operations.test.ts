@@ -124,7 +124,7 @@ test("stack removal does not wait for the tasks of a concurrent redeploy", async
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
 });
 
-test("filters tasks across services, and points users to a task's node or to a manager", async () => {
+test("filters tasks across services and reports which node runs a given task", async () => {
   const { scene: fixture, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
   await services.createService(specOf("web", "front", { ...on("host2"), Labels: { tier: "front" } }));
@@ -254,7 +254,7 @@ test("resolves image digests with the service's stored credentials unless new on
   assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
 });
 
-test("the progress stream sends all tasks, then only changes, and ends when the service is removed", async () => {
+test("streams a snapshot of a service's tasks, then changes until the service is removed", async () => {
   const { scene: fixture, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));

@@ -1,6 +1,5 @@
 import { inNetnsAt } from "../../src/linux/kernel/index.ts";
 
-/** A network namespace with a display name. */
 export interface NamedNetns {
   readonly name: string;
   readonly path: string;

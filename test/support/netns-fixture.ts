@@ -33,7 +33,7 @@ export interface TestNetns {
   readonly name: string;
   /** The bind mount path, for `nsenter --net=PATH` and weft's namespace functions. */
   readonly path: string;
-  /** Stays open until the test ends. */
+  /** A file descriptor for the namespace, open until the test ends. */
   readonly fd: number;
   /** Runs synchronous `work` with the current thread inside the namespace. */
   run<T>(work: () => T): T;
@@ -87,10 +87,10 @@ export async function withNetns<T>(
 
 let started = 0;
 const active = new Set<NetnsGroup>();
-/** Leak check baseline: the descriptors that were open before any active group was created. */
+/** The file descriptors that were open before the running tests began, used to detect leaks. */
 let fdsBefore: ReadonlyMap<string, string> = new Map();
 
-/** One test's namespaces under a private mount, plus the processes and sockets to clean up first. */
+/** Owns one test's network namespaces and the processes and sockets created in them. */
 class NetnsGroup {
   readonly members: readonly TestNetns[];
   readonly #dir: string;

@@ -38,12 +38,10 @@ export function scenarioNames(needs: (typeof scenarioNeeds)[number]): readonly s
   return files.map((name) => join(needs, name.slice(0, -".txt".length))).sort();
 }
 
-/** Reads a scenario's golden file. */
 export function readScenario(name: string): string {
   return readFileSync(join(dir(), `${name}.txt`), "utf8");
 }
 
-/** Overwrites a scenario's golden file. */
 export function writeScenario(name: string, text: string): void {
   writeFileSync(join(dir(), `${name}.txt`), text);
 }

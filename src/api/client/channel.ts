@@ -26,7 +26,7 @@ export class Channel {
     });
     const close = () => this.close();
     signal?.addEventListener("abort", close);
-    session.on("error", () => {}); // each stream fails too
+    session.on("error", () => {}); // streams report the error
     session.once("connect", () => session.destroyed || widenWindow(session));
     connection.once("close", () => signal?.removeEventListener("abort", close));
     session.once("close", close);
@@ -35,8 +35,8 @@ export class Channel {
   }
 
   /**
-   * Runs an additional process in the container. The process is terminated when the channel closes. Its
-   * methods throw RESPONSE_LOST or the daemon's error.
+   * Runs an additional process in the container, until the process exits or the channel closes. Methods of
+   * the returned object throw RESPONSE_LOST or the daemon's error.
    */
   exec(request: ChannelExecInput): AttachedProcess {
     return this.#process(channelPaths.exec, request);
@@ -48,8 +48,8 @@ export class Channel {
   }
 
   /**
-   * Connects to a TCP port of the container. Throws CONNECTION_FAILED, TASK_NOT_RUNNING, CONTAINER_NOT_RUNNING
-   * and RESPONSE_LOST.
+   * Connects to a TCP port of the container. Throws CONNECTION_FAILED, TASK_NOT_RUNNING,
+   * CONTAINER_NOT_RUNNING and RESPONSE_LOST.
    */
   async connect(port: number): Promise<Duplex> {
     const stream = this.#request(`${channelPaths.port}${port}`);

@@ -7,10 +7,9 @@ import { CertificateFilter, filteredTls, muteAfterEnd, recordHeaderBytes } from 
 const maxHandshakeBytes = 5000;
 
 /**
- * Like tls.connect() with TLS 1.3, but hardened against a malicious server. Fails with
- * ERR_TLS_HANDSHAKE_TOO_LARGE if the handshake is larger than a manager's, since OpenSSL would verify every
- * signature in a forged chain. Fails with ERR_TLS_CERT_KEY on an unsupported key type; see
- * {@link CertificateFilter}.
+ * Opens a TLS 1.3 connection, with protections against a malicious server. Fails with
+ * ERR_TLS_HANDSHAKE_TOO_LARGE on an oversized handshake, since OpenSSL would verify every signature in a
+ * forged chain. Fails with ERR_TLS_CERT_KEY on an unsupported key type; see {@link CertificateFilter}.
  */
 export function connectTls(options: ConnectionOptions): TLSSocket {
   const { host = "", port = 0, lookup } = options;

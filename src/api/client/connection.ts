@@ -19,10 +19,7 @@ import { connectTls } from "./connect-tls.ts";
 const backlogRetries = 40;
 const backlogRetryMs = 25;
 
-/**
- * Defined outside the class, where TypeScript 7 would confuse the first key with the class name and rename
- * it.
- */
+/** Keep outside the class: TypeScript 7 renames an object key that matches the enclosing class name. */
 const upgradeHeaders = { Connection: "Upgrade", Upgrade: upgradeProtocol, "Content-Length": 0 };
 
 export interface ApiRequest {
@@ -76,15 +73,15 @@ export class ApiConnection {
     else this.#agent = new http.Agent({ keepAlive: true });
   }
 
-  /** Closes pooled connections. */
   close(): void {
     this.#agent?.destroy();
   }
 
   /**
-   * Sends a request and resolves once the response headers arrive. Throws the server's error, RESPONSE_LOST or
-   * ABORTED. Failing to connect throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN for a daemon, and
-   * MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or an error from the custom TLS checks for a manager.
+   * Sends a request and resolves once the response headers arrive. Throws the server's error, RESPONSE_LOST
+   * or ABORTED. If the connection fails, throws:
+   * - for a daemon: DAEMON_UNREACHABLE or DAEMON_FORBIDDEN
+   * - for a manager: MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or an error from the custom TLS checks
    */
   async send(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
     const response = await this.#roundTrip(request, signal);
@@ -191,7 +188,7 @@ export class ApiConnection {
   }
 }
 
-/** The server's name for messages, plus an error if the request definitely never reached it. */
+/** A failed request. `subject` names the server. `unreachable` is set if the request was never sent. */
 interface Failure {
   readonly subject: string;
   readonly unreachable: WeftError | undefined;

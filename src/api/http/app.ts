@@ -26,7 +26,7 @@ export interface ServeDeps<Service> {
   readonly guard: ConnectionGuard;
 }
 
-/** Response to an in-memory request. */
+/** The response returned by {@link Application.dispatch}. */
 export interface DispatchResult {
   readonly Status: number;
   /** The parsed body, or null if empty. An ErrorBody for status 400 and above. */
@@ -52,7 +52,6 @@ export class Application<Service> {
     this.#app.onError((error, context) => sendError(context, error, methodsOf));
   }
 
-  /** Installs the request handlers on `server`. */
   serve(server: http.Server, deps: ServeDeps<Service>): void {
     const response = (
       incoming: http.IncomingMessage,
@@ -161,7 +160,6 @@ interface Bindings {
   readonly body?: unknown;
 }
 
-/** A route without its handler. */
 type RouteInfo = Omit<AnyRoute<never>, "run">;
 
 type AppContext = Context<{ Bindings: Bindings }>;
@@ -233,7 +231,7 @@ function invalid(problem: string): WeftError {
   return new WeftError("INVALID_REQUEST", `invalid request: ${problem}`);
 }
 
-/** Runs a route's handler and records its latency, except for lists and streams, where it is meaningless. */
+/** Runs a route's handler and records its latency. Lists and streams are not timed. */
 async function run<Service>(
   route: AnyRoute<Service>,
   input: RouteInput<unknown, unknown>,
@@ -330,7 +328,7 @@ function sendError(context: AppContext, error: unknown, methodsOf: MethodFinder)
   if (status === 405) headers.Allow = methodsOf(context.req.path).join(", ");
   if (exchange !== undefined && lingerIfUnread(exchange.incoming, exchange.limits.lingerMs))
     headers.Connection = "close";
-  // A request that matches no route skips admission, so a TLS client may be unauthenticated.
+  // Unknown routes skip authentication, so don't let a TLS client keep the connection open.
   const isUnmatched = isWeftError(error, "ROUTE_NOT_FOUND") || isWeftError(error, "METHOD_NOT_ALLOWED");
   if (isUnmatched && exchange !== undefined && "encrypted" in exchange.incoming.socket)
     headers.Connection = "close";

@@ -5,7 +5,7 @@ import type { HttpLimits, HttpLog } from "./http-options.ts";
 import { hasBody } from "./request-validation.ts";
 import { errorBody, statusOf } from "./responses.ts";
 
-/** How many over-limit connections get an error response at a time. The rest are dropped to save fds. */
+/** Connections accepted beyond the limit just to send an error. Any more are dropped to save fds. */
 const maxPendingRejections = 64;
 
 /** Enforces a server's connection limit and rejects connections that send invalid HTTP. */
@@ -15,7 +15,7 @@ export class ConnectionGuard {
   readonly #rejected = new WeakSet<Socket>();
   readonly #responses = new WeakMap<Socket, ServerResponse>();
   readonly #open = new Set<Socket>();
-  /** A TLS server is exposed to unauthenticated clients. */
+  /** TLS servers get stricter checks, because unauthenticated clients can reach them. */
   readonly #hasTls: boolean;
 
   constructor(server: Server, limits: HttpLimits, log: HttpLog) {
@@ -25,7 +25,8 @@ export class ConnectionGuard {
     this.#hasTls = "setSecureContext" in server;
     // TLS requests arrive on the TLSSocket, not on the underlying TCP socket.
     server.on(this.#hasTls ? "secureConnection" : "connection", (socket: Socket) => this.#accept(socket));
-    // Node.js would respond to unknown Expect headers without limit. Cluster nodes never send them.
+    // Drop clients that send an unknown Expect header. Node.js would answer any number of these, and cluster
+    // nodes never send them.
     if (this.#hasTls) server.on("checkExpectation", ({ socket }) => this.#drop(socket));
     // An http server always passes a Socket.
     server.on("clientError", (error: NodeJS.ErrnoException, socket) =>
@@ -91,7 +92,6 @@ export class ConnectionGuard {
   }
 }
 
-/** Maps a Node `clientError` to an API error. */
 function toApiError(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError {
   if (error.code === "ERR_HTTP_REQUEST_TIMEOUT")
     return new WeftError(

@@ -25,7 +25,6 @@ export interface HttpLog {
 /** Called after each operation with its outcome (`ok` or an error code) and duration. */
 export type Observe = (operation: string, outcome: string, seconds: number) => void;
 
-/** Client limits and timeouts. */
 export interface HttpLimits {
   /** Timeout for the request headers, measured from the first byte or from connecting. */
   readonly headersMs: number;
@@ -35,7 +34,6 @@ export interface HttpLimits {
   readonly idleMs: number;
   /** How often the timeouts are checked. */
   readonly checkMs: number;
-  /** Maximum request body size. */
   readonly bodyBytes: number;
   /** Maximum number of concurrent connections. */
   readonly connections: number;

@@ -69,7 +69,7 @@ function queryParameters(query: z.ZodObject, schemas: SchemaCollection): readonl
           "JSON-encoded filters. Results must match every key. Multiple values for a key are ORed, except for `label`, where all must match. Append `!` to a key, as in `label!`, to exclude results that match any of its values.",
         content: jsonContent({ $ref: "#/components/schemas/Filters" }),
       };
-    const type = param as z.ZodType; // a shape's values are schemas
+    const type = param as z.ZodType; // each field is a Zod schema
     const { description, ...schema } = schemas.request(type);
     return {
       name,

@@ -4,7 +4,6 @@ import { z } from "zod";
 import { isWeftError, KeyedLock, parseUntrustedJson, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
-/** An HTTP request and its response. */
 export interface HttpExchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
@@ -83,7 +82,7 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
   });
 }
 
-/** Also rejects invalid UTF-8, and `__proto__` keys to prevent prototype pollution. */
+/** Parses a JSON body. Rejects invalid UTF-8 and, to prevent prototype pollution, `__proto__` keys. */
 function parseBody(bytes: Uint8Array): unknown {
   if (bytes.length === 0)
     throw new WeftError("INVALID_REQUEST", "invalid request: missing body; expected a JSON object");

@@ -29,7 +29,9 @@ export function statusOf(error: unknown) {
   return code in statusOfCode ? statusOfCode[code as keyof typeof statusOfCode] : statusOfKind[error.kind];
 }
 
-/** API clients act on containers, so errors about the underlying CNM sandbox are reported as container errors. */
+/**
+ * API clients act on containers, so errors about the underlying CNM sandbox are reported as container errors.
+ */
 const containerCodes: Readonly<Partial<Record<ErrorCode, ErrorCode>>> = {
   SANDBOX_NOT_FOUND: "CONTAINER_NOT_FOUND",
   SANDBOX_EXISTS: "CONTAINER_EXISTS",
@@ -98,9 +100,7 @@ export async function prefetch<T>(source: AsyncIterable<T>, ms: number): Promise
   return { items: resume(iterator, [first]) };
 }
 
-/**
- * Pops the first item from `prefetched` so it can be freed: it may be megabytes, and streams can last days.
- */
+/** Yields the prefetched item, then the rest. `pop()` keeps a long-lived stream from retaining that item. */
 async function* resume<T>(
   iterator: AsyncIterator<T, unknown>,
   prefetched: Promise<IteratorResult<T, unknown>>[],
@@ -157,9 +157,7 @@ export async function sendBytes(
  */
 const chunkBytes = 16_384;
 
-/**
- * Like {@link send}, but writes long strings in chunks. Timers only run between chunks under backpressure.
- */
+/** Like {@link send}, but writes long strings in chunks. Yields to the event loop only on backpressure. */
 async function sendInChunks(outgoing: ServerResponse, text: string): Promise<boolean> {
   if (text.length <= chunkBytes) return send(outgoing, text);
   const bytes = Buffer.from(text);

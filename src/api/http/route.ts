@@ -4,7 +4,6 @@ import { Filters } from "../schema/index.ts";
 
 /** The format of a route's success response. */
 export type ResponseShape =
-  /** A single JSON document. */
   | { readonly kind: "json"; readonly status: 200 | 201; readonly schema: z.ZodType }
   /** A JSON array, streamed in chunks. */
   | { readonly kind: "list"; readonly item: z.ZodType }
@@ -41,11 +40,11 @@ export interface RouteInput<Query, Body> {
   readonly reference: string;
   readonly query: Query;
   readonly body: Body;
-  /** Fires on client disconnect or server shutdown. Mutating operations ignore it and run to the end. */
+  /** Fires on client disconnect or server shutdown. Writes ignore it and run to completion. */
   readonly signal: AbortSignal;
 }
 
-/** Request metadata available before the body is read. */
+/** The request metadata that is available before the body is read. */
 export interface RequestHead {
   /** Bearer token from the `Authorization` header, or empty. */
   readonly token: string;
@@ -74,7 +73,7 @@ export interface HttpRoute<
   /** Admission check that throws to reject the request. Runs before the query and body are read. */
   admit?(service: Service, head: RequestHead): Promise<void> | void;
   readonly response: Shape;
-  /** Excludes the route from latency metrics, because it is trivial or blocks on an event. */
+  /** Excludes the route from latency metrics. Used for trivial and long-polling routes. */
   readonly notMeasured?: true;
   run(
     service: Service,
@@ -106,7 +105,7 @@ export function dryRunRoute<Query extends z.ZodObject, Body extends z.ZodType, S
   return { ...routeFor<DryRunService>()(definition), canDryRun: true };
 }
 
-// Query parameters arrive as strings. `meta` overrides that with their logical type for OpenAPI.
+// Query parameters are parsed from strings, so each schema below uses `meta` to declare its OpenAPI type.
 
 /**
  * A boolean parameter. True for `?all`, `?all=1` and `?all=true`; false for `0`, `false` and a missing
@@ -133,13 +132,11 @@ const booleans = new Map([
   ["false", false],
 ]);
 
-/** A non-negative integer, digits only. */
 const wholeNumber = z
   .string()
   .regex(/^\d{1,9}$/, "expected a whole number of at most 9 digits")
   .transform(Number);
 
-/** Seconds until SIGKILL. */
 export const Seconds = wholeNumber.optional().meta({
   type: "integer",
   minimum: 0,
@@ -180,6 +177,6 @@ function parse(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    return undefined; // fails validation, which shows the expected format
+    return undefined; // the caller reports the expected format
   }
 }

@@ -17,12 +17,12 @@ export class SchemaCollection {
     this.request(Filters);
   }
 
-  /** Converts `schema` to JSON Schema in its request form. */
+  /** Converts a request schema to JSON Schema. Fields with defaults are optional. */
   request(schema: z.ZodType): Json {
     return this.#add(schema, "request");
   }
 
-  /** Converts `schema` to JSON Schema in its response form. */
+  /** Converts a response schema to JSON Schema. Fields with defaults are required. */
   answer(schema: z.ZodType): Json {
     return this.#add(schema, "answer");
   }
@@ -64,7 +64,7 @@ export class SchemaCollection {
   }
 }
 
-/** Tags each `$ref` with its direction, since names aren't final until all schemas are collected. */
+/** Marks each `$ref` as a request or response schema, so that its final name can be chosen later. */
 function tagRefs(value: unknown, direction: Direction): unknown {
   return mapReferences(value, (reference) => reference.replace("#/$defs/", `${direction}:`));
 }
@@ -80,7 +80,7 @@ function mapReferences(value: unknown, change: (reference: string) => string): u
   );
 }
 
-/** Strips noise: safe-integer bounds, key types and, in responses, `additionalProperties: false`. */
+/** Removes Zod's safe-integer bounds, key types and, in responses, `additionalProperties: false`. */
 function tidy({ jsonSchema }: { jsonSchema: z.core.JSONSchema.BaseSchema }, io: "input" | "output"): void {
   if (jsonSchema.maximum === Number.MAX_SAFE_INTEGER) delete jsonSchema.maximum;
   if (jsonSchema.minimum === Number.MIN_SAFE_INTEGER) delete jsonSchema.minimum;

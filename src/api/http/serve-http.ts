@@ -14,7 +14,6 @@ import { hostApplication } from "./routes/index.ts";
 import { claimSocketPath, listening, listenOnPath } from "./socket-file.ts";
 import { answerHandshake, type HandshakeLimits } from "./tls-handshake.ts";
 
-/** A running HTTP server. */
 export interface HttpServer {
   /** The metrics TCP port, or undefined if disabled. */
   readonly metricsPort: number | undefined;
@@ -97,7 +96,6 @@ export interface TlsServerOptions<Service> {
   readonly limits?: Partial<HttpLimits>;
 }
 
-/** A running HTTPS server. */
 export interface TlsServer extends Pick<HttpServer, "close"> {
   readonly port: number;
   /** Replaces the server certificate without affecting open connections. */

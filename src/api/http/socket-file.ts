@@ -8,7 +8,6 @@ const maxPathBytes = 107;
 /** Temporary file name suffix, used until the socket's owner and mode are set. */
 const suffix = ".new";
 
-/** Ownership and permissions of a socket file. */
 export interface SocketAccess {
   readonly mode: number;
   /** Name of the owning group. Falls back to root if the group doesn't exist. */

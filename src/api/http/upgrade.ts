@@ -11,9 +11,9 @@ import { expectStream } from "./tls-handshake.ts";
 const upgrading = new WeakSet<IncomingMessage>();
 
 /**
- * Creates a ServerResponse for an upgrade request, since Node doesn't. Any response other than
+ * Creates a ServerResponse for an upgrade request, since Node doesn't provide one. Any response other than
  * {@link switchProtocols} closes the connection. `head` holds the bytes that followed the request. Returns
- * undefined if the client pipelined the request behind another one.
+ * undefined if an earlier request on the connection is still pending.
  */
 export function responseToUpgrade(
   incoming: IncomingMessage,

@@ -74,7 +74,7 @@ export const ClusterInit = z
 export type ClusterInit = z.infer<typeof ClusterInit>;
 export type ClusterInitInput = z.input<typeof ClusterInit>;
 
-/** A backup is restored from a single base64 string, and Node limits strings to 512 MB. */
+/** Backup size limit. A restore sends the backup as one base64 string, which Node caps at 512 MB. */
 export const maxBackupBytes = 256 * 1024 * 1024;
 
 /** Body of POST /v1/cluster/restore. The addresses apply only if the host is not in a cluster. */

@@ -148,7 +148,6 @@ export const RestartPolicy = z
   .meta({ id: "RestartPolicy" });
 export type RestartPolicy = z.infer<typeof RestartPolicy>;
 
-/** Log rotation and log driver settings. */
 const LogConfig = z
   .strictObject({
     MaxSize: z.number().int().min(4096).optional().meta({
@@ -206,7 +205,6 @@ export const ContainerCreate = z
 export type ContainerCreate = z.infer<typeof ContainerCreate>;
 export type ContainerCreateInput = z.input<typeof ContainerCreate>;
 
-/** A container's lifecycle status. */
 export const ContainerStatus = z
   .enum(["created", "running", "restarting", "exited"])
   .meta({ id: "ContainerStatus" });
@@ -257,7 +255,6 @@ export const ContainerEndpoint = z
   .meta({ id: "ContainerEndpoint" });
 export type ContainerEndpoint = z.infer<typeof ContainerEndpoint>;
 
-/** The host address and port of a published port. */
 const PortBinding = z.strictObject({ HostIp: z.string(), HostPort: z.string() }).meta({ id: "PortBinding" });
 
 /** Full container details, as returned by inspect. */
@@ -317,7 +314,7 @@ export const WaitResult = z
   .meta({ id: "WaitResult" });
 export type WaitResult = z.infer<typeof WaitResult>;
 
-/** The conmon files that `weft run` and `weft attach` use. Requires root on the same host. */
+/** Paths for attaching to a container through conmon, its monitor process. Requires local root access. */
 export const ContainerConsole = z
   .strictObject({
     Id: z.string(),
@@ -351,7 +348,6 @@ export const ExecCreate = z
 export type ExecCreate = z.infer<typeof ExecCreate>;
 export type ExecCreateInput = z.input<typeof ExecCreate>;
 
-/** A process running in a container. */
 export const ContainerProcess = z
   .strictObject({
     Pid: z.number().int().meta({ description: "Process ID on the host." }),

@@ -2,7 +2,6 @@ import { z } from "zod";
 import { StringMap } from "./fields.ts";
 import { EndpointConfig } from "./network.ts";
 
-/** Supported container engines. */
 export const EngineName = z.enum(["docker", "podman"]);
 export type EngineName = z.infer<typeof EngineName>;
 

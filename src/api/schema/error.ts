@@ -1,6 +1,5 @@
 import { z } from "zod";
 
-/** Body of an error response. */
 export const ErrorBody = z
   .strictObject({
     message: z

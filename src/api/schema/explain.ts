@@ -65,7 +65,6 @@ function nodeList<Item extends z.ZodType>(item: Item, id: string) {
   return z.strictObject({ Node: z.string(), Items: z.array(item), Failure }).meta({ id });
 }
 
-/** {@link NodeList} schemas for each item type. */
 export const NodeFindings = nodeList(Finding, "NodeFindings");
 export type NodeFindings = z.infer<typeof NodeFindings>;
 export const NodeEngines = nodeList(Engine, "NodeEngines");

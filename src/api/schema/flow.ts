@@ -22,7 +22,7 @@ export const FlowEnd = z
   .meta({ id: "FlowEnd" });
 export type FlowEnd = z.infer<typeof FlowEnd>;
 
-/** Aggregates connections from one client to one server port. Streamed counters are deltas. */
+/** All connections from one client to one server port. When streaming, counters are increments. */
 export const Flow = z
   .strictObject({
     Type: z.literal("flow"),
@@ -53,7 +53,7 @@ export const Flow = z
   .meta({ id: "Flow" });
 export type Flow = z.infer<typeof Flow>;
 
-/** An item of GET /v1/flows. */
+/** One message in the GET /v1/flows response stream. */
 export const FlowReport = z
   .discriminatedUnion("Type", [
     Flow,

@@ -3,7 +3,6 @@ import { argLimits, checkNames, type FindingCode } from "../status/checks.ts";
 import { NodeRole } from "./cluster.ts";
 import { Time } from "./fields.ts";
 
-/** Versions of the daemon, its API and its host. */
 export const Version = z
   .strictObject({
     Version: z.string(),
@@ -52,7 +51,7 @@ export const DriftItem = z
   .meta({ id: "DriftItem" });
 export type DriftItem = z.infer<typeof DriftItem>;
 
-/** Lists the drift that a repair fixed or failed to fix. */
+/** Result of repairing the host: which resources were fixed and which could not be. */
 export const RepairReport = z
   .strictObject({
     Repaired: z.array(z.string()),

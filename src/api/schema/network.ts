@@ -57,7 +57,7 @@ export const Created = z
   .meta({ id: "Created" });
 export type Created = z.infer<typeof Created>;
 
-/** Response to exposing a network to host processes. */
+/** Response body of POST /v1/networks/{network}/expose. */
 export const Exposure = z
   .strictObject({
     Domain: z.string().meta({ description: "The network's DNS domain, such as app.weft.internal." }),

@@ -43,7 +43,6 @@ export const PolicyReport = z
   .meta({ id: "PolicyReport" });
 export type PolicyReport = z.infer<typeof PolicyReport>;
 
-/** A stored policy and its metadata. */
 export const PolicyInfo = z
   .strictObject({
     Name: z.string(),

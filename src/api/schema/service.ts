@@ -173,7 +173,6 @@ export const PortProblem = z.strictObject({
 });
 export type PortProblem = z.infer<typeof PortProblem>;
 
-/** A service's spec and current status. */
 export const Service = z
   .strictObject({
     Id: z.string(),
@@ -264,7 +263,6 @@ export const Task = z
   .meta({ id: "Task" });
 export type Task = z.infer<typeof Task>;
 
-/** Selects the services to watch. */
 export const ServiceProgressRequest = z
   .strictObject({ Services: z.array(z.string()).meta({ description: "Service names or IDs." }) })
   .meta({ id: "ServiceProgressRequest" });

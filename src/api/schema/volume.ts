@@ -28,7 +28,6 @@ export const VolumeRemoval = z
   .meta({ id: "VolumeRemoval" });
 export type VolumeRemoval = z.infer<typeof VolumeRemoval>;
 
-/** A volume on a cluster node. */
 export const ClusterVolume = z
   .strictObject({
     Name: z.string(),
@@ -55,7 +54,7 @@ export const VolumeMove = z.strictObject({
 });
 export type VolumeMove = z.infer<typeof VolumeMove>;
 
-/** The result of releasing a volume's binding. */
+/** Result of unbinding a volume from a node so that its tasks can run elsewhere. */
 export const VolumeRelease = z
   .strictObject({
     Node: z.string().meta({ description: "The node that the volume was bound to." }),

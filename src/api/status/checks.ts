@@ -1,4 +1,4 @@
-/** The display name of each check, by its stable code. */
+/** Maps each `weft doctor` check code to its display name. */
 export const checkNames = {
   "address-pools": () => "address pools",
   addresses: (subject) => `addresses on ${subject}`,
@@ -51,7 +51,7 @@ export const checkNames = {
 
 export type FindingCode = keyof typeof checkNames;
 
-/** Limits on each argument, since findings are sent between nodes. */
+/** Size limits for the values in a finding's `Args`, since findings are sent between nodes. */
 export const argLimits = { characters: 256, items: 32 } as const;
 
 /** Whether a check covers the cluster rather than a single host. */

@@ -5,10 +5,10 @@ import { argLimits, checkNames, type FindingCode } from "./checks.ts";
 type Reason = `${FindingCode}/${string}`;
 type Args = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
 type Text = readonly [level: Finding["Level"], found: string, advice?: string];
-/** Declared as a method so that each outcome can narrow `Args` to its own fields. */
+/** Formats a finding. Method syntax lets implementations accept a narrower type than `Args`. */
 type Render = { render(args: Args): Text }["render"];
 
-/** Takes a renderer for each outcome, and returns a function that builds findings from typed arguments. */
+/** Creates a typed factory for `weft doctor` findings from a table of message formatters. */
 export function defineFindings<T extends Record<keyof T, Render>>(outcomes: T) {
   return <R extends keyof T & Reason>(reason: R, subject = "", ...rest: Parameters<T[R]>): Finding => {
     const args: Args = rest[0] ?? {};

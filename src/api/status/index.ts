@@ -63,11 +63,11 @@ export function nodeFinding(hostname: string, state: NodeState, reason: string):
   return finding("cluster-node-state/not-ready", hostname, { state, message: reason });
 }
 
-/** Hint for a server that isn't listening on the target of its published port. */
+/** Advice shown when nothing in the container is listening on a published port. */
 export const listenAdvice =
   "configure the server to listen on that port on 0.0.0.0, or publish the port it actually uses";
 
-/** Builds doctor findings for missing tasks, paused updates, broken ports and unspread replicas. */
+/** Builds doctor findings for missing tasks, paused updates, closed ports and unbalanced replicas. */
 export function serviceFindings({
   Spec: { Name },
   Problems,

@@ -1,2 +1,2 @@
-// Importing this module dynamically puts the library in its own bundle, so other commands do not load it.
+// Import this module dynamically, so that age-encryption is bundled separately and only loaded when needed.
 export { Decrypter, Encrypter } from "age-encryption";

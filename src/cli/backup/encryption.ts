@@ -56,7 +56,7 @@ export async function encryptBackup(
   try {
     for (const key of recipient) encrypter.addRecipient(key);
   } catch {
-    // The value is not quoted, because it may be a private key passed by mistake.
+    // Leave the value out of the message, because it may be a private key passed by mistake.
     throw new UsageError("invalid --recipient: expected an age public key (age1…), as printed by age-keygen");
   }
   return encrypter.encrypt(ReadableStream.from(backup));
@@ -91,7 +91,7 @@ export async function decryptBackup(
     try {
       for (const line of lines) if (line !== "" && !line.startsWith("#")) decrypter.addIdentity(line);
     } catch {
-      // The library's error can quote the private key.
+      // Discard the library's error, which may contain the private key.
       throw new UsageError(`${identity} is not an age identity file. Use the file created by age-keygen`);
     }
   }
@@ -107,7 +107,7 @@ async function readPassphrase(context: CliContext, advice: string, file?: string
     file === undefined
       ? await context.prompt("Passphrase: ", advice)
       : String(read(context, file)).replace(/\r?\n$/, "");
-  // age only reads passphrases from a prompt, where a line break cannot be entered.
+  // Reject multi-line passphrases, which could not be typed at the age CLI's prompt.
   if (!/^.+$/.test(passphrase)) throw new UsageError("the passphrase must be a single, non-empty line");
   return passphrase;
 }

@@ -49,7 +49,7 @@ export function captureCommand(command: Command, context: CliContext): void {
     );
 }
 
-/** Opens a file with mode 0600, tightening an existing file too. Pipes and devices keep their mode. */
+/** Opens a file for writing and sets its mode to 0600, unless it is a pipe, device or another user's. */
 async function openPrivate(path: string): Promise<FileHandle> {
   const file = await files.open(path, "w", 0o600);
   const stats = await file.stat();

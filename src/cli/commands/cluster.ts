@@ -160,7 +160,7 @@ function joinCommand(command: Command, context: CliContext): void {
 
 /** Prints a warning if the manager quorum is at risk. Does nothing on a worker. */
 export async function warnAboutQuorum(context: CliContext): Promise<void> {
-  // Workers reject this request. The change already succeeded, so errors here must not fail the command.
+  // Workers reject this request. The warning is only advisory, so an error must not fail the calling command.
   const advice = await context.client.cluster().then(
     ({ Quorum }) => Quorum.Advice,
     (error: unknown) => (isWeftError(error, "NO_QUORUM") ? error.message : ""),
@@ -327,7 +327,7 @@ function addPoolOptions(command: Command): Command {
     );
 }
 
-/** Builds the address pool request field. IPv6 always uses /64. Throws UsageError or INVALID_PREFIX. */
+/** Parses the --default-addr-pool options. IPv6 subnets are /64. Throws UsageError or INVALID_PREFIX. */
 function poolsOf({ defaultAddrPool = [], defaultAddrPoolMaskLength: length }: PoolOptions): {
   readonly DefaultAddrPools?: AddressPool[];
 } {

@@ -88,7 +88,6 @@ function namesFrom(context: CliContext): NameSource {
 /** Which of the shell's built-in completions to add to the candidates. */
 type ShellWords = "none" | "files" | "folders" | "commands";
 
-/** A completion suggestion. */
 interface Candidate {
   readonly value: string;
   readonly description?: string;

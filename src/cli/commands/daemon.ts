@@ -38,7 +38,7 @@ const stoppingStatus = "Stopping; containers and networks stay up";
 async function runAndReport(options: DaemonOptions, context: CliContext): Promise<void> {
   const { cwd, env } = context.environment;
   const report = new ReadinessReport(env);
-  // Takes process.env itself, to unset a variable that child processes must not inherit.
+  // Pass the real process.env, so that the systemd notification socket can be hidden from child processes.
   const manager = await ServiceManager.of(process.env, (message) => void context.printError(message));
   try {
     if (options.netns !== undefined) return await runInNetns(options, context, report, manager);

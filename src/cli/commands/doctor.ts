@@ -73,7 +73,6 @@ async function report<Item extends Finding>(
   if (findings.some(({ Level }) => Level === "problem")) throw new ExitError(1);
 }
 
-/** Sorts findings by severity, problems first. */
 export function worstFirst<Item extends Finding>(findings: readonly Item[]): readonly Item[] {
   return findings.toSorted((a, b) => levels.indexOf(a.Level) - levels.indexOf(b.Level));
 }

@@ -45,7 +45,7 @@ interface RunningDaemon {
   readonly dirs: Dirs;
 }
 
-/** Throws if the daemon runs in another container, since its PID and paths would be wrong here. */
+/** Finds the running daemon. Throws if it is in another container, where PIDs and paths differ. */
 async function runningDaemon(context: CliContext): Promise<RunningDaemon | undefined> {
   try {
     const { Pid, RootDir, RunDir } = await context.client.info();
@@ -82,7 +82,7 @@ async function purge(
   if (options.volumes) args.push("--volumes");
   if (options.force) args.push("--force");
   if (daemon !== undefined) args.push("--warned");
-  // Opened before the daemon stops, because /proc/PID disappears with it.
+  // Open the daemon's network namespace now, because /proc/PID disappears when the daemon exits.
   const netns = daemon === undefined ? undefined : openSync(`/proc/${daemon.pid}/ns/net`, "r");
   try {
     if (daemon !== undefined) await stopDaemon(daemon.pid);

@@ -47,18 +47,18 @@ async function execInContainer(context: CliContext, container: string, spec: Exe
   const { Config } = await client.container(container);
   if (Config.Command !== undefined)
     return execOverChannel(context, await client.containerStream(container), spec);
-  // A bare sandbox has no container to enter, so start one in its network namespace.
+  // The target is only a network namespace, so run the command in a temporary container that joins it.
   const Command = { ...spec.request, OpenStdin: spec.input };
   await runInForeground(context, { NetworkMode: `container:${container}`, AutoRemove: true, Command });
 }
 
-/** Execs a process over a channel, then closes the channel. Throws like `followProcess`. */
+/** Runs a command in the container, then closes `channel`. See `followProcess` for errors. */
 function execOverChannel(context: CliContext, channel: Channel, spec: ExecSpec): Promise<void> {
   const exec = (Size: TerminalSize) => channel.exec({ Program: spec.request, Size });
   return execInForeground(context, spec, exec).finally(() => channel.close());
 }
 
-/** Connects the process started by `exec` to the CLI's stdio. Throws like `followProcess`. */
+/** Connects the process started by `exec` to the CLI's stdio. See `followProcess` for errors. */
 export async function execInForeground(
   context: CliContext,
   { request, input }: ExecSpec,
@@ -105,7 +105,6 @@ the command receives SIGHUP, then SIGKILL two seconds later.
 
 ${exitCodeHelp}`;
 
-/** Parsed values of {@link processOptions}. */
 export type ProcessValues = FieldsOf<typeof processOptions>;
 
 /** A process to exec in a container, attached to the CLI's stdio. */

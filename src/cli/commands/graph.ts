@@ -50,7 +50,7 @@ export function graphCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Conntrack forgets a closed connection after two minutes, so watching longer would add nothing. */
+/** Parses --for. The limit is two minutes, which is how long conntrack remembers a closed connection. */
 function parseWatchTime(text: string): number {
   const ms = parseDuration(text) ?? -1;
   if (ms < 0 || ms > 120_000) throw new InvalidArgumentError("Must be a duration of up to 2m, such as 10s.");

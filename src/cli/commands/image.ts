@@ -90,7 +90,7 @@ const listing: Listing<Row> = {
 
 function rowsOf(image: Image): readonly Row[] {
   const [Repository = "<none>"] = image.RepoDigests[0]?.split("@") ?? [];
-  // A task pulls by digest, so its tag only describes the image and cannot be used to refer to it.
+  // Task images are pulled by digest. Show the tag in angle brackets, because it is not a usable local tag.
   const pinnedTag = image.PulledAs && parseImageName(image.PulledAs).tag;
   if (image.RepoTags.length === 0)
     return [{ ...image, Repository, Tag: pinnedTag ? `<${pinnedTag}>` : "<none>" }];

@@ -55,7 +55,7 @@ export function waitCommand(command: Command, context: CliContext): void {
   });
 }
 
-/** Sets the action to apply `change` to each container argument, printing its name on success. */
+/** Defines a command that calls `change` for each container argument and prints the name on success. */
 function changeEach<Options>(
   command: Command,
   context: CliContext,

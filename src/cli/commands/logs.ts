@@ -8,7 +8,6 @@ import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
 import { withContainerOrAnyTask } from "./resolve-task.ts";
 
-/** Options shared by the `logs` commands. */
 export interface LogsOptions {
   readonly follow?: boolean;
   readonly tail?: number | "all";

@@ -94,7 +94,6 @@ Examples:
   weft network create --internal -o com.docker.network.bridge.name=brnet brnet
   weft network create -d macvlan --scope swarm --config-from wire --subnet 192.0.2.0/24 lan`;
 
-/** The values of `--subnet`, `--ip-range`, `--gateway` and `--aux-address`. */
 interface IpamOptions {
   readonly subnet?: readonly string[];
   readonly ipRange?: readonly string[];

@@ -62,7 +62,7 @@ async function stepsOf(
         `cannot plan ${commandPath(command)}: only network and container changes are supported${command.options.some(({ long }) => long === "--dry-run") ? ". Run it with --dry-run instead" : ""}`,
       );
   });
-  // Deduplicate steps: each request is planned against the current state, so naming an object twice repeats
+  // Each request is planned independently, so passing the same name twice produces duplicate steps. Remove
   // them.
   return [...new Map(client.steps.map((step) => [JSON.stringify(step), step])).values()];
 }

@@ -45,7 +45,7 @@ function parseForwards(args: readonly string[]): readonly Forward[] {
   return forwards;
 }
 
-/** Whether two forwards conflict. Checked up front, since EADDRINUSE would suggest another process. */
+/** Whether two forwards use the same address and port. Checked early for a clearer error than EADDRINUSE. */
 function conflicts(one: Forward, other: Forward): boolean {
   if (one.localPort === 0 || one.localPort !== other.localPort) return false;
   const taken = localAddressesOf(one);

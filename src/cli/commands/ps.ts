@@ -63,7 +63,7 @@ export function psCommand(command: Command, context: CliContext): void {
   });
 }
 
-/** `weft sandbox ls`. Lists the bare network namespaces: those that have neither a command nor an engine. */
+/** `weft sandbox ls`. Lists network namespaces that have no container process and no external engine. */
 export function sandboxListCommand(command: Command, context: CliContext): void {
   addListingOptions(command, filterKeys).action(async (options: ListingOptions) => {
     const render = listingRenderer(listing, options);

@@ -15,7 +15,7 @@ export const noSuchTask: readonly ErrorCode[] = [
 /** Matches a full task name, a slot name or a task ID. */
 const taskReference = /\.\d+$|\.[0-9a-f]{12}$|^[0-9a-f]{12,64}$/;
 
-/** Like {@link withSandboxOrTask}, but falls back to `useTask` for remote tasks. Requires a manager. */
+/** Like {@link withContainerOrTask}, but calls `useTask` for tasks on other nodes (managers only). */
 export async function withContainerOrAnyTask(
   context: CliContext,
   name: string,
@@ -50,7 +50,7 @@ export async function withContainerOrTask(
     const running = (await context.client.containers({})).map(({ Name }) => Name);
     const [task, second] = running.filter((one) => slotAndId.test(one) && shortNamesOf(one).includes(name));
     if (task === undefined || second !== undefined) throw error;
-    // The user may have expected this to cover all of the service's tasks.
+    // Warn, because the user may expect a service name to select all of the service's tasks.
     if (name === task.replace(slotAndId, ""))
       await context.printWarnings([`${name} is a service. Using only its local task ${task}`]);
     await use(task);

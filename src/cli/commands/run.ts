@@ -33,7 +33,6 @@ export function runCommand(command: Command, context: CliContext): void {
   defineCreation(command, context, { start: true });
 }
 
-/** `weft create`. */
 export function createCommand(command: Command, context: CliContext): void {
   defineCreation(command, context, { start: false });
 }

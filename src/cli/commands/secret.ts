@@ -1,5 +1,3 @@
-// `weft secret` and `weft config` have the same subcommands.
-
 import { resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";

@@ -84,7 +84,8 @@ function createCommand(command: Command, context: CliContext): void {
       try {
         const Registries = await registryAccess(context, [Image], given);
         const { Id, Version, Warnings } = await context.client.createService({ ...spec, Registries });
-        // Only add hints with --detach. Otherwise, waiting will show whether the nodes can pull the image.
+        // With --detach, we won't see whether the pull fails, so suggest --rootfs now if the image is
+        // unresolved.
         const created =
           given.detach && Image && Warnings.length > 0 ? await context.client.service(Id) : undefined;
         if (
@@ -116,7 +117,6 @@ Global services run one task per node. mode=host publishes a port only on nodes 
 --hostname, --env and mounts support {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
 Docker's --limit-memory, --limit-cpu, --limit-pids and --host are also accepted.`;
 
-/** Table layout for service listings. */
 export const serviceListing: Listing<Service> = {
   columns: [
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },

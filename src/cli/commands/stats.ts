@@ -92,7 +92,7 @@ export function statsCommand(command: Command, context: CliContext): void {
     });
 }
 
-/** Matches a container by its own name or, for a task, by its service name prefix. */
+/** Whether `name` is the name of the container or of the service that it belongs to. */
 function matchesName(container: string, name: string): boolean {
   return container === name || container.startsWith(`${name}.`);
 }

@@ -5,7 +5,6 @@ import { ExitError } from "../failures.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
 
-/** Parsed options from {@link addTaskLogOptions}. */
 export type TaskLogOptions = LogsOptions & { readonly raw?: boolean };
 
 export function addTaskLogOptions(command: Command): Command {

@@ -6,7 +6,6 @@ import { hasEnded } from "../../api/status/index.ts";
 import { durationText, selectorPrefix } from "../../core/index.ts";
 import { addListingOptions, idText, type Listing } from "../text/listing.ts";
 
-/** Table layout for task listings. */
 export const taskListing: Listing<Task> = {
   columns: [
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },

@@ -39,7 +39,7 @@ Examples:
   weft up --root /srv/weft --config /etc/weft/weft.json
   weft up --netns /run/netns/lab --root /tmp/lab/root --run /tmp/lab/run`;
 
-/** A second daemon would fail anyway, but its error mentions the locked directory, not the socket. */
+/** Throws if a daemon is already running. This is clearer than the lock error from a second daemon. */
 async function requireNoDaemon(socket: string): Promise<void> {
   try {
     const { Pid } = await new WeftClient({ socketPath: socket }).info();

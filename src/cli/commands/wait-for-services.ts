@@ -77,7 +77,7 @@ async function printLastLogLines({ client, environment }: CliContext, task: stri
     await write(environment.stderr, `Last log lines of ${printable(task)}:\n${lines.join("")}`);
 }
 
-/** Yields the services and their tasks on each change. If the stream ends, retries to get the error. */
+/** Yields services and tasks on each change. If the stream ends, reconnects, which surfaces any error. */
 async function* follow({ client }: CliContext, names: readonly string[]) {
   for (;;) {
     const tasks = new Map<string, Task>();
@@ -96,7 +96,7 @@ function compareTasks(a: Task, b: Task): number {
   );
 }
 
-/** Evaluates the rollout of `version`. Once the service has settled, problems are only warnings. */
+/** Reports whether the rollout of `version` is pending, done or failed. */
 function rolloutState(service: Service, version: number): RolloutState {
   const {
     Converged,

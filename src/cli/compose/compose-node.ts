@@ -2,7 +2,6 @@ import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments
 import { messageOf } from "../../core/index.ts";
 import { interpolate, type Variables } from "./interpolate.ts";
 
-/** A position in a Compose file. */
 export interface SourceLocation {
   readonly file: string;
   readonly line: number;
@@ -14,7 +13,6 @@ export interface Diagnostic extends SourceLocation {
   readonly text: string;
 }
 
-/** Formats a location as `FILE:LINE`. */
 export function formatLocation({ file, line }: SourceLocation): string {
   return `${file}:${line}`;
 }
@@ -162,7 +160,6 @@ export function memberOf(node: ComposeNode | undefined, key: string): ComposeNod
   return node?.form === "mapping" ? node.members.get(key) : undefined;
 }
 
-/** Returns a scalar's text, or undefined for other nodes. */
 export function textOf(node: ComposeNode | undefined): string | undefined {
   return node?.form === "text" ? node.text : undefined;
 }

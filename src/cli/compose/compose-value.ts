@@ -36,7 +36,6 @@ export class ComposeValue {
     this.#hasError = true;
   }
 
-  /** Reports a missing required key. */
   reportMissing(key: string): void {
     this.#emit("error", `missing required key ${key}`);
   }

@@ -33,7 +33,6 @@ interface DeclaredSecret {
   readonly request?: SecretCreate;
 }
 
-/** Context for translating Compose files into a stack. */
 export interface StackContext {
   readonly stack: string;
   readonly variables: Variables;

@@ -92,7 +92,7 @@ function asList(node: ComposeNode): ComposeNode {
   return { form: "list", place: node.place, items };
 }
 
-/** Invalid items prevent conversion to a mapping, so that their errors are still reported. */
+/** Whether a list item can become a mapping entry without losing its diagnostics. */
 function isPair(item: ComposeNode): boolean {
   return item.form === "text" && (item.text.includes("=") || (item.remarks ?? []).length === 0);
 }

@@ -73,7 +73,8 @@ export async function readProject(
     const whole = changeAt(file, ["services", "*"], (service, name) =>
       resolveExtends(service, name, file, dir, context),
     );
-    // Resolving `extends` consumed the !reset tags, but they must also apply to earlier files.
+    // Apply this file's !reset tags to the earlier files separately, because resolving `extends` stripped the
+    // tags.
     root = merge(root.form === "nothing" ? undefined : withoutReset(root, file), whole) ?? root;
   }
   const profiles = options.profile ?? variables.COMPOSE_PROFILES?.split(",") ?? [];
@@ -108,7 +109,7 @@ function variablesOf(files: readonly string[] | undefined, dir: string, shell: V
 function withAbsolutePaths(file: ComposeNode, dir: string, { isRemote }: LoadContext): ComposeNode {
   const absolute = (path: string) => path && resolve(dir, path.replace(/^~(?=\/|$)/, homedir));
   const path = (node: ComposeNode) => (node.form === "text" ? { ...node, text: absolute(node.text) } : node);
-  /** Resolves a path that is read on the nodes, not by the CLI. `pattern` locates it in the value. */
+  /** Makes a mount source path absolute. `pattern` matches the path within the value. */
   const nodePath = (node: ComposeNode, pattern: RegExp): ComposeNode => {
     const [source] = pattern.exec(textOf(node) ?? "") ?? [];
     if (node.form !== "text" || source === undefined) return node;
@@ -177,7 +178,7 @@ function resolveExtends(
   return merge(inherited, own, ["services", name]) ?? own;
 }
 
-/** Drops inactive services, and the secrets and configs only they use, whose files may not exist. */
+/** Drops services in inactive profiles, along with their secrets and configs, whose files may not exist. */
 function withProfiles(root: ComposeNode, profiles: readonly string[]): ComposeNode {
   let active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
   for (const kind of ["secrets", "configs"]) {

@@ -32,7 +32,7 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
   };
 }
 
-/** Prefers a `deploy` key over its legacy equivalent. Unlike a plain `??`, both get marked as read. */
+/** Like `??`, but both arguments are evaluated, so neither Compose key is reported as unsupported. */
 export function firstOf(
   preferred: ComposeValue | undefined,
   legacy: ComposeValue | undefined,
@@ -40,7 +40,7 @@ export function firstOf(
   return preferred ?? legacy;
 }
 
-/** Turns `platform` into placement constraints. weft schedules on native nodes and never emulates. */
+/** Converts `platform` to placement constraints, because weft doesn't emulate other architectures. */
 function platformOf(platform: ComposeValue | undefined): readonly string[] {
   const [os, architecture] = platform?.text().split("/") ?? [];
   return [
@@ -49,7 +49,7 @@ function platformOf(platform: ComposeValue | undefined): readonly string[] {
   ];
 }
 
-/** A job is treated as a service whose tasks are not restarted after succeeding. */
+/** Reads the restart policy. Jobs are never restarted after a successful exit. */
 function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Restart"] {
   const policy = service.get("deploy")?.get("restart_policy");
   const legacy = service.get("restart")?.parse((text) => {

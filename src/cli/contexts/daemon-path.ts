@@ -5,7 +5,7 @@ import type { CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { printable } from "../text/printable.ts";
 
-/** Flags a path for a remote daemon if it looks local. `dir` is the user's working directory. */
+/** Reports a path that looks local but would be sent to a remote daemon. `dir` is the working directory. */
 export function checkRemotePath(
   path: string,
   dir: string,

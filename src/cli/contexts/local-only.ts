@@ -6,8 +6,8 @@ import { commandPath } from "../weft-command.ts";
 import { defaultContext } from "./context-file.ts";
 
 /**
- * Marks a command that bypasses the API and acts on this machine. If a remote daemon is selected, it fails
- * and prints the equivalent ssh command.
+ * Marks a command that bypasses the API and acts on this machine. If a remote daemon is selected, the command
+ * fails and suggests how to run it over SSH.
  */
 export function markLocalOnly(command: Command, { daemon }: CliContext): Command {
   return command.hook("preAction", (_command, action) => {

@@ -56,7 +56,6 @@ export class SelectedDaemon {
     return env.WEFT_CONTEXT || readContexts(env).Current;
   }
 
-  /** The built-in context. */
   get defaultContext(): NamedContext {
     const { WEFT_HOST, WEFT_SOCKET } = this.#environment.env; // WEFT_SOCKET is the legacy name
     const Host = this.host || WEFT_HOST || WEFT_SOCKET || localHost;

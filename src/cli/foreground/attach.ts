@@ -97,7 +97,7 @@ interface CommandOptions {
   readonly start: boolean;
 }
 
-/** Runs `followProcess` on a container, via the conmon socket if local or a channel if remote. */
+/** Streams a container's stdio, over conmon's socket if it is local and through the daemon otherwise. */
 async function followContainer(
   context: CliContext,
   containerConsole: ContainerConsole,

@@ -17,9 +17,9 @@ export interface FollowOptions {
 }
 
 /**
- * Streams a process's output and forwards input and signals until it exits or the user detaches. Throws
- * ExitError for a nonzero exit code. With `weft attach` to a container with a TTY, signals detach instead,
- * since interrupts reach it as keystrokes. `connect` receives the local terminal size.
+ * Streams a process's output and forwards input and signals until the process exits or the user detaches.
+ * Throws ExitError for a nonzero exit code. For `weft attach` with a TTY, Ctrl-C arrives as input, so a real
+ * signal detaches the CLI. `connect` receives the local terminal size.
  */
 export async function followProcess(
   context: CliContext,
@@ -43,8 +43,8 @@ export async function followProcess(
     ? new InputForwarder(stdin, process.input, { detachKeys, onDetach, isRaw: hasTerminal })
     : undefined;
   if (hasTerminal) stdout.on("resize", resize);
-  // main.ts exits on EPIPE, as in `weft run … | head -1`. Override that, because the process must be stopped
-  // too.
+  // Remove main.ts's exit-on-EPIPE handler, so that `weft run … | head -1` can stop the container's process
+  // before exiting.
   if (ownsProcess) stdout.removeAllListeners("error").on("error", () => {});
   try {
     inputForwarder?.start();

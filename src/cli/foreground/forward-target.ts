@@ -17,7 +17,7 @@ export class ForwardTarget {
   #channel: Promise<Channel> | undefined;
   #resets = 0;
   #peer = "";
-  /** Fixed on first connect, so a removed service's traffic never goes to a same-named container. */
+  /** Set once, so that reconnecting never switches from a service to a container with the same name. */
   #kind: "task" | "container" | undefined;
 
   constructor(context: Pick<CliContext, "clientOptions" | "print">, name: string) {
@@ -46,7 +46,7 @@ export class ForwardTarget {
     }
   }
 
-  /** Counts a reset. At the limit, switches to a new channel and lets existing connections drain. */
+  /** Counts an HTTP/2 stream reset. After `resetsPerChannel` resets, new connections use a new channel. */
   recordReset(): void {
     if (++this.#resets % resetsPerChannel !== 0) return;
     this.#channel?.then(

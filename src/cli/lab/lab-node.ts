@@ -9,7 +9,6 @@ import { addressesOf, type LabAddresses, netnsOf } from "./switch.ts";
 export interface LabNode extends LabAddresses {
   /** Also used as the node's hostname. */
   readonly name: string;
-  /** The container ID. */
   readonly id: Id;
   /** The container's init process. Unset if the container was never started. */
   readonly process?: ProcessIdentity;

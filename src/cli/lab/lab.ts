@@ -81,7 +81,6 @@ async function formCluster(nodes: readonly LabNode[], managers: number): Promise
 /** State of a node's daemon. "ended" means the node's container exited, e.g. after a host reboot. */
 export type LabNodeState = "running" | "daemon stopped" | "ended";
 
-/** A handle to a lab created by {@link createLab}. */
 export class Lab {
   readonly nodes: readonly LabNode[];
   readonly #dir: string;
@@ -176,8 +175,8 @@ export class Lab {
   }
 
   /**
-   * Sets the packet loss percentage between two nodes. Throws LAB_NOT_FOUND, LAB_STOPPED, or INVALID_OPTION if
-   * `a` and `b` are the same node.
+   * Sets the packet loss percentage between two nodes. Throws LAB_NOT_FOUND, LAB_STOPPED, or INVALID_OPTION
+   * if `a` and `b` are the same node.
    */
   setLoss(a: string, b: string, percent: number): void {
     setLoss(this.#run, this.#pair(a, b), percent);

@@ -21,7 +21,6 @@ import {
   rtnetlink,
 } from "../../linux/kernel/netlink/index.ts";
 
-/** The IPv4 and IPv6 addresses of a node or the gateway. */
 export interface LabAddresses {
   readonly ipv4: IpAddress;
   readonly ipv6: IpAddress;

@@ -72,7 +72,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   }
 }
 
-/** Called first, so that the host is left untouched if there is no cluster to join. */
+/** Lists the cluster's nodes. Runs before installation, to fail early if there is no cluster to join. */
 async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonly Node[]> {
   try {
     return await client.nodes();
@@ -86,7 +86,7 @@ async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonl
   }
 }
 
-/** Throws if the host is in a cluster other than `nodes`. With --init, it may already be a manager. */
+/** Throws if the host is in another cluster. With --init (no `nodes`), an existing manager is accepted. */
 function checkMembership(
   address: SshAddress,
   { NodeId, NodeRole }: HostMembership,
@@ -166,8 +166,8 @@ async function join(
   role: NodeRole,
   { advertiseAddr, wireguardPort }: AddOptions,
 ): Promise<string> {
-  // Managers need a reachable address, since hosts join before WireGuard is up. Worker addresses are
-  // auto-detected.
+  // A manager needs a public address, because joining hosts contact it before they have a WireGuard tunnel.
+  // Worker addresses are auto-detected.
   const needsAddress = role === "manager" && (await context.client.cluster()).WireguardSubnet !== undefined;
   const AdvertiseAddr =
     advertiseAddr ?? (needsAddress ? await publicAddress(address, context.environment) : undefined);

@@ -19,7 +19,6 @@ export interface InstallOptions {
   readonly wireguard: boolean;
 }
 
-/** The subset of {@link RootShell} that the installer uses. */
 type Shell = Pick<RootShell, "host" | "run" | "temporaryDir" | "upload">;
 
 /** Disk space needed for the unpacked package and its dependencies. */
@@ -160,14 +159,15 @@ export function findingText({ Check, Found, Advice }: Finding): string {
   return `${Check}: ${Found}${Advice && ` (${Advice})`}`;
 }
 
-/** No explicit restart is needed: the .deb restarts a running daemon. */
+/** Returns a script that installs the .deb. The package itself restarts the daemon if it is running. */
 function installDeb(archive: string, staging: string): string {
   return `rm -r ${staging}/root
     ${aptInstall} --reinstall --allow-downgrades ${archive}`;
 }
 
 /**
- * Renames the application directory into place last, so a working `weft --version` means a complete install.
+ * Returns a script that installs a tarball. The application directory is moved into place last, so `weft
+ * --version` only works once all files are installed.
  */
 function installFiles(staging: string): string {
   return `mv ${staging}/root${installDir} ${staging}/new
@@ -179,7 +179,7 @@ function installFiles(staging: string): string {
     systemctl try-restart weft.service || true`; // startDaemon() reports failures
 }
 
-/** Installs the container tools, plus etcd on managers. Without apt, `weft doctor` lists them instead. */
+/** Uses apt to install any missing container tools, plus etcd on managers. */
 export async function installDependencies(
   context: CliContext,
   shell: Shell,

@@ -5,7 +5,7 @@ import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
 import { connectionFailure, lastLines } from "../ssh/ssh-failure.ts";
 import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
 
-/** Printed by the remote shell when it is ready. Shells read ahead, so never send input before it. */
+/** Printed when the remote shell is ready. Data sent any earlier could be read as shell commands. */
 const prompt = "\nweft-shell-waits\n";
 const printPrompt = String.raw`printf "\nweft-shell-waits\n"`;
 
@@ -76,7 +76,6 @@ export class RootShell {
     return new SshConnection(this.#ssh);
   }
 
-  /** Closes the SSH session. */
   close(): void {
     this.#ssh.close();
   }

@@ -166,13 +166,11 @@ export const commandOptions = {
   ...limitOptions,
 } satisfies OptionsFor<Omit<CommandFields, "Image" | "Args">>;
 
-/** Parsed options from {@link addSandboxOptions}. */
 export type ContainerValues = FieldsOf<typeof containerOptions> & FieldsOf<typeof firstNetworkOptions>;
 
-/** Parsed options from {@link addCommandOptions}. */
 export type CommandValues = FieldsOf<typeof commandOptions>;
 
-/** Adds the naming, network and DNS options shared by containers and bare sandboxes. */
+/** Adds the name, network and DNS options shared by `weft run` and `weft sandbox create`. */
 export function addContainerOptions(command: Command, environment: CliEnvironment): Command {
   // -h is taken by --hostname.
   command.helpOption("--help", "Show help");

@@ -3,13 +3,11 @@ import type { Command } from "commander";
 import { type Dirs, defaultDirs, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
-/** Parsed options from {@link addDirOptions}. */
 export interface DirOptions {
   readonly root?: string;
   readonly run?: string;
 }
 
-/** Adds the options for the daemon's directories. */
 export function addDirOptions(command: Command): Command {
   return command
     .option("--root <dir>", `Directory for persistent data (default: ${defaultDirs.root})`)
@@ -30,7 +28,6 @@ export function socketOf({ run }: DirOptions, { environment, socketPath: selecte
   return run === undefined ? selected : socketPath(resolve(environment.cwd(), run));
 }
 
-/** Parsed options from {@link addDaemonOptions}. */
 export interface DaemonOptions extends DirOptions {
   readonly netns?: string;
   readonly config?: string;

@@ -1,7 +1,6 @@
 import type { HealthCheck } from "../../api/index.ts";
 import { count, type FieldsOf, givenFields, time } from "../weft-command.ts";
 
-/** Options that set the `Health` field. */
 export const healthOptions = {
   HealthArgs: [
     {
@@ -32,7 +31,7 @@ export const healthOptions = {
   ),
 };
 
-/** Applies the --health-* options to an existing health check. Undefined if there is neither. */
+/** Merges the --health-* options into `previous`, or returns it unchanged if none were given. */
 export function healthFields(
   previous: HealthCheck | undefined,
   given: FieldsOf<typeof healthOptions>,

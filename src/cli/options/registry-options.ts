@@ -11,7 +11,7 @@ export interface RegistryOptions {
   readonly resolveImage?: RegistryAccess["Resolve"] | boolean;
 }
 
-/** Adds the registry options. As in Docker, services and stacks use different resolve-image flags. */
+/** Adds the registry options. As in Docker, services take --no-resolve-image and stacks --resolve-image. */
 export function addRegistryOptions(command: Command, form: "service" | "stack"): Command {
   command.option("--with-registry-auth", "Send your registry credentials to the nodes");
   if (form === "service") return command.option("--no-resolve-image", "Do not pin the image to its digest");

@@ -65,7 +65,6 @@ export const serviceOptions = {
   Balance: choice("--balance <method>", "Load balancing method", ["round-robin", "client"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 
-/** Options that set the `Reservations` field. */
 const reservationOptions = {
   ReservedMemory: {
     flags: "--reserve-memory <size>",

@@ -1,9 +1,9 @@
-// The protocol between the CLI and `weft __connect` over SSH: a greeting, followed by cleartext HTTP/2 (RFC
-// 9113) to multiplex many connections over one session.
+// The protocol between the CLI and the remote `weft __connect` helper. The helper prints a ready marker, then
+// both sides use cleartext HTTP/2 (RFC 9113) to multiplex connections over SSH.
 
 import { Duplex, type Readable, type Writable } from "node:stream";
 
-/** The first output of `weft __connect`. Marks the end of any login shell output. */
+/** Printed by `weft __connect` at startup, so that the client can skip any login shell output. */
 export const greeting = "\nweft-connect 1\n";
 
 /** Tunnels the request and response bodies to a new connection on the daemon's socket. */
@@ -34,7 +34,9 @@ export function loadHttp2() {
   return process.getBuiltinModule("node:http2");
 }
 
-/** Combines two pipes into a Duplex. EOF isn't propagated, so the owner can close it with a reason. */
+/**
+ * Combines two pipes into a Duplex. EOF doesn't end it, so the caller can destroy it with a specific error.
+ */
 export function connectionOver(incoming: Readable, outgoing: Writable): Duplex {
   const connection = new Duplex({
     read: () => incoming.resume(),

@@ -17,7 +17,7 @@ import {
   socketRoute,
 } from "./protocol.ts";
 
-/** Remote side of the SSH transport. Proxies to `socket`, as the SSH user, until `input` ends. */
+/** Runs on the remote host. Proxies connections from the SSH session to `socket` until `input` ends. */
 export async function serveConnections(socket: string, input: Readable, output: Writable): Promise<void> {
   output.write(greeting);
   const files: UnnamedFile[] = [];

@@ -6,7 +6,7 @@ export interface SshConfig {
   readonly hostname: string | undefined;
   /** Whether ProxyJump or ProxyCommand is set. */
   readonly usesProxy: boolean;
-  /** ControlMaster without ControlPersist: later sessions would share this connection and die with it. */
+  /** True if ControlMaster is on without ControlPersist, so killing ssh would drop other sessions too. */
   readonly isTransientMaster: boolean;
 }
 

@@ -17,7 +17,7 @@ export function lastLines(output: string, lines = 1): string {
   return shorten(all.slice(-lines).join("; "), 300 * lines).replace(/\.$/, "");
 }
 
-/** Builds the error for ssh exiting before the greeting. `output` is what it printed instead. */
+/** Builds the error for an SSH session that ended before the remote command was ready. */
 export function loginFailure(address: SshAddress, exit: SshExit, output: string): WeftError {
   return new WeftError("SSH_FAILED", sshProblem(address, exit) ?? remoteProblem(address, exit, output));
 }

@@ -13,7 +13,7 @@ export interface SshEnvironment {
   readonly hasTerminal?: () => boolean;
 }
 
-/** Everything else, notably host key checking, is left to the user's SSH config. */
+/** Options passed to every ssh invocation. Host key checking is left to the user's SSH config. */
 const sshOptions = [
   "RequestTTY=no", // a TTY would corrupt binary data
   "RemoteCommand=none",
@@ -31,7 +31,7 @@ const slowLoginMs = 1500;
 const stderrDrainMs = 200;
 
 const exitSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
-/** Live instances (two during `weft node add`). Each adds one listener per termination signal. */
+/** Running ssh processes. The count distinguishes their signal listeners from the CLI command's. */
 const running = new Set<SshProcess>();
 
 /** Settings for one ssh invocation. */
@@ -44,9 +44,9 @@ interface Attempt {
 }
 
 /**
- * Returns how to launch ssh, with a fallback in case it needs to prompt. Ctrl-C signals the whole foreground
- * process group, which would kill the connection that weft needs to forward the signal. So ssh only runs in
- * the foreground if it may have to prompt.
+ * Returns the settings for the first ssh attempt and an optional interactive retry. ssh runs detached unless
+ * it may need to prompt, because Ctrl-C in the foreground would kill the connection before weft could forward
+ * the signal to the remote process.
  */
 function attemptsFor(
   address: SshAddress,
@@ -108,7 +108,7 @@ export class SshProcess {
     return this.#child.stdout;
   }
 
-  /** Waits for the remote `greeting`, skipping any shell profile output. Throws SSH_FAILED. */
+  /** Waits until the remote command prints `greeting`, discarding earlier output. Throws SSH_FAILED. */
   async login(greeting: string): Promise<void> {
     const untilGreeted = () => this.readUntil(greeting).finally(this.#showSlowLogin());
     let read = await untilGreeted();
@@ -180,7 +180,7 @@ export class SshProcess {
     return [child, ended];
   }
 
-  /** Keeps the connection if the CLI command handles the signal. Otherwise kills ssh and re-raises it. */
+  /** Kills ssh and re-raises the signal, unless login has finished and the CLI command handles the signal. */
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     const isHandled = process.listenerCount(signal) > running.size;
     if (isHandled && this.#isLoggedIn) return;

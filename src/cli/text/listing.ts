@@ -5,7 +5,6 @@ import { collectFilters } from "../weft-command.ts";
 import { printable } from "./printable.ts";
 import { parseTemplate, renderTemplate, type TemplatePart, unknownField } from "./template.ts";
 
-/** Rendering context for a table cell. */
 export interface CellContext {
   /** True for `--no-trunc`, which prints long values in full. */
   readonly whole: boolean;
@@ -31,7 +30,6 @@ export interface Listing<Item> {
   readonly id?: (item: Item, context: CellContext) => string;
 }
 
-/** Parsed options from {@link addListingOptions}. */
 export interface ListingOptions {
   readonly filter?: Filters | undefined;
   readonly format?: string | undefined;

@@ -2,7 +2,7 @@ import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 
-/** Prefixes a policy warning with the `FILE:LINE` of the field that it starts with. */
+/** Prefixes a warning with the `FILE:LINE` of the policy field that it refers to. */
 export function withLocation(locations: ReadonlyMap<string, string>, warning: string): string {
   const found = [...locations].findLast(([part]) => warning.startsWith(`${part}: `));
   return found === undefined ? warning : `${found[1]}: ${warning}`;
@@ -18,7 +18,7 @@ export async function failWithLocations(
   error: unknown,
 ): Promise<never> {
   if (!isWeftError(error)) throw error;
-  // `parts` has the subject of each problem. `part` applies to the whole error, e.g. `service shop_db`.
+  // `parts[i]` names the resource behind `problems[i]`, such as `service shop_db`. Single errors use `part`.
   const { problems, parts, part } = error.details;
   const lines = (Array.isArray(problems) ? problems.map(String) : [error.message]).map((message, at) => {
     const location = locations.get(String(Array.isArray(parts) ? parts[at] : part));

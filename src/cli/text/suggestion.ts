@@ -3,7 +3,6 @@
 import type { Flow, FlowEnd } from "../../api/index.ts";
 import { type PolicyPeer, peerText } from "../../network/policy-rules/index.ts";
 
-/** The network to generate policies for. */
 export interface SuggestedNetwork {
   readonly name: string;
   readonly subnets: readonly string[];
@@ -113,7 +112,7 @@ function peersFor(
   });
 }
 
-/** Peers with the same ports share a rule. */
+/** Formats ingress or egress rules as YAML lines, combining peers that use the same ports. */
 function rulesText(direction: string, key: string, rules: Rules): readonly string[] {
   const byPorts = new Map<string, string[]>();
   for (const [peer, ports] of [...rules].sort(([a], [b]) => a.localeCompare(b))) {

@@ -1,7 +1,6 @@
 import type { TaskOutput } from "../../api/index.ts";
 import { printable } from "./printable.ts";
 
-/** Formatting options for {@link taskOutputLine}. */
 export interface TaskOutputStyle {
   readonly timestamps: boolean;
   readonly isTerminal: boolean;

@@ -23,7 +23,7 @@ export interface Item {
   readonly addresses: readonly string[];
   /** Additional details to display, as title-value pairs. */
   readonly details: readonly (readonly [title: string, text: string])[];
-  /** The item's `weft trace` source and target arguments. For a network, the target is its gateway. */
+  /** How to refer to this item as a `weft trace` source or target. A network's target is its gateway. */
   readonly traceFrom?: string | undefined;
   readonly traceTo?: string | undefined;
 }

@@ -113,7 +113,8 @@ export class Authority {
           "CERTIFICATE_REJECTED",
           "managers must renew their own certificates. Reconnect this node to a majority of the managers first",
         );
-      // Don't record the old CA: another manager may have just served the same request with the new one.
+      // The CA was rotated while signing. Abort, so as not to overwrite a certificate that another manager
+      // has just issued from the new CA.
       if (certified.issuer !== keyFingerprint(clusterIn(transaction).cas.keys[0].certificate))
         throw new WeftError(
           "KEY_ROTATION_IN_PROGRESS",
@@ -124,10 +125,7 @@ export class Authority {
     return { Certificate };
   }
 
-  /**
-   * Records that a node's key was used from `source`. Writes only if something changed; see `isUsedElsewhere`
-   * and `isRival`.
-   */
+  /** Records the source address of a node's request, to help detect stolen keys. Only writes on a change. */
   async recordKeyUse(peer: TlsPeer, source: string): Promise<void> {
     if (isUsedElsewhere(this.#store, peer, source))
       await this.#store.transact((transaction) => recordUse(transaction, peer, source));

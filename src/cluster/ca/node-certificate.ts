@@ -16,7 +16,9 @@ export interface NodeCertificateInit {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly role: ManagerRole;
-  /** Fails with CERTIFICATE_REPLACED if someone else has renewed this node's certificate. */
+  /**
+   * The heartbeat job. It fails with CERTIFICATE_REPLACED if another host renewed this node's certificate.
+   */
   readonly heartbeats: Job;
   readonly clock: Clock;
 }
@@ -28,7 +30,7 @@ export class NodeCertificate {
   casRevision = 0;
   /** When renewal is due, in Unix ms. */
   #renewAt = 0;
-  /** The inputs to the last certificate check. */
+  /** The state seen by the last `reconcile()`, used to skip the check when nothing has changed. */
   #inputs: object | undefined;
 
   constructor(init: NodeCertificateInit) {
@@ -58,8 +60,8 @@ export class NodeCertificate {
       !isReplaced &&
       clock.now() < renewalTime(certificate) &&
       (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
-    // Update the CAs first. Forged heartbeats may have advanced the rotation, in which case managers already
-    // present certificates from the new CA.
+    // Trust the new CAs before renewing. Managers may already be using the new CA if an attacker advanced the
+    // rotation with forged heartbeats.
     if (ca !== member.credentials.ca)
       await records.putMember({ ...records.joined, credentials: { ...member.credentials, ca } });
     const credentials = { ...(isCurrent ? member.credentials : await this.#renew()), ca };
@@ -78,7 +80,8 @@ export class NodeCertificate {
     const { records, role, managers } = this.#init;
     const renewal = records.joined.renewal ?? (await createSigningRequest());
     if (records.joined.renewal === undefined) await records.putMember({ ...records.joined, renewal });
-    // A manager signs its own, since it could not connect if the certificate expired while it was off.
+    // A manager signs its own certificate, so that it can recover even if the old one expired while it was
+    // offline.
     const { Certificate } = await (role.manager?.authority.renew(
       { id: records.joined.node },
       renewal.request,

@@ -34,10 +34,10 @@ const keyLifetime = 12 * 3_600_000;
 const minStepDelay = 3000;
 /** How long to wait for a live node to apply a rotation step, in ms. */
 const keyTimeout = 3_600_000;
-/** The shorter wait used when the keys may be known outside the cluster, in ms. */
+/** Replaces `keyTimeout` when the keys may be compromised, in ms. */
 const urgentKeyTimeout = 20_000;
 
-/** A node blocking CA rotation. If `addresses` is unset, it has yet to apply the last step. */
+/** A node blocking CA rotation. It either lags behind or has conflicting `addresses` to confirm. */
 export interface AwaitedNode {
   readonly node: NodeRecord;
   readonly addresses: TwoAddresses | undefined;
@@ -119,13 +119,13 @@ export class Rotation {
       );
   }
 
-  /** Returns a node's two conflicting addresses if CA rotation needs a user to confirm one. */
+  /** Returns the two addresses using a node's key, if CA rotation needs an operator to confirm one. */
   addressesToConfirm(node: Id, reader: StoreReader = this.#store): TwoAddresses | undefined {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return undefined;
-    // If an attacker renewed the certificate, the real node won't learn of the new CA and can only reclaim
-    // its identity while managers still use the old one. In other cases block only the last step, so that the
-    // node's new certificate supersedes the stolen one immediately.
+    // If an attacker renewed the certificate, block every step: the real node won't learn of the new CA, so
+    // it can only reconnect while managers use the old one. Otherwise, block only the last step, so that the
+    // node gets a new certificate to replace the stolen one right away.
     return dropsNext(cas) || homesOf(reader, node).length > 1 ? twoAddressesOf(reader, node) : undefined;
   }
 
@@ -177,9 +177,9 @@ export class Rotation {
 }
 
 /**
- * Caps a heartbeat's CA revision unless `key` was certified by the new CA, since only such a key may approve
- * dropping the old one. Nodes resend their addresses before approving, so nothing written with a stolen key
- * outlives the old CA.
+ * Prevents a stolen key from completing a CA rotation: a heartbeat can only acknowledge dropping the old CA
+ * if the new CA certified `key`. Nodes resend their addresses before acknowledging, which overwrites anything
+ * written with a stolen key.
  */
 export function sanitizeHeartbeat(
   reader: StoreReader,

@@ -17,7 +17,6 @@ export const singleUseTokenTable = new ClusterTable({
   audience: "managers",
 });
 
-/** Returns the store key for a token. */
 export function tokenKey(reader: StoreReader, role: Role, token: string): string {
   return createHmac("sha256", clusterIn(reader).tokens[role]).update(token).digest("hex");
 }

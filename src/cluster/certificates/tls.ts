@@ -81,15 +81,15 @@ export interface TlsPeer {
   readonly key: string;
 }
 
-/** Caches certificate verification per connection, as it is slow and streams check every message. */
+/** Per-connection cache of certificate verification, which is too slow to repeat for every message. */
 const verified = new WeakMap<TLSSocket, ReturnType<typeof verify>>();
 /** Caches the most recently used CA keys. OpenSSL takes about 1 ms to parse a certificate. */
 let lastCas: { readonly text: string; readonly keys: readonly KeyObject[] } = { text: "", keys: [] };
 
 /**
  * Authenticates the client of a server that uses {@link serverTls}. `ca` is the current CA bundle (PEM).
- * Throws CERTIFICATE_REJECTED unless the client certificate is signed by one of those CAs and currently valid.
- * A connection can outlive both the certificate and the CA, so call this for every request and stream
+ * Throws CERTIFICATE_REJECTED unless the client certificate is signed by one of those CAs and currently
+ * valid. A connection can outlive both the certificate and the CA, so call this for every request and stream
  * message.
  */
 export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock): TlsPeer {

@@ -26,7 +26,7 @@ export class DroppedEntries {
     this.#clock = clock;
   }
 
-  /** Counts an entry that conflicts with the records, once, if it outlasts the grace period. */
+  /** Counts a gossip entry as dropped if it still contradicts the managers' records after `graceMs`. */
   addConflict(node: Id, why: string, entry: object): void {
     const now = this.#clock.monotonic();
     const due = this.#due.get(entry) ?? now + graceMs;
@@ -34,10 +34,9 @@ export class DroppedEntries {
     if (now >= due) this.add(node, why);
   }
 
-  /** Counts a rejected entry. */
   add(node: Id, why: string): void {
     this.count++;
-    // Group unknown authors, since a malicious node can invent any number of names.
+    // Log all unknown senders under one name, since a malicious node can invent any number of node IDs.
     const known = this.#records.node(node);
     const author = known === undefined ? "unknown node" : `${known.hostname} (${shortId(node)})`;
     if (this.#logged.has(`${author} ${why}`)) return;

@@ -14,15 +14,15 @@ import type { ClusterNetwork, NodeRecord } from "../records/records.ts";
 /** Maximum endpoint names per node and network. Each name uses memory on every other node. */
 const maxNames = 16_384;
 
-/** The authoritative records that a node's endpoints on a network are validated against. */
+/** The manager-provided records used to validate the endpoints that a node gossips. */
 export interface Claimant {
   readonly node: NodeRecord;
   readonly network: ClusterNetwork;
-  /** Returns the recorded holder of an address, if any. */
+  /** Returns the owner that an address is allocated to, if any. */
   readonly holderOf: (address: IpAddress) => Id | undefined;
 }
 
-/** Returns a node's valid endpoints and calls `reject` for invalid ones. Features check further. */
+/** Validates the endpoints gossiped by a node. Returns the valid ones and calls `reject` for the rest. */
 export function validEndpoints(
   endpoints: readonly RemoteRecord[],
   claimant: Claimant,

@@ -52,7 +52,7 @@ const Entry = z.object({
   macAddress: parsed(parseMac).optional(),
   entry: TableEntry.optional(),
   vtep: parsed(parseAddress),
-  /** See IpsecPeers. */
+  /** The publishing node's IPsec epoch; see IpsecPeers. */
   epoch: z.string().regex(/^[0-9a-f]{28}$/),
   // Check the key count first, because z.record() creates an issue for every invalid key.
   announced: z

@@ -30,7 +30,7 @@ export interface EndpointGossipInit {
   readonly isNode: (name: string) => boolean;
   /** Returns the ID of the node registered at an address. */
   readonly nodeAt: (address: IpAddress) => string | undefined;
-  /** Called when a node's entries change or are hidden or shown. `deleted` is a deleted entry's key. */
+  /** Called when a node fails, recovers or changes an entry. `deleted` is the key of a deleted entry. */
   readonly onChange: (network: Id, node: Id, deleted?: string) => void;
   /** Called once per malformed entry. */
   readonly onInvalid: (node: Id, why: string) => void;
@@ -95,10 +95,11 @@ export class EndpointGossip {
       hooks: {
         ...gossipQuotas(environment.timers, init.nodeAt),
         refuseAlive: (member) => {
-          // Any node can invent members. A genuine new node is contacted once its record arrives.
+          // Reject unregistered members, which any node could invent. A real new node is contacted once the
+          // managers announce it.
           if (!init.isNode(member.name)) return "unknown node";
-          // Otherwise a worker could point this node at any server, for example to use up its connection
-          // limit on a manager.
+          // Only accept the gossip port. Otherwise a worker could make this node dial any server, for example
+          // to exhaust this node's connection quota on a manager.
           return member.port === this.#membership.socketAddress.port ? undefined : "gossip port mismatch";
         },
       },

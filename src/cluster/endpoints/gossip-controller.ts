@@ -16,17 +16,17 @@ export interface GossipControllerInit
 
 /** Maximum number of unreachable nodes to contact per round. */
 const maxContacts = 3;
-/** How long startup waits for the first contact, since a host that is off never responds. */
+/** How long startup waits for the initial gossip join, which can hang if a peer is powered off. */
 const firstContactMs = 1500;
 
 /** Maintains this node's gossip membership and applies the cluster keys to gossip and IPsec. */
 export class GossipController {
   readonly #init: GossipControllerInit;
-  /** Undefined until the first records have arrived. */
+  /** Undefined until this node has received the cluster configuration from a manager. */
   gossip: EndpointGossip | undefined;
   /** The last cluster keyring revision this node has applied. */
   keysRevision = 0;
-  /** The inputs to the last encryption plan. */
+  /** The state that IPsec was last configured for, used to skip redundant updates. */
   #encryption: { readonly peers: number; readonly keyring: number; readonly vtep: IpAddress } | undefined;
   /** Round-robin cursor over the unreachable nodes. */
   #contacts = 0;

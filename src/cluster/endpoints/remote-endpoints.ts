@@ -37,7 +37,7 @@ export interface RemoteEndpointsInit {
 
 /** How long a live node's endpoint may be missing from gossip before it is removed. */
 const missingMs = 2000;
-/** Cooldown as a multiple of the last diff's duration. One message can force a very large diff. */
+/** After each diff, pause this many times as long as it took, so that gossip can't hog the event loop. */
 const pauseFactor = 4;
 /** Caps the cooldown, in case the whole process stalled during the diff. */
 const maxPauseMs = 2000;
@@ -50,7 +50,6 @@ interface PendingDiff {
   readonly nodes: Set<Id>;
   /** Whether every node needs to be diffed. */
   isFull: boolean;
-  /** Deleted endpoints. */
   readonly deleted: Set<Id>;
 }
 
@@ -67,11 +66,11 @@ export class RemoteEndpoints {
   #isDiffScheduled = false;
   /** When each remote endpoint went missing from gossip, in monotonic ms. */
   readonly #missing = new Map<Id, number>();
-  /** Caches each entry with its {@link localIdOf} ID, which every diff needs. */
+  /** Cache of gossip entries with their IDs rewritten by {@link localIdOf}, to avoid rehashing. */
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
-  /** Per network, nodes with rejected entries to recheck, since the records may just be lagging. */
+  /** Nodes with rejected entries, by network. They are rechecked in case our address records were stale. */
   #rejected = new Map<Id, Set<Id>>();
-  /** Caches parsed shutdown notice entries, which every diff needs. */
+  /** Cache of the endpoints parsed from other nodes' shutdown notices. */
   readonly #parsed = new WeakMap<EntryText, RemoteRecord | string>();
   /** The earliest time gossip may trigger another diff, in monotonic ms. */
   #nextDiff = 0;
@@ -108,7 +107,7 @@ export class RemoteEndpoints {
     for (const [network, nodes] of rejected) for (const node of nodes) this.handleChange(network, node);
   }
 
-  /** Probes silent nodes' hosts and hides dead ones from DNS. Must be called twice per second. */
+  /** Probes hosts that gossip can't reach, and removes dead ones from DNS. Call twice per second. */
   probe(): void {
     const { records, gossip, overlay } = this.#init;
     const silent = overlay.isOnAnyNetwork
@@ -150,8 +149,8 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Removes all remote endpoints so that the tunnels stop accepting packets. Needed because other nodes no
-   * longer block their containers from a removed host's tunnel port. Never rejects.
+   * Removes all remote endpoints so that the tunnels stop accepting packets. Once this host leaves the
+   * cluster, other nodes no longer stop their containers from sending to its VXLAN port. Never rejects.
    */
   forgetAll(): Promise<void> {
     const { records, controller } = this.#init;
@@ -199,7 +198,7 @@ export class RemoteEndpoints {
     return due;
   }
 
-  /** Schedules the next diff. With `applied`, waits for it and then yields to other work first. */
+  /** Schedules the next diff. If `applied` is given, the diff waits until that promise resolves. */
   #scheduleDiff(applied?: Promise<void>): void {
     if (this.#isDiffScheduled) return;
     this.#isDiffScheduled = true;
@@ -219,7 +218,7 @@ export class RemoteEndpoints {
         .then(diff);
   }
 
-  /** Diffs pending nodes within `limit`, but at least one. One message can affect every network. */
+  /** Applies pending gossip changes until `limit` is reached, and schedules another pass for the rest. */
   #diffPending(networks: readonly Id[], limit: typeof slice): void {
     let updates: readonly RemoteUpdate[] = [];
     try {
@@ -233,7 +232,7 @@ export class RemoteEndpoints {
     }
   }
 
-  /** Yields controller updates for each pending node. Nodes that aren't consumed stay pending. */
+  /** Yields a batch of updates per changed node. If the caller stops early, the rest stay queued. */
   *#diff(networks: readonly Id[], maxMs: number): Iterable<readonly RemoteUpdate[]> {
     const { records, controller, clock } = this.#init;
     const deadline = clock.monotonic() + maxMs;
@@ -306,7 +305,7 @@ export class RemoteEndpoints {
     const endpoints = [...published.values(), ...kept];
     const valid = this.#validate(network, { node, endpoints, previous: remembered, reject });
     if (gossiped.length === 0 && this.#hosts.isDead(node.id)) {
-      // A host that shut down may boot without its tunnel guard, so drop it as a tunnel peer.
+      // The host may reboot without weft's VXLAN firewall rules, so stop accepting its tunnel traffic.
       const hasShutDown = this.#init.records.shutdownNotices.get(node.id)?.Reason === "shutdown";
       return hasShutDown ? [] : valid.map((one) => ({ ...one, silent: true }));
     }
@@ -335,7 +334,7 @@ export class RemoteEndpoints {
       .filter((read) => typeof read !== "string");
   }
 
-  /** Validates a node's endpoints against the cluster records, then against each feature's. */
+  /** Validates a node's endpoints against the cluster records and each feature's `checkClaims` hook. */
   #validate(
     network: ClusterNetwork,
     claims: Omit<EndpointClaims, "records" | "network">,

@@ -1,13 +1,13 @@
 import type { Clock, Jobs } from "../../core/index.ts";
 import { type EtcdClient, toEtcd } from "../../core/store/index.ts";
 
-/** A manager's view of the leader election. Only the leader runs leader jobs. */
+/** A manager's current status in the leader election. */
 export type Leadership = "leader" | "follower" | "no quorum";
 
 const key = toEtcd("leader");
 /** TTL of the leader's etcd lease. */
 const leaseSeconds = 5;
-/** How long etcd may be unresponsive. Even with one more attempt, this is below the lease TTL. */
+/** Report quorum loss after etcd has failed for this long. Must be below the lease TTL minus `attemptMs`. */
 const quorumTimeoutMs = 3000;
 const attemptMs = 1000;
 const renewIntervalMs = 500;

@@ -8,7 +8,6 @@ import { EtcdClient } from "../../core/store/index.ts";
 import { lockHolder } from "../../linux/kernel/index.ts";
 import { etcdName, type NodeCredentials } from "../certificates/index.ts";
 
-/** Configuration of the local etcd member. */
 export interface EtcdConfig {
   readonly node: Id;
   /** The URL on which etcd listens for peers. */
@@ -57,7 +56,7 @@ export class EtcdProcess {
     return this.#lastMessage;
   }
 
-  /** Ensures etcd is running. It reloads its certificate per connection, but new CAs need a restart. */
+  /** Starts etcd if needed. Restarts it when the CAs change, since it only hot-reloads its certificate. */
   async run(config: EtcdConfig): Promise<void> {
     const previous = this.#config?.credentials;
     const trusted = (ca = "") => ca.split("\n").sort().join(); // the order of the CAs does not matter

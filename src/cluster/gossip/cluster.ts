@@ -2,7 +2,7 @@ import type { IpAddress } from "../../core/index.ts";
 
 /** A cluster node as seen by the membership protocol. */
 export interface Member {
-  /** Chosen by the operator. Must be unique in the cluster. */
+  /** The node's name, which must be unique in the cluster. */
   readonly name: string;
   readonly address: IpAddress;
   /** Used for both UDP and TCP. */

@@ -21,7 +21,6 @@ export interface Timers {
   after(delay: number, task: () => void): () => void;
 }
 
-/** Logger for operator-facing messages. */
 export interface GossipLog {
   warn(message: string, details: Readonly<Record<string, string | number>>): void;
   info(message: string, details: Readonly<Record<string, string | number>>): void;

@@ -19,7 +19,7 @@ export interface AddressControllerInit {
 
 /** How often a node compares its addresses with the managers' records. */
 const compareIntervalMs = 5000;
-/** How long after startup new endpoints wait for the first comparison, and the poll interval. */
+/** Timeout and poll interval for the startup address check that new endpoints wait for. */
 const startupTimeoutMs = 2000;
 const pollIntervalMs = 20;
 
@@ -29,7 +29,7 @@ const pollIntervalMs = 20;
  */
 export class AddressController {
   readonly #init: AddressControllerInit;
-  /** Fails with ADDRESS_IN_USE while one of this node's addresses is also used elsewhere. */
+  /** The address sync job. It fails with ADDRESS_IN_USE while a local address is also used elsewhere. */
   readonly job: Job;
   #isReportDue = false;
   #hasCompared = false;
@@ -60,7 +60,7 @@ export class AddressController {
     );
   }
 
-  /** Schedules an address report on each new record stream, as the manager may be waiting for it. */
+  /** After reconnecting to a manager, reports this node's addresses. A restarted manager waits for that. */
   onRecords({ isComplete }: { readonly isComplete: boolean }): void {
     this.#isReportDue ||= isComplete;
     if (isComplete) this.job.wake();
@@ -102,7 +102,7 @@ export class AddressController {
     return duplicates;
   }
 
-  /** Describes a holder. Other than nodes, holders are shown by ID; only managers know the name. */
+  /** Describes an address's owner for an error message: by hostname for a node, and by ID otherwise. */
   #describe(holder: Id | undefined): string {
     if (holder === undefined) return "elsewhere";
     const hostname = this.#init.records.node(holder)?.hostname;

@@ -24,7 +24,6 @@ import {
 } from "../records/records.ts";
 import { orderAddresses } from "./orders.ts";
 
-/** A node's request for addresses. */
 export interface AllocationRequest {
   readonly node: Id;
   readonly network: string;
@@ -60,8 +59,8 @@ export async function allocateAddresses(
     serialize(() => store.transact((transaction) => allocate(transaction, { ...order, request: asked })));
   const mayRecall = () => request.Recall && order.mayRecall();
   if (request.Count > 0 || request.Chosen.length > 0) {
-    // The node cannot send its address report while this request is blocked, so treat the request as its
-    // report for this subnet.
+    // Record the addresses that the node already has before waiting. It can't send its address report while
+    // this request is pending.
     if (manager.addressReports.isWaiting) await attempt({ ...request, Count: 0, Chosen: [] });
     return withFreeAddresses(manager, () => attempt(request), { node: order.node, mayRecall });
   }
@@ -157,7 +156,7 @@ function allocate(
   return { Addresses: [...addresses], Revision: revision };
 }
 
-/** Limits a worker to half a subnet plus what features need, leaving the rest for other nodes. */
+/** Returns a node's address quota. Workers get half the subnet, plus whatever cluster features need. */
 function quotaOf(
   reader: StoreReader,
   features: readonly ClusterFeature[],
@@ -175,7 +174,7 @@ function quotaOf(
   return Math.min(maxAddresses, share + needed);
 }
 
-/** Extends an error with the node holding the most addresses and any that cannot release spares. */
+/** Adds hints to an out-of-addresses error: which node holds the most, and which nodes aren't ready. */
 function withHolders(reader: StoreReader, { id }: ClusterNetwork, cause: WeftError): WeftError {
   const counts = holdersOf(reader, id);
   const [largest] = nodeTable

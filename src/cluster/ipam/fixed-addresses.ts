@@ -11,7 +11,7 @@ import { assertLeased, fixedTable, takenTable } from "../records/addresses.ts";
 import type { ClusterNetwork } from "../records/records.ts";
 
 /**
- * Reserves fixed addresses for `owner`. A node gets one only if it requests it and a feature allows it. Each
+ * Reserves static addresses for `owner`. Nodes can only use them if a `mayUseFixed` hook allows it. Each
  * address must be free or have been released by a previous owner. Throws ADDRESS_OUT_OF_RANGE or
  * ADDRESS_IN_USE; see withFreeAddresses() for NO_AVAILABLE_ADDRESSES.
  */

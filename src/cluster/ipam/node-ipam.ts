@@ -17,7 +17,7 @@ import type { AddressesRequest, AddressesResponse } from "../protocol.ts";
 
 /** The persisted record of this node's addresses in one subnet of a cluster network. */
 export const HeldAddresses = recordOf({
-  /** The host's address, which its sandboxes use as their gateway. */
+  /** The host's address, which local containers use as their gateway. */
   host: AddressText.optional(),
   /** Every address assigned to this node: the host's, those in use, and spares. */
   all: arrayOf(AddressText),
@@ -52,7 +52,7 @@ const maxSpare = 16;
 
 /**
  * The node-side IPAM driver for cluster networks. It prefetches a few addresses from the manager, so that
- * sandboxes start without an RPC, even when no manager is reachable.
+ * containers start without an RPC, even when no manager is reachable.
  */
 export class NodeIpam implements IpamDriver {
   readonly name = clusterIpam;
@@ -158,7 +158,7 @@ export class NodeIpam implements IpamDriver {
   }
 
   async #release(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
-    // Forget the addresses locally first. If notifying the manager fails, the next request covers it.
+    // Release the addresses locally first. If the manager is unreachable, the next request will update it.
     for (const one of unneeded) this.#usedIn(pool).add(one); // block concurrent allocation
     try {
       await this.#change(pool, ({ host, all, ...record }) => ({
@@ -174,7 +174,8 @@ export class NodeIpam implements IpamDriver {
 
   async #takeSpare(pool: PoolId): Promise<IpAddress> {
     await this.#deps.untilUsable?.();
-    // Wait for any in-flight request. If it gets the last free address, a second would recall it.
+    // Wait for any in-flight request. If that one gets the last free address, a second request would make the
+    // manager reclaim it.
     if (this.#spare(pool).length === 0) await this.#requests.run(pool, async () => {});
     try {
       if (this.#spare(pool).length === 0) await this.#request(pool, [], targetSpare, true);
@@ -199,7 +200,10 @@ export class NodeIpam implements IpamDriver {
     return address;
   }
 
-  /** Requests the `chosen` addresses and refills to `spare`. `isNeeded`: an endpoint is waiting. */
+  /**
+   * Asks the manager for the `chosen` addresses and enough others to have `spare` unused ones. `isNeeded`
+   * lets the manager reclaim unused addresses from other nodes.
+   */
   #request(pool: PoolId, chosen: readonly IpAddress[], spare: number, isNeeded = false): Promise<void> {
     return this.#requests.run(pool, async () => {
       const { network, subnet } = parsePoolId(pool);

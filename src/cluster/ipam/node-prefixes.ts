@@ -63,7 +63,7 @@ function blockedShare(nodes: readonly NodeRecord[], pools: readonly AddressPool[
   let [blocked, all] = [0, 0];
   for (const { base, size } of pools) {
     const subnetsIn = (prefix: Prefix) => 2 ** (size - Math.max(lengthOf(prefix), lengthOf(base)));
-    // Broader routes don't block allocation: a subnet is allowed to fall inside one.
+    // Ignore routes broader than the pool's subnet size, because a new subnet may be nested inside them.
     const blocks = [...taken, ...routed.filter((one) => lengthOf(one) >= size)]
       .filter((one) => overlaps(one, base))
       .map((one) => prefixOf(addressPart(one), Math.min(lengthOf(one), size)));

@@ -14,10 +14,10 @@ import { type ClusterNetwork, networkIn, networkTable, nodeTable } from "../reco
 /** How long to wait for the leader. Address requests must fail before the node's 10 s timeout. */
 const timeoutMs = { network: 60_000, addresses: 8000 };
 const pollIntervalMs = 10;
-/** The leader handles requests sequentially, so a large one would block other nodes. */
+/** Maximum addresses per plugin request. The leader handles them serially, so large ones block others. */
 const maxBatchSize = 4;
 
-/** Saves a network draft, or publishes it as a network once no plugin calls remain. */
+/** Stores a network as a draft while plugin calls are pending, and as a real network afterward. */
 export function putDraft(transaction: Transaction, draft: NetworkDraft): void {
   const { network, wanted, asksDriver } = draft;
   if (wanted !== undefined || asksDriver) {

@@ -50,7 +50,6 @@ import {
 import { avoidNodePrefixes } from "./node-prefixes.ts";
 import { putDraft } from "./orders.ts";
 
-/** A request to create a cluster-scoped network. */
 export interface ClusterNetworkRequest extends Pick<ClusterNetwork, "configFrom" | "ipam"> {
   readonly name: string;
   /** Default: overlay. */
@@ -64,7 +63,7 @@ export interface ClusterNetworkRequest extends Pick<ClusterNetwork, "configFrom"
   readonly subnets: readonly SubnetConfig[];
   readonly options: Readonly<Record<string, string>>;
   readonly labels: Readonly<Record<string, string>>;
-  /** Host addresses, not yet known to any node, that an automatic subnet must not shadow. */
+  /** Additional host addresses that an automatically allocated subnet must not contain. */
   readonly machines?: readonly IpAddress[];
 }
 
@@ -154,7 +153,7 @@ function networksAndDrafts(reader: StoreReader): readonly ClusterNetwork[] {
   return [...networkTable.list(reader), ...drafts];
 }
 
-/** Throws POOL_OVERLAP if a subnet is in use in the cluster, which an IPAM plugin cannot know. */
+/** Throws POOL_OVERLAP if a subnet is already used in the cluster. IPAM plugins can't check this. */
 export function assertSubnetsFree(
   reader: StoreReader,
   { driver, ipam }: Pick<ClusterNetwork, "driver" | "ipam">,
@@ -174,8 +173,8 @@ export function assertSubnetsFree(
 }
 
 /**
- * Returns a warning if the cluster MTU is too small for a network. It is not an error, or a single worker
- * could block network creation.
+ * Returns a warning if the cluster MTU is too small for a network. Making this an error would let one worker
+ * with a low MTU block network creation.
  */
 export function mtuProblemIn(
   reader: StoreReader,
@@ -194,7 +193,7 @@ function chooseVni(
   nodes: readonly NodeRecord[],
 ): number {
   const taken = new Map(others.map((other) => [other.vni, other.name]));
-  // Start from the random ID, to avoid a VNI that was lost in a restore but is still used on nodes.
+  // Start at a random VNI. After a restore from backup, nodes may still use VNIs that the store doesn't know.
   let free = startVnis.first + (Number.parseInt(id.slice(0, 6), 16) % startVnis.count);
   while (taken.has(free)) free++;
   const complete = { [overlayOption.vni]: String(free), ...options };
@@ -210,7 +209,7 @@ function chooseVni(
   return vni;
 }
 
-/** Rebuilds the allocator from the store every time, so allocations survive manager failover. */
+/** Allocates subnets. The allocator is rebuilt from the store each time, so it survives failover. */
 function chooseSubnets(
   { gateways = [], machines = [] }: ClusterNetworkRequest,
   configs: readonly PoolConfig[],
@@ -290,7 +289,7 @@ function claimOf({ subnets }: NodeRecord, family: Family): number {
     .reduce((sum, range) => sum + (range.family === family ? Number(range.last - range.first) : 0), 0);
 }
 
-/** Workers that claim more than a /11 or /44 are ignored when checking user-specified subnets. */
+/** Overlap checks ignore workers whose subnets add up to more than a /11 (IPv4) or a /44 (IPv6). */
 const maxClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
 function assertNotRetired(configs: readonly PoolConfig[], retired: readonly ClusterNetwork[]): void {

@@ -29,7 +29,6 @@ export interface HeartbeatsInit {
   readonly stream: Job;
   readonly clock: Clock;
   readonly random: Random;
-  /** Returns the current heartbeat payload. */
   readonly payload: () => Omit<Heartbeat, "Run">;
 }
 

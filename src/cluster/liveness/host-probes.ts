@@ -6,7 +6,7 @@ import type { SocketAddress } from "../gossip/index.ts";
 /** Result of a TCP probe. `refused` means that the host is up but its daemon isn't listening. */
 export type ProbeResult = "accepted" | "refused" | "silent";
 
-/** When a probe was last sent to, answered by and accepted by a host, in monotonic ms. */
+/** Times of the last probe to a host, its last reply and its last accepted connection, in monotonic ms. */
 export interface ProbeHistory {
   readonly sent: number;
   readonly answered: number;
@@ -37,7 +37,6 @@ export class HostProbes {
     this.#send = send;
   }
 
-  /** Returns a host's probe results so far. */
   historyOf(name: string): ProbeHistory {
     return this.#hosts.get(name) ?? emptyHistory;
   }

@@ -32,7 +32,6 @@ interface SilentNode extends ProbeHistory, Pick<NodeRecord, "id" | "address"> {
   readonly awaitsReconnect: boolean;
 }
 
-/** Interval between liveness checks. */
 export const livenessIntervalMs = 500;
 /** A longer gap between checks means that this manager itself stalled. */
 const stalledMs = 2500;
@@ -45,10 +44,10 @@ export class LivenessMonitor {
   readonly #clock: Pick<Clock, "monotonic">;
   /** Each node's last contact with any manager. All times are in monotonic ms. */
   readonly #seenAt = new Map<Id, number>();
-  /** When each node was last away or down. */
+  /** When each node was last in the `away` or `down` state. */
   readonly #lastOffline = new Map<Id, number>();
   readonly #firstSeen = new Map<Id, number>();
-  /** The last time that missed heartbeats could have been this manager's own fault. */
+  /** When this manager was last unable to receive heartbeats, such as during a stall or quorum loss. */
   #lastOutage = Number.NEGATIVE_INFINITY;
   /** The heartbeat timeout as of the last check, in ms. */
   #timeout = 0;
@@ -99,7 +98,8 @@ export class LivenessMonitor {
       for (const [id, status] of changes) {
         if (status === undefined || !nodeTable.has(transaction, id)) livenessTable.delete(transaction, id);
         else livenessTable.put(transaction, id, status);
-        // Drop the shutdown notice so that nodes don't learn a dead host's container names from it.
+        // Delete a dead host's shutdown notice, or other nodes would keep resolving the containers listed in
+        // it.
         if (status?.state === "down" && shutdownNoticeTable.get(transaction, id)?.Reason === "restart")
           shutdownNoticeTable.delete(transaction, id);
       }
@@ -144,8 +144,8 @@ export class LivenessMonitor {
     this.#probe(silent, probes, hasStalled ? livenessIntervalMs : now - this.#lastCheck);
     this.#lastCheck = now;
     if (hasContact || hasStalled) this.#lastContact = now;
-    // If several nodes go silent together and none is left, this manager is more likely partitioned than they
-    // are dead. Nodes not seen since a restore don't count: losing them is probably why the user restored.
+    // If all remaining nodes go silent together, this manager is probably the one that is partitioned. Ignore
+    // nodes not seen since a restore, because they may really be gone.
     const newlySilent = silent.filter(({ awaitsReconnect }) => !awaitsReconnect);
     const mayBeIsolated =
       !hasContact && newlySilent.length > 1 && now - this.#lastContact < times.restartGrace;

@@ -23,7 +23,7 @@ export function notReadyReasonOf(condition: NodeCondition): string {
 }
 
 function reasonOf({ freeBytes, saveFailure, infoFailure, streamFailure, ...times }: NodeCondition): string {
-  // Only check the local save error: a manager with a full disk returns the same code.
+  // Only a save error indicates a full local disk. DISK_FULL from an RPC refers to the manager's disk.
   if (freeBytes < minFreeBytes || isWeftError(saveFailure, "DISK_FULL")) return "disk is full";
   if (saveFailure !== undefined) return `cannot save cluster state: ${messageOf(saveFailure)}`;
   if (isWeftError(infoFailure, "INVALID_REQUEST"))

@@ -11,14 +11,14 @@ export interface SilentHostsInit {
   readonly probes: Pick<HostProbes, "probe">;
 }
 
-/** A host's containers are presumed dead after this long with no reply. Faster than gossip. */
+/** How long a host can miss probes before its containers count as dead. Shorter than gossip's timeout. */
 const deadMs = 3000;
 /** Maximum containers to probe per host. One reply is enough. */
 const maxProbed = 3;
 
 /**
- * Checks whether containers are still reachable on nodes that gossip has lost. The kernel keeps forwarding
- * without the daemon, and any node can forge a report that another is dead.
+ * Checks whether containers are still reachable on nodes that gossip has marked as failed. The kernel keeps
+ * forwarding without the daemon, and any node can forge a failure report.
  */
 export class SilentHosts {
   readonly #init: SilentHostsInit;

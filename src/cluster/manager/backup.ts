@@ -133,7 +133,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     makeSoleManager(transaction, manager);
     for (const node of nodes) {
       if (node.role === "manager") removedManagerTable.put(transaction, node.id, true);
-      // The node's certificate may be newer than the backup, and it will report its status again.
+      // Accept a node certificate that is newer than the backup, and clear the node's stale status.
       openKeys(transaction, node);
       const status = statusOf(transaction, node.id);
       for (const table of statusTables) table.deleteAll(transaction, node.id);
@@ -157,7 +157,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
   });
 }
 
-/** A demoted manager stays a relay if some nodes might have no other path to the new manager. */
+/** Demotes all other managers, keeping them as WireGuard relays where nodes may depend on them. */
 function makeSoleManager(transaction: Transaction, manager: Id): void {
   const previous = topologyIn(transaction);
   const withNewRole = ({ membership: _, ...node }: NodeRecord): NodeRecord =>

@@ -2,7 +2,7 @@ import type { Server } from "node:net";
 import { type IpAddress, isIpv4, minMtu, WeftError } from "../../core/index.ts";
 import { isKernelError, socketAddress, sys } from "../../linux/kernel/index.ts";
 
-/** Node's default, which server.listen() reapplies. Clients would time out in a longer queue. */
+/** Listen backlog. Matches the Node.js default, since clients would time out in a longer queue. */
 const backlog = 511;
 const ipv6HeaderBytes = 40;
 const tcpHeaderBytes = 20;

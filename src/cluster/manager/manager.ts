@@ -65,7 +65,6 @@ import { tablesWith } from "./tables.ts";
 
 const hour = 3_600_000;
 
-/** Options for creating a cluster. */
 export interface ClusterOptions {
   /** Lifetime of node certificates, in ms. */
   readonly certificateExpiry?: number | undefined;

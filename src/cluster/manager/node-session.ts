@@ -61,7 +61,7 @@ export function createSessionDeps(
     work: new Quota(clock, { perSecond: 200, burst: 2000 }),
     /** Separate so that heartbeats never queue behind a node's other requests. */
     heartbeats: new Quota(clock, { perSecond: 5, burst: 50 }),
-    /** Requests that fan out to every node or store a lot of data. */
+    /** Rate limit for requests that fan out to every node or store a lot of data. */
     broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
   };
   return {
@@ -77,10 +77,10 @@ export function createSessionDeps(
 
 /** Request body bytes that cost one token. */
 const bytesPerToken = 4096;
-/** Addresses per token, when merely listed and when allocated or freed. */
+/** One rate limit token pays for listing 64 addresses, or for allocating or freeing 4. */
 const addressesPerToken = 64;
 const changesPerToken = 4;
-/** Every node validates a shutdown notice, so each block of this size costs an extra broadcast. */
+/** A shutdown notice costs one extra broadcast token per this many bytes, since every node parses it. */
 const bytesPerBroadcast = 32_768;
 /** Record streams per node. A node needs only one, but earlier ones may be half-open. */
 const maxStreams = 3;
@@ -113,7 +113,7 @@ export class NodeSession {
       this.manager.authority.roleOfToken(token);
       const tokens = heavyTokens + bodyBytes / bytesPerToken;
       const { work, broadcasts } = this.#deps.quotas;
-      // Each join and later leave creates work on every node, and a new node gets fresh quotas.
+      // Rate-limit joins, because each one creates work on every node and gives the joiner fresh quotas.
       if (work.reserve(this.#joiner, tokens, 0) === undefined || !broadcasts.take(this.#joiner))
         throw new WeftError("QUOTA_EXCEEDED", "too many join attempts from this host. Try again later");
       this.#token = token;
@@ -187,8 +187,8 @@ export class NodeSession {
   }
 
   /**
-   * Throws CERTIFICATE_REJECTED if the caller's certificate is from the outgoing CA, so that it cannot be
-   * traded for one from the new CA.
+   * Issues an etcd certificate. Throws CERTIFICATE_REJECTED if the caller's certificate is from the outgoing
+   * CA, so that old credentials can't be exchanged for new ones.
    */
   async certifyEtcd(signingRequest: string): Promise<RenewResponse> {
     const { manager } = this.#deps;
@@ -245,7 +245,7 @@ export class NodeSession {
     return this.#serialize(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // the caller has gone
   }
 
-  /** Throws UNEXPECTED_CONNECTION unless this manager expects a dial-back from this node with this ticket. */
+  /** Accepts a connection requested by the manager. Throws UNEXPECTED_CONNECTION on a bad ticket. */
   dialBack(ticket: string): UpgradeHandler {
     return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
   }
@@ -255,9 +255,9 @@ export class NodeSession {
   }
 
   /**
-   * Charges tokens for the addresses listed in the request, written to the store, and returned (which fan out
-   * to other nodes). The first two are charged up front because requests can run concurrently. Also throws
-   * QUOTA_EXCEEDED.
+   * Allocates addresses to the calling node, charging its quota for each address listed, changed or returned.
+   * Listed and changed addresses are charged up front, because requests can run concurrently. Throws
+   * QUOTA_EXCEEDED or an allocation error.
    */
   async assignAddresses(network: string, request: AddressesRequest): Promise<AddressesResponse> {
     const { manager, quotas } = this.#deps;
@@ -335,7 +335,7 @@ export class NodeSession {
     return this.#connection.peer(this.manager.authority.ca);
   }
 
-  /** Returns the quota to charge. A stolen key used elsewhere must not drain the node's quota. */
+  /** Returns the rate limit key, which varies by source IP so a stolen key can't drain a node's quota. */
   #holder(peer: TlsPeer): string {
     const { manager } = this.#deps;
     const source = this.#sourceOf(peer);
@@ -367,7 +367,10 @@ export class NodeSession {
     return this.#peer.id;
   }
 
-  /** Runs before rate limiting, so an attacker with a stolen key cannot hide the real node. */
+  /**
+   * Verifies the client certificate and records its source address. Runs before rate limiting, so that an
+   * attacker with a stolen key can't hide the real node's requests.
+   */
   async #authenticate(): Promise<TlsPeer> {
     const { manager } = this.#deps;
     const peer = this.#connection.peer(manager.authority.ca);

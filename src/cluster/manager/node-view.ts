@@ -2,7 +2,7 @@ import type { Id } from "../../core/index.ts";
 import type { StoreEntry, StoreKey, StoreReader } from "../../core/store/index.ts";
 import type { AnyTable, Audience } from "../records/cluster-table.ts";
 
-/** A record's recipients: its table's audience, plus a node or topic ID where applicable. */
+/** Identifies which nodes receive a record: an audience, followed by a node or topic ID if needed. */
 export type RecordScope = `${Audience} ${string}`;
 
 const idLength = 64;
@@ -48,8 +48,8 @@ export class NodeView {
   }
 
   /**
-   * Returns the values of the changed keys, plus the records of any topics they add or drop. Deleted records
-   * are null.
+   * Returns the new values of `keys`, plus the records of any topics that the node has subscribed to or
+   * unsubscribed from as a result. Removed records are null.
    */
   readChanges(keys: ReadonlySet<StoreKey>): ReadonlyMap<StoreKey, unknown> {
     const changes = new Map<StoreKey, unknown>(

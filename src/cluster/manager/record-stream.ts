@@ -7,7 +7,7 @@ import { Quota } from "../rpc/quota.ts";
 import { NodeView, type RecordScope, scopeOf } from "./node-view.ts";
 import { TickBudget } from "./tick-budget.ts";
 
-/** Records sent per event-loop iteration (about 20 ms), and per-message overhead in records. */
+/** Work budget per event-loop iteration (about 20 ms) and the fixed cost of a message, both in records. */
 const recordsPerTick = 4000;
 const recordsPerMessage = 40;
 
@@ -19,15 +19,14 @@ const recordsPerMessage = 40;
  */
 const messageRate = { perSecond: 500, burst: 2500 };
 
-/** The state of one open record stream. */
 interface Stream {
   /** Keys changed since the last message. */
   readonly changed: Set<StoreKey>;
   /** Whether any changed key is specific to this node. */
   hasOwn: boolean;
-  /** Called on the first changed key and on the first node-specific one. */
+  /** Wakes the sender when the first change, or the first node-specific change, is queued. */
   wake: () => void;
-  /** The reserved but unused send slot for shared changes, in monotonic ms. */
+  /** When the rate limiter next allows this stream to send shared records, in monotonic ms. */
   sharedSlot?: number | undefined;
 }
 

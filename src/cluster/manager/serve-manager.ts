@@ -81,7 +81,7 @@ const dialBackRoute: AnyRoute<NodeSession> = {
 /** Server-wide limits. See ConnectionLimits for per-client limits. */
 const limits = {
   bodyBytes: 131_072,
-  idleMs: 60_000, // heartbeats can be far apart in a large cluster, and a handshake costs as much as 30
+  idleMs: 60_000, // avoids reconnects between heartbeats; a TLS handshake costs 30 times as much
   connections: 140_000, // each node keeps two open
 };
 
@@ -89,7 +89,6 @@ export interface ManagerServerOptions {
   readonly manager: Manager;
   /** The manager's own certificate and key. */
   readonly credentials: NodeCredentials;
-  /** The address to listen on. */
   readonly host: string;
   /** The TCP port; 0 for any free port. */
   readonly port: number;

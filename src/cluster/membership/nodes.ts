@@ -42,14 +42,13 @@ export interface NodeChange {
   readonly force?: boolean;
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
-  /** The keys of labels to remove. */
   readonly removedLabels?: readonly string[];
-  /** The address the user confirms as the genuine node's; see confirmAddress(). */
+  /** The node's real address, as confirmed by an operator; see confirmAddress(). */
   readonly confirmedAddress?: IpAddress;
 }
 
 const maxNodes = 65_535;
-/** Node limit per source address, since each node gets its own quotas and adds load on the rest. */
+/** Maximum nodes joined from one IP address, so that a host can't multiply its quotas by rejoining. */
 const maxNodesPerAddress = 16;
 
 /** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateNodeInfo}. */
@@ -128,8 +127,8 @@ function assertUnused(
 }
 
 /**
- * Validates a hostname and flags a name collision. The flag persists after the other node is removed, because
- * this one may be an impostor.
+ * Validates a hostname and flags the node if the name is already taken. The flag remains even after the
+ * original node is removed, because the newer node may be an impostor.
  */
 function nameFields(
   hostname: string,

@@ -13,7 +13,7 @@ export function mayRelay({ wireguard, role, isRelay }: NodeRecord): boolean {
   return wireguard !== undefined && (role === "manager" || isRelay === true);
 }
 
-/** Assigns a relay a probe address block if one is free, or clears the block of a non-relay. */
+/** Gives a relay node a free address block for path probes, or removes the block from a non-relay. */
 export function withRelayBlock(node: NodeRecord, nodes: readonly NodeRecord[]): NodeRecord {
   const { relayBlock: previous, ...plain } = node;
   if (!mayRelay(node)) return plain;
@@ -24,12 +24,11 @@ export function withRelayBlock(node: NodeRecord, nodes: readonly NodeRecord[]): 
 /** The cluster's nodes, with their observed endpoints and liveness. */
 export interface Topology {
   readonly nodes: readonly NodeRecord[];
-  /** Returns a node's record in {@link seenTable}. */
+  /** Returns the WireGuard endpoint that a node's packets were seen coming from. */
   readonly seenAt: (node: Id) => WireguardEndpoint | undefined;
   readonly isAlive: (node: Id) => boolean;
 }
 
-/** Reads the {@link Topology} from a manager's store. */
 export function topologyIn(reader: StoreReader): Topology {
   return {
     nodes: nodeTable.list(reader),
@@ -59,7 +58,7 @@ export function whyRelayIsNeeded(relay: NodeRecord, topology: Topology): string 
   );
 }
 
-/** Who can initiate a connection to a node from outside its LAN. */
+/** How widely reachable a node is for inbound connections from outside its LAN. */
 const reaches = { nobody: 0, privateNetwork: 1, internet: 2 } as const;
 
 /** Ranges that are not routed on the Internet: RFC 1918, RFC 6598 and RFC 4193. */

@@ -11,10 +11,10 @@ const recallIntervalMs = 500;
 const pollIntervalMs = 20;
 
 /**
- * Removes a network. A container cannot start without an address from the manager, and a node releases all of
- * its addresses only when it has no endpoints. A network is therefore unused exactly when no node holds an
- * address in it, regardless of gossip or concurrent starts. Nodes that only expose the network don't block
- * removal, nor do unreachable nodes with `force`, but the subnets stay reserved until they release them.
+ * Removes a network once no node holds an address in it. This check can't race with container starts, because
+ * every endpoint needs an address from the manager.
+ * Nodes that only expose the network don't block removal, nor do unreachable nodes with `force`. The subnets
+ * stay reserved until those nodes release their addresses.
  * Throws NETWORK_NOT_FOUND or NETWORK_HAS_ENDPOINTS.
  */
 export async function removeNetwork(

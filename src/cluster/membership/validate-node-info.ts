@@ -135,7 +135,7 @@ function wireguardAddresses(
     throw invalidNodeInfo(
       "its WireGuard key has changed or belongs to another node. Run weft cluster leave --force and rejoin",
     );
-  // Overlap only matters on join: once its WireGuard link exists, the node reports this subnet too.
+  // Only check for overlap on join. Afterward, the node's own subnets include the WireGuard subnet.
   const parts = (Used?.routed ?? []).map(parsePrefix).filter((one) => lengthOf(one) >= lengthOf(subnet)); // a VPN may claim far more than it uses
   const used = [...[...Subnets, ...(Used?.taken ?? [])].map(parsePrefix), ...parts];
   const overlap = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));

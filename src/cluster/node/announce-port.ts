@@ -29,7 +29,10 @@ export async function announcePort(deps: QuorumDeps, info: NodeInfo): Promise<vo
   await clock.sleep(propagationMs);
 }
 
-/** An offline node can later ask a manager for its new port outside the tunnel, but not a worker. */
+/**
+ * Throws if this worker is a required relay and a node is offline. Offline nodes can later discover a
+ * manager's new WireGuard port, but not a worker's.
+ */
 function checkOfflineNodes({ session, records }: QuorumDeps): void {
   const { own, nodes } = records;
   const isAlive = (node: Id) => session.gossip?.isAlive(node) === true;

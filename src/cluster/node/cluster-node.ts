@@ -59,7 +59,6 @@ export interface ClusterNodeInit {
   readonly network?: NodeNetwork;
 }
 
-/** User options for creating a cluster. */
 export type InitOptions = ClusterOptions & HostAddresses;
 
 /**
@@ -298,7 +297,7 @@ export class ClusterNode {
   }
 
   /**
-   * Whether the cluster's tunnel ports are bound. Until they are, another tunnel on those ports would be
+   * Whether the cluster's VXLAN ports are bound. A tunnel created on those ports any earlier would be
    * mistaken for a conflict with another process.
    */
   get hasTunnelPorts(): boolean {
@@ -411,7 +410,6 @@ export class ClusterNode {
     this.#session = undefined;
   }
 
-  /** Erases the persisted cluster state. */
   async #eraseState(): Promise<void> {
     await this.#erased;
     await this.#records.erase();
@@ -420,5 +418,5 @@ export class ClusterNode {
   }
 }
 
-/** How long a join waits for cluster networks. With a slow manager, they are created later. */
+/** How long a join waits for cluster networks before leaving their setup to the background. */
 const readyTimeoutMs = 10_000;

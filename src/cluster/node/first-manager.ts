@@ -26,7 +26,7 @@ export interface HostAddresses {
 }
 
 /**
- * Registers this host with `role` in the store it is about to manage. Propagates errors from
+ * Registers this host as a node of a new or restored cluster that it will manage. Propagates errors from
  * {@link prepareHost} and Manager.authority.join().
  */
 export async function firstManager(

@@ -13,7 +13,6 @@ import type { NodeRecords } from "../records/node-records.ts";
 import { endpointJobs } from "../wireguard/seen-endpoints.ts";
 import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 
-/** Dependencies of the built-in leader jobs. */
 export interface LeaderDeps {
   readonly records: NodeRecords;
   readonly controller: Pick<Controller, "drivers">;
@@ -32,7 +31,7 @@ const waitForDownNodeMs = 45_000;
 
 /** Runs the built-in and feature leader jobs until `jobs` is stopped. */
 export function runLeaderJobs(manager: Manager, deps: LeaderDeps, jobs: Jobs): void {
-  // A feature's unreadable record must not block daemon startup or the other jobs.
+  // Start each feature separately, so that a corrupt record can't block startup or other features' jobs.
   for (const feature of manager.features)
     void jobs
       .add("leader jobs")

@@ -25,8 +25,9 @@ const lingerMs = 200;
 const etcdFailOpenMs = 30_000;
 
 /**
- * Runs a manager on this host while its node record calls for one. role-state.ts picks each step and this
- * class executes it. A sole manager uses its local store; adding a second migrates the records to etcd.
+ * Starts and stops the local manager as this node's role changes. role-state.ts picks each step and this
+ * class executes it. A single manager uses its local store, and migrates to etcd when a second manager is
+ * added.
  */
 export class ManagerRole {
   readonly #init: ManagerTermInit;
@@ -80,7 +81,7 @@ export class ManagerRole {
     }
   }
 
-  /** Applies a change to this host's certificate or address, or to the CAs. */
+  /** Updates the manager's TLS server and etcd after a certificate, address or CA change. */
   async renew(): Promise<void> {
     const { records } = this.#init;
     const { own, joined: member } = records;
@@ -116,8 +117,8 @@ export class ManagerRole {
   }
 
   /**
-   * Has a stopping leader process its own shutdown notice, since it may be the only manager. Propagates store
-   * errors.
+   * Runs the features' `handOver` hooks when the leader shuts down, since no other manager may be left to
+   * react. Propagates store errors.
    */
   async handOver(reason: ShutdownNotice["Reason"]): Promise<void> {
     const { records, clock, features } = this.#init;

@@ -36,7 +36,7 @@ const etcdPollMs = 200;
 /** Timeout for etcd to start and reach quorum. */
 const etcdStartMs = 15_000;
 
-/** One stint as a manager: serves and monitors nodes, and takes part in leader election. */
+/** The running manager on this host. Serves and monitors nodes, and takes part in leader election. */
 export class ManagerTerm {
   readonly #init: ManagerTermInit;
   readonly #abort = new AbortController();
@@ -85,7 +85,7 @@ export class ManagerTerm {
     this.#server?.setTls(serverTls(credentials));
   }
 
-  /** Migrates the records to a new etcd, calling `commit` to commit. On error nothing changes. */
+  /** Copies the records to etcd, then calls `commit` to switch over. On error, nothing changes. */
   async moveToEtcd(commit: () => Promise<void>): Promise<void> {
     const target = await this.#openEtcd();
     try {

@@ -21,7 +21,7 @@ export interface NodeHealth {
   readonly awaitedByCa: readonly AwaitedNode[] | undefined;
   /** Number of gossip entries rejected since the daemon started. */
   readonly droppedEntries: number;
-  /** Networks missing a local prerequisite. Other missing networks show up as failed jobs. */
+  /** Networks that need manual setup on this host. Other setup errors are reported as failed jobs. */
   readonly needingSetup: readonly AbsentNetwork[];
   readonly quorum: Quorum;
   /** Network paths to the live nodes. */
@@ -29,7 +29,7 @@ export interface NodeHealth {
   readonly isManager: boolean;
   /** WireGuard peer statuses. Empty if the cluster does not use WireGuard. */
   readonly wireguard: readonly PeerStatus[];
-  /** Host subnets that overlap the WireGuard subnet. Join rejects these, so they were added later. */
+  /** Host subnets that were added after joining and overlap the WireGuard subnet. */
   readonly hiddenSubnets: readonly Prefix[];
   /** Prefixes that the other nodes report as in use. */
   readonly usedByOthers: readonly (UsedPrefixes & { readonly hostname: string })[];

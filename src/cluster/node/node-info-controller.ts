@@ -27,7 +27,7 @@ const cacheTtlMs = 1000;
 /** Keeps this node's info up to date on the managers. */
 export class NodeInfoController {
   readonly #init: NodeInfoControllerInit;
-  /** The latest CA revision for which this node has a certificate and has confirmed its info. */
+  /** The latest CA revision for which this node has both a certificate and up-to-date node info. */
   casRevision = 0;
   #cached: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeInfo } | undefined;
 
@@ -52,7 +52,7 @@ export class NodeInfoController {
     if (mustResend || !deepEqual(current, recordedInfo(own)))
       await managers.call(managerRoutes.update, current);
     this.casRevision = casRevision;
-    // Responses can no longer reach the old address.
+    // Reconnect after an address change, because existing connections use the old address.
     if (current.Address !== hostAddressOf(own)) managers.reconnect();
     const chosen = withChoice(records.joined.chosen ?? [], current);
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
@@ -65,8 +65,8 @@ export class NodeInfoController {
   }
 
   /**
-   * Detects a clone of the sole manager, which no other manager could reject: the recorded address is not
-   * local, yet a manager responds there.
+   * Whether this host is a clone of the cluster's only manager. That is the case if the manager's recorded
+   * address isn't local and another manager responds there.
    */
   async #isClonedManager(own: NodeRecord): Promise<boolean> {
     const { facts, managers } = this.#init;

@@ -29,17 +29,16 @@ import { publicKeyOf } from "../wireguard/keys.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { summarize, withoutNested } from "./summarize.ts";
 
-/** Read once, because a VM's memory can change constantly and each change would reach all nodes. */
+/** Read once at startup. A VM's memory size can fluctuate, and each change would be sent to all nodes. */
 const machine = { architecture: hostArchitecture, memory: totalmem(), cpus: availableParallelism() };
 
-/** The sources {@link collectNodeInfo} reads from. */
 export interface NodeInfoSources {
   readonly facts: HostFacts;
   /** Defaults to the real host network. */
   readonly network?: NodeNetwork;
   /** The name servers in the daemon's configuration. */
   readonly nameservers?: readonly IpAddress[];
-  /** If omitted, local networks and sandboxes are not reported. */
+  /** If omitted, local networks and containers are not reported. */
   readonly controller?: Pick<Controller, "networks" | "sandboxes">;
   /** If omitted, no overlay networks are reported. */
   readonly records?: Pick<NodeRecords, "networks">;
@@ -114,7 +113,7 @@ function usedOf({ facts, nameservers = [], controller, records }: NodeInfoSource
   };
 }
 
-/** Returns the external hosts that local sandboxes refer to, excluding container addresses. */
+/** Returns the external addresses found in the configuration of local containers. */
 function externalHosts(controller: Pick<Controller, "networks" | "sandboxes">): readonly Prefix[] {
   const subnets = controller
     .networks()

@@ -29,7 +29,7 @@ export interface QuorumDeps {
 
 /** Base timeout for a role change. */
 const roleTimeoutMs = 60_000;
-/** Extra time a new manager gets per chunk to replicate (1,000 records or 1 MB). */
+/** Added to the promotion timeout for each chunk of data to replicate (1,000 records or 1 MB). */
 const copyChunkMs = 2000;
 const pollIntervalMs = 200;
 /** How long to wait for a heartbeat from a node that may have just restarted. */

@@ -33,16 +33,16 @@ const mtuCheckMs = 250;
 /** Cooldown after an MTU change, as a multiple of the time the change took. */
 const mtuCooldownFactor = 20;
 
-/** Consumes a manager's record stream, and repairs the host when its VTEP or the MTU changes. */
+/** Streams cluster state from a manager, and reconfigures the host when its VTEP or the MTU changes. */
 export class RecordFollower {
   readonly #init: RecordFollowerInit;
-  /** Fails while the record stream is down. */
+  /** The job that reads the record stream. It reports a failure while the stream is down. */
   readonly job: Job;
   /** When the stream went down, in monotonic ms. Undefined while it is up. */
   #downSince: number | undefined;
   /** When managers first rejected this host as a clone, in monotonic ms. */
   #clonedSince: number | undefined;
-  /** Set by any MTU change since the last repair. A new endpoint may have used even a reverted one. */
+  /** Set when the MTU changes. Stays set if it changes back, since an endpoint may have the interim value. */
   #hasMtuChanged = false;
 
   constructor(init: RecordFollowerInit) {
@@ -86,7 +86,10 @@ export class RecordFollower {
     if (managers.hasSwitched) this.job.runAgainIn(0);
   }
 
-  /** A node that crashes and returns at a new address looks like a clone until it times out. */
+  /**
+   * Whether a manager's rejection is permanent. NODE_CLONED only counts if it outlasts the heartbeat timeout,
+   * because a node that restarts at a new address briefly looks like a clone.
+   */
   #isFinal({ code }: WeftError): boolean {
     if (code !== "NODE_CLONED") return code === "NODE_REMOVED";
     const { clock, records } = this.#init;
@@ -107,7 +110,7 @@ export class RecordFollower {
     if (vtep !== undefined && vtep !== records.own?.vtep) await controller.repair(); // the tunnels have a new address
   }
 
-  /** Applies a new MTU. Throttled, because any node can trigger it and it touches every sandbox. */
+  /** Applies a new MTU. Throttled, because any node can trigger it and it touches every container. */
   async #applyMtu(): Promise<void> {
     const { clock, controller, jobs } = this.#init;
     if (!this.#hasMtuChanged) return;

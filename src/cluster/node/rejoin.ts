@@ -9,7 +9,6 @@ import { announcePort } from "./announce-port.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import type { QuorumDeps } from "./quorum.ts";
 
-/** User options for joining a cluster. */
 export interface JoinOptions {
   /** Not required when an existing node rejoins. */
   readonly token?: string | undefined;
@@ -23,11 +22,11 @@ export interface JoinOptions {
 const syncTimeoutMs = 5000;
 
 /**
- * Gives an existing node addresses it cannot discover: a manager's if it has lost them all, or new local
- * ones. It keeps its identity, and its containers stay connected. A token suggests the user thinks this is a
- * new host, so with one the node only changes if it is missing an address. Throws IN_CLUSTER if there is
- * nothing to do or the address belongs to another cluster, NO_QUORUM, INVALID_OPTION, or any error from
- * Managers.moveTo() or {@link announcePort}. Nothing changes on failure.
+ * Handles `weft cluster join` on an existing node by updating its manager's address or its own. The node
+ * keeps its identity, and containers stay connected. Passing a token suggests that the user expected a new
+ * host, so that is only accepted if the node needs a new address. Throws IN_CLUSTER if there is nothing to do
+ * or the address belongs to another cluster, NO_QUORUM, INVALID_OPTION, or any error from Managers.moveTo()
+ * or {@link announcePort}. Nothing changes on failure.
  */
 export async function rejoin(
   host: NodeInfoSources,
@@ -74,7 +73,7 @@ export async function rejoin(
     if (!hasNewPort || !isManagerUnavailable(error)) throw error; // the old port may be why managers are unreachable
   }
   const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, info) });
-  // An update between these two steps would announce the old port again.
+  // Hold the lock until the new port is saved, or a concurrent update would announce the old one again.
   if (hasNewPort) await session.withUpdateLock(() => announcePort(deps, info).then(save));
   else await save();
   await session.follower.followNow(syncTimeoutMs);
@@ -82,7 +81,7 @@ export async function rejoin(
   return records.joined;
 }
 
-/** A manager cannot be pointed at a new peer address: etcd needs quorum to update its members. */
+/** Builds the error for a rejoin that can't change anything. etcd needs quorum to update peer addresses. */
 function nothingToJoin(reachesManagers: boolean): WeftError {
   if (reachesManagers)
     return new WeftError(

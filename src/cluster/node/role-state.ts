@@ -25,7 +25,6 @@ export type RoleState =
 /** The next action in a role transition. */
 export type RoleStep = "nothing" | "join etcd" | "serve" | "found etcd" | "only vote" | "erase records";
 
-/** Inputs to the role state machine. */
 export interface RoleInput {
   readonly management: MemberRecord["management"];
   /** The local node's record, once it has arrived. */
@@ -46,7 +45,6 @@ export function roleStateOf({ management, own }: Omit<RoleInput, "hasOtherManage
   return own?.membership?.state === "voter" ? "voter" : "joining";
 }
 
-/** Returns the action to take in the current role state. */
 export function nextStep(input: RoleInput): RoleStep {
   switch (roleStateOf(input)) {
     case "worker":

@@ -43,7 +43,7 @@ export interface SessionInit
  */
 export class Session {
   readonly #init: SessionInit;
-  /** `#stop` halts all work. `#closed` also clears the "node removed" failure. */
+  /** Aborting `#stop` halts all jobs. Aborting `#closed` also stops reporting the node's removal. */
   readonly #stop = new AbortController();
   readonly #closed = new AbortController();
   readonly #lock = new KeyedLock();
@@ -68,7 +68,7 @@ export class Session {
   readonly #jobs: ReturnType<typeof updateJobs>;
   readonly #featureJobs: readonly (readonly [Job, NodeJob])[];
   readonly #removal: Job;
-  /** Resolves once this host has created the cluster networks and knows the other nodes. */
+  /** Resolves once this host has received the node list and created the cluster networks. */
   readonly ready: Promise<void>;
   #markReady = () => {};
 
@@ -123,7 +123,7 @@ export class Session {
     });
   }
 
-  /** Undefined until the first records have arrived. */
+  /** Undefined until the first records arrive from a manager. */
   get gossip(): EndpointGossip | undefined {
     return this.#gossip.gossip;
   }
@@ -133,7 +133,7 @@ export class Session {
     return this.#wireguard.failure ?? this.#jobs.role.failure ?? this.#jobs.gossip.failure;
   }
 
-  /** The manager's error if this node was removed or found to be a clone. */
+  /** The error a manager returned if this node was removed or is a clone of another node. */
   get removal(): unknown {
     return this.#removal.failure;
   }
@@ -193,7 +193,6 @@ export class Session {
     return this.#next;
   }
 
-  /** Runs `work` with the {@link update} lock held. */
   withUpdateLock(work: () => Promise<void>): Promise<void> {
     return this.#lock.run("update", work);
   }
@@ -244,7 +243,7 @@ export class Session {
     if (reason === "restart") await this.remotes.preinstallSpares();
   }
 
-  /** Stops immediately. Peers keep this node's endpoints for a while unless `leaves` is set. */
+  /** Stops the session. Other nodes keep this node's endpoints for a while unless `leaves` is set. */
   async close({ leaves = false } = {}): Promise<void> {
     this.#closed.abort();
     await this.#halt(leaves);
@@ -269,8 +268,8 @@ export class Session {
   }
 
   /**
-   * Stops all work, since removal is permanent. A clone must stop too, or it would take over when the
-   * original restarts.
+   * Stops all work once this node is removed from the cluster or found to be a clone. A clone that kept
+   * retrying would take over the node's identity when the original restarts.
    */
   async #onRemoved(error: WeftError): Promise<void> {
     this.#removal.fail(error);
@@ -294,9 +293,8 @@ export class Session {
     return this.gossip?.isAlive(node) ?? false;
   }
 
-  /** Builds the next heartbeat's payload. */
   #payload(): Omit<Heartbeat, "Run"> {
-    // Don't blame this node for a manager outage, or the recovered manager would move its new tasks.
+    // Stay ready during a manager outage, or the manager would reschedule tasks when it recovers.
     const isConnected = this.#heartbeats.job.failure === undefined;
     const { failure } = this.addresses.job;
     return {

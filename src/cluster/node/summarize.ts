@@ -9,7 +9,7 @@ import {
   prefixOf,
 } from "../../core/index.ts";
 
-/** Aggregates prefixes into a sorted list of at most `max` (>= 2), widening the longest first. */
+/** Merges prefixes into supernets until at most `max` (>= 2) remain. The result is sorted. */
 export function summarize(prefixes: readonly Prefix[], max: number): Prefix[] {
   let summary = new Set(prefixes);
   for (let maxLength = 31; summary.size > max; maxLength--) {
@@ -22,7 +22,7 @@ export function summarize(prefixes: readonly Prefix[], max: number): Prefix[] {
   return [...summary].sort();
 }
 
-/** Drops prefixes contained in another, so address changes within a subnet cause no update. */
+/** Drops nested prefixes, so the result is stable when addresses change within a subnet. */
 export function withoutNested(prefixes: readonly Prefix[]): readonly Prefix[] {
   const outer: Prefix[] = [];
   // A prefix sorts directly before those that it contains.

@@ -15,12 +15,11 @@ export type NodeEndpoint = RemoteRecord & { readonly hostname: string; readonly 
 export interface AbsentNetwork {
   readonly network: ClusterNetwork;
   readonly reason: string;
-  /** Whether only the config network, parent or plugin is missing, which not every node needs. */
+  /** Whether the cause is a missing config-only network, parent interface or plugin on this host. */
   readonly needsSetup: boolean;
 }
 
 export interface ClusterNetworksInit {
-  /** See ClusterNode. */
   readonly node: {
     readonly manager: Manager;
     readonly records: NodeRecords;
@@ -33,7 +32,6 @@ export interface ClusterNetworksInit {
   readonly controller: () => Controller | undefined;
 }
 
-/** Operations on cluster-scoped networks. */
 export class ClusterNetworks {
   readonly #init: ClusterNetworksInit;
 
@@ -81,7 +79,6 @@ export class ClusterNetworks {
     await session.update();
   }
 
-  /** Looks up a cluster network by ID. */
   record(id: Id): ClusterNetwork | undefined {
     return this.#init.node.records.networks.find((network) => network.id === id);
   }
@@ -102,8 +99,8 @@ export class ClusterNetworks {
   }
 
   /**
-   * Waits until this host has applied its records, and throws if a network in `names` could not be created.
-   * Does not wait for other networks' plugins.
+   * Waits until this host has applied the cluster's network records. Throws if a network in `names` could not
+   * be created. Other plugin networks may still be pending on return.
    */
   async catchUp(names: readonly string[] = []): Promise<void> {
     const session = this.#joined;

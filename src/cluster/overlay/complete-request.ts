@@ -30,7 +30,7 @@ export async function completeRequest(
   };
 }
 
-/** Docker users put IPAM settings in the config-only network. This host's apply cluster-wide. */
+/** Copies IPAM settings from this host's config-only network, where Docker users define them. */
 function withConfig(controller: Controller, request: ClusterNetworkRequest): ClusterNetworkRequest {
   const config = controller
     .networks()
@@ -51,7 +51,7 @@ function withConfig(controller: Controller, request: ClusterNetworkRequest): Clu
   };
 }
 
-/** Requires explicit subnets: hosts on a physical network wouldn't know an auto-allocated one. */
+/** Requires explicit subnets, because they must match the existing physical network. */
 function requireSubnets({ driver, ipv6, subnets }: ClusterNetworkRequest): void {
   const configs = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
   const unspecified = configs.find(({ subnet }) => subnet === undefined || isSizeOnly(subnet));

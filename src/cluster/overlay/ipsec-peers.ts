@@ -14,14 +14,14 @@ type PeersRecord = z.infer<typeof PeersRecord>;
 
 const key = "peers";
 const timeDigits = 12;
-/** Minimum interval between peer-triggered epoch changes. Each drops some packets to all peers. */
+/** Rate limit for rekeying triggered by a peer, since each rekey briefly drops packets to all peers. */
 const rollbackIntervalMs = 60_000;
 
 /**
- * Tracks IPsec peers and the epochs their keys are derived from; see EncryptingHost. A peer is kept while
- * this host is on any encrypted network, so that no IPsec state is deleted and then recreated. If a change
- * cannot be persisted, the host immediately abandons the stored epoch. The next startup then finds that
- * epoch's states missing and also picks a new one.
+ * Tracks IPsec peers and their epochs (key derivation inputs; see EncryptingHost). Peers are kept while this
+ * host is on any encrypted network, so that an IPsec state is never recreated with the same key. If a store
+ * write fails, the host switches to a new epoch. After a restart it finds no IPsec states for the stored
+ * epoch, and switches again.
  */
 export class IpsecPeers {
   readonly #store: Store;
@@ -56,9 +56,9 @@ export class IpsecPeers {
   }
 
   /**
-   * Updates peer epochs from `hosts`, which has one item per current remote gossip entry. A host republishes
-   * its entries one by one, so its latest epoch wins. An epoch that no longer appears in any entry is
-   * dropped, since it may have been forged.
+   * Updates peer epochs from gossip. `hosts` has one item per remote gossip entry, and if a host's entries
+   * disagree, the latest epoch wins. An epoch that no longer appears in any entry is replaced, since it may
+   * have been forged.
    */
   update(hosts: readonly EncryptingHost[]): void {
     const { epoch: local, peers } = this.#record;

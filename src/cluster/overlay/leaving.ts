@@ -25,7 +25,7 @@ export function assertCanLeave(
   throw inUse(`this is the last manager, so leaving would destroy the cluster${advice}`);
 }
 
-/** Notifies plugins in the background that the other hosts are gone. Logs leaked allocations. */
+/** Tells plugins to forget the other nodes, without waiting. Warns about leaked plugin allocations. */
 export function notifyPlugins(
   controller: Controller | undefined,
   records: NodeRecords,

@@ -23,10 +23,10 @@ export interface NetworkControllerInit
 /** Reconciles this host's networks with the cluster's network records. */
 export class NetworkController {
   readonly #init: NetworkControllerInit;
-  /** The last recall counter this node has handled, per network. */
+  /** Each network's last seen `recalls` counter, which managers increment to reclaim spare addresses. */
   readonly #recalls = new Map<Id, number>();
   readonly #networkJobs = new Map<Id, Job>();
-  /** Missing prerequisites by network. These don't fail a job: not every node needs every network. */
+  /** Missing prerequisites by network. Not job failures, since this node may never use the network. */
   readonly #setupErrors = new Map<Id, WeftError>();
   /** Networks being created in the background, since plugins can be slow. */
   readonly #creations = new Map<Id, Promise<unknown>>();
@@ -37,7 +37,7 @@ export class NetworkController {
     this.#init = init;
     this.#recallJob = init.jobs.add("spare addresses");
     this.#mtuJob = init.jobs.add("MTU update");
-    // Keep spare addresses across restarts. A node that still needs some will trigger a new recall.
+    // Ignore recalls of spare addresses from before this restart. Managers repeat them if necessary.
     for (const { id, recalls } of init.records.networks) this.#recalls.set(id, recalls);
   }
 
@@ -80,14 +80,14 @@ export class NetworkController {
           creation.finally(() => this.#creations.delete(id)),
         );
     }
-    // A low path MTU is only reported: the network still works for small packets and on other paths.
+    // Only warn about a low path MTU, since small packets and other paths still work.
     await this.#mtuJob.attempt(() => {
       const [problem] = overlayMtuWarnings(records);
       if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);
     });
   }
 
-  /** Returns removed networks that are gone locally but still have addresses assigned here. */
+  /** Returns the removed networks that this node has torn down but still holds addresses in. */
   released(): Id[] {
     const { records, controller } = this.#init;
     const { own, addresses } = records;
@@ -174,7 +174,7 @@ function networkOptions(network: ClusterNetwork) {
     ipam: { driver: clusterIpam },
     pools: poolsOf(network).map((pool) => ({
       ...pool,
-      // A bridge would use the DefaultGatewayIPv4 aux address as its gateway, but each host has its own.
+      // Drop aux addresses, or DefaultGatewayIPv4 would override the bridge's per-host gateway.
       ...(network.driver === "overlay" && { auxAddresses: {} }),
       poolId: poolIdOf(id, pool.pool),
       data: {},
@@ -183,7 +183,7 @@ function networkOptions(network: ClusterNetwork) {
   } satisfies NetworkOptions;
 }
 
-/** Returns a warning for each overlay network that the path MTU is too small for. */
+/** Returns a warning for each overlay network whose packets could exceed the path MTU. */
 export function overlayMtuWarnings({ own, nodes, networks }: NodeRecords): string[] {
   if (own === undefined) return [];
   const underlay = { vtep: own.vtep, mtu: clusterMtu(nodes) };

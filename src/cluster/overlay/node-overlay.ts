@@ -64,18 +64,18 @@ export interface NodeOverlayInit extends Pick<NodeIpamDeps, "ask"> {
   readonly failureOf: (network: Id) => unknown;
   /** Called when this host joins a network's gossip. */
   readonly onJoin: (network: Id) => void;
-  /** Called when this host may have left its last encrypted network, or has a new epoch. */
+  /** Called when this host leaves an encrypted network or its IPsec epoch changes. */
   readonly onEncryptionChange: () => void;
 }
 
-/** Gives the controller what cluster networks need: overlay facts, IPAM and endpoint publishing. */
+/** Provides the network controller with overlay configuration, IPAM and endpoint publishing. */
 export class NodeOverlay implements OverlayFacts {
   readonly #init: NodeOverlayInit;
   /** The IPAM driver for overlay networks. */
   readonly ipam: NodeIpam;
   readonly peers: IpsecPeers;
   readonly #published = new Map<Id, Announcement>();
-  /** Network subscriptions, keyed by the endpoint or {@link withSubscription} call that holds them. */
+  /** Maps each subscriber (an endpoint or a {@link withSubscription} call) to its network ID. */
   readonly #subscriptions = new Map<Id, Id>();
 
   constructor(init: NodeOverlayInit) {
@@ -207,7 +207,7 @@ export class NodeOverlay implements OverlayFacts {
     );
   }
 
-  /** Drops an endpoint's subscription, and leaves the network's gossip if it was the last. */
+  /** Unsubscribes an endpoint. Leaves the network's gossip group if no subscribers remain. */
   leaveNetwork({ id }: Pick<DriverNetwork, "id">, endpoint: Id): void {
     this.#subscriptions.delete(endpoint);
     if (this.#networksInUse().includes(id)) return;
@@ -216,11 +216,11 @@ export class NodeOverlay implements OverlayFacts {
     const remotes = controller()?.remotes(id) ?? [];
     controller()
       ?.updateRemotes(remotes.map((remote) => ({ kind: "end", id: remote.id })))
-      .catch(() => {}); // it is closed
+      .catch(() => {}); // shutting down
     if (records.encrypted.has(id)) onEncryptionChange();
   }
 
-  /** Releases spare addresses. Keeps the host's while the routing mesh or an exposure needs it. */
+  /** Releases a network's spare addresses. The host's own address is kept while it is in use. */
   recall({ id, subnets }: ClusterNetwork): Promise<void> {
     const { own, addresses } = this.#init.records;
     // After a lost response, this node may hold addresses it has no local record of.
@@ -257,7 +257,7 @@ export class NodeOverlay implements OverlayFacts {
         records.isSubscribed(network),
       );
     } catch (error) {
-      // Keep working without a manager, even with addresses that a restored manager doesn't know.
+      // Containers must be able to join the network while no manager is available.
       if (!isManagerUnavailable(error)) throw error;
     }
   }

@@ -11,12 +11,12 @@ export interface TunnelControllerInit {
   readonly jobs: Jobs;
 }
 
-/** Maintains the tunnel guard (firewall rules) and UDP ports, needed even with no networks. */
+/** Keeps the overlay's UDP ports bound and firewalled, even when there are no overlay networks. */
 export class TunnelController {
   readonly #init: TunnelControllerInit;
   readonly #guardJob: Job;
   readonly #portsJob: Job;
-  /** The inputs the guard was last built from. */
+  /** The tunnel endpoints that the firewall rules were last built from. */
   #guarded: TunnelEnds | undefined;
   /** The address and port currently bound. Undefined while another process may be using a port. */
   #held: Pick<TunnelEnds, "own" | "port"> | undefined;
@@ -33,7 +33,7 @@ export class TunnelController {
     return this.#hasHeld && this.#portsJob.failure === undefined;
   }
 
-  /** Reconciles the tunnel guard with the node records. Never rejects. */
+  /** Updates the tunnel firewall rules to match the current node list. Never rejects. */
   async syncGuard(): Promise<void> {
     const { controller, overlay } = this.#init;
     await this.#guardJob.attempt(async () => {
@@ -45,7 +45,7 @@ export class TunnelController {
     });
   }
 
-  /** Binds the tunnel ports. Once bound, rechecks for conflicts only with `again`. Never rejects. */
+  /** Binds the tunnel ports. Set `again` to recheck already bound ports for conflicts. Never rejects. */
   async syncPorts({ again = false } = {}): Promise<void> {
     const { controller, overlay, facts } = this.#init;
     await this.#portsJob.attempt(async () => {

@@ -13,12 +13,12 @@ const AllocatedOptions = z
   .record(z.string(), z.string())
   .refine((options) => JSON.stringify(options).length <= 16_384);
 
-/** Makes the leader's calls to one global-scope network driver. Runs must not overlap. */
+/** Allocates and frees networks in a global-scope driver. Leader only; run() is not reentrant. */
 export class DriverSync {
   readonly #deps: PluginDeps;
   readonly #name: string;
   readonly #retries: RetryLimit;
-  /** Whether the local driver knows the existing networks, which another leader may have allocated. */
+  /** Whether allocateNetwork() has been replayed on this host's driver for all existing networks. */
   #isReplayed = false;
 
   constructor(deps: PluginDeps, name: string) {

@@ -24,16 +24,16 @@ import { isUnanswered, type PluginDeps } from "./plugin-deps.ts";
 import { RetryLimit } from "./retry-limit.ts";
 import { UnneededLeases } from "./unneeded-leases.ts";
 
-/** Minimum interval between replays, since a replay calls the plugin once per address. */
+/** Minimum interval between lease replays, which are expensive: one plugin call per address. */
 const replayIntervalMs = 10_000;
 
-/** Makes the leader's calls to one IPAM plugin. Runs must not overlap. */
+/** Leases and releases pools and addresses in an IPAM plugin. Leader only; run() is not reentrant. */
 export class IpamSync {
   readonly #deps: PluginDeps;
   readonly #name: string;
   readonly #unneeded: UnneededLeases;
   readonly #retries: RetryLimit;
-  /** When leases were last replayed to the plugin. Undefined if it may have restarted since. */
+  /** When leases were last replayed, in monotonic ms. Undefined if a replay is needed. */
   #replayed: number | undefined;
 
   constructor(deps: PluginDeps, name: string) {
@@ -58,7 +58,7 @@ export class IpamSync {
         await this.#replay(plugin, leases);
       await leases.resendPending();
       await this.#unneeded.mark();
-      // Release first: repeating the previous leader's release later could free a new allocation.
+      // Release before allocating, or a retried release could free an address that was just reallocated.
       await leases.release();
       for (const draft of drafts)
         await this.#allocate(leases.driverFor(draft.network.id), draft).catch((error) =>
@@ -133,7 +133,7 @@ export class IpamSync {
     });
   }
 
-  /** Leases all of the `chosen` addresses, and at least one of the `count` dynamic ones. */
+  /** Leases every address in `chosen`, plus up to `count` addresses that the plugin picks. */
   async #fulfill(
     leases: Leases,
     key: string,
@@ -173,12 +173,12 @@ export class IpamSync {
         "INVALID_DRIVER_RESPONSE",
         `plugin ${this.#name} only returned addresses that are already in use`,
       );
-    // Keep the leases: a transaction that needs many addresses uses none until it has them all.
+    // Keep earlier leases from expiring while the requester is still collecting addresses.
     if (count > 0) this.#unneeded.resetIdle(network);
     await store.transact((transaction) => orderTable.delete(transaction, key));
   }
 
-  /** Records a rejection for the requester. Rethrows if the outcome of the plugin call is unknown. */
+  /** Stores a plugin's error on the failed requests. Rethrows it if the plugin never responded. */
   async #fail(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
     if (isUnanswered(error)) throw error;
     await this.#record(error, drafts, orders);
@@ -199,7 +199,7 @@ export class IpamSync {
 
 type Order = readonly [key: string, lack: AddressShortage];
 
-/** A plugin may return an unrequested gateway. Overlay networks have none and just reserve it. */
+/** Converts a plugin's pool to a subnet. For overlays, a gateway address is reserved but unused. */
 function subnetOf(
   driver: string,
   { family, addressSpace, pool, ...given }: AllocatedPool,

@@ -39,7 +39,7 @@ import type { RetryLimit } from "./retry-limit.ts";
  */
 const requestOption = "weft.request";
 
-/** Calls an IPAM plugin and records every lease it may hold. Methods propagate plugin errors. */
+/** IPAM plugin client that records each lease before requesting it. Plugin errors propagate. */
 export class Leases {
   readonly #manager: ManagerDeps;
   readonly #plugin: IpamDriver;
@@ -53,7 +53,7 @@ export class Leases {
     this.#log = log;
   }
 
-  /** Wraps the plugin for a new network. Releases are no-ops, as the lease records drive cleanup. */
+  /** Returns an IPAM driver that records its leases. Its release methods are no-ops; see `release`. */
   driverFor(network: Id): IpamDriver {
     const { name, capabilities, defaultAddressSpaces } = this.#plugin;
     const pools = new Map<string, PoolLease>();
@@ -130,7 +130,7 @@ export class Leases {
     }
   }
 
-  /** Replays all leases to a stateless plugin, which may reject those it still knows. */
+  /** Requests all leases again to restore a restarted plugin's state. Rejections are ignored. */
   async replay(): Promise<void> {
     for (const [key, { request, answer }] of this.#leases(poolLeaseTable)) {
       if (answer === undefined) continue;
@@ -183,7 +183,7 @@ export class Leases {
     );
     const isKnown = await this.#manager.store.transact((transaction) => {
       assertPending(poolLeaseTable.get(transaction, key));
-      // Drop a duplicate pool without releasing it, which would free it for the other network too.
+      // If another network already has this pool, drop the record but don't release the pool.
       const isKnown = leasesOf(transaction, poolLeaseTable, record.plugin).some(
         ([, other]) => other.answer?.poolId === answer.poolId,
       );
@@ -251,7 +251,7 @@ function gatewayOf({ data }: PoolLease): IpAddress | undefined {
   }
 }
 
-/** Two leaders can briefly overlap. The other may have resent the request and released the lease. */
+/** Throws if another leader already handled this lease request, which can happen during failover. */
 function assertPending(record: PoolRecord | AddressRecord | undefined): void {
   if (record === undefined || record.answer !== undefined)
     throw new WeftError("NOT_A_MANAGER", "the leader changed during the request. Try again");

@@ -3,7 +3,6 @@ import type { HostDrivers } from "../../network/cnm/index.ts";
 import type { ManagerDeps } from "../feature.ts";
 import type { NodeLog } from "../node-log.ts";
 
-/** Dependencies for the leader's plugin calls. */
 export interface PluginDeps {
   readonly manager: ManagerDeps;
   readonly drivers: Pick<HostDrivers, "network" | "ipam">;
@@ -15,7 +14,7 @@ export function isUnanswered(error: unknown): boolean {
   return isWeftError(error, "PLUGIN_UNREACHABLE") || isWeftError(error, "DRIVER_NOT_FOUND");
 }
 
-/** Ignores a plugin's rejection, which is expected for repeated calls. Rethrows other errors. */
+/** Ignores a plugin's error response, as expected for a repeated call. Rethrows if it is unreachable. */
 export function ignoreRejection(error: unknown): undefined {
   if (isUnanswered(error)) throw error;
   return undefined;

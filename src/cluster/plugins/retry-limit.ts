@@ -3,8 +3,8 @@ import type { NodeLog } from "../node-log.ts";
 const maxFailures = 3;
 
 /**
- * Abandons plugin calls that keep failing, so that one cannot block the rest forever. An unavailable plugin
- * uses up no retries, because the leader's plugin lookup fails first.
+ * Gives up on a plugin call that keeps failing, so that it cannot block later calls forever. Plugin downtime
+ * does not count toward the limit, because the plugin lookup fails before any call is made.
  */
 export class RetryLimit {
   readonly #plugin: string;

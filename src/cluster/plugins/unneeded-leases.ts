@@ -14,7 +14,7 @@ import { networkTable, retiredTable } from "../records/records.ts";
 
 /** How long an unassigned address stays leased. Long enough for its requester to assign it. */
 const idleMs = 10_000;
-/** Releases block new requests, and a worker can free thousands of addresses in one go. */
+/** Maximum idle addresses to release per pass, so that a large backlog can't delay new requests. */
 const maxBatchSize = 16;
 
 /** Decides which pools and addresses to release to an IPAM plugin. */
@@ -48,7 +48,6 @@ export class UnneededLeases {
     return hasAddresses || hasPools;
   }
 
-  /** Resets the idle timers for a network's addresses. */
   resetIdle(network: Id): void {
     for (const key of this.#idle.keys()) if (key.startsWith(network)) this.#idle.delete(key);
   }
@@ -73,7 +72,7 @@ export class UnneededLeases {
   }
 }
 
-/** Whether a network is using its leases. A draft left unfinished by a past leader starts over. */
+/** Whether a network still needs its leases. Partial allocations by a previous leader don't count. */
 function hasSubnets(reader: StoreReader, network: Id): boolean {
   const draft = draftTable.get(reader, network);
   if (draft !== undefined) return draft.wanted === undefined && draft.failure === undefined;

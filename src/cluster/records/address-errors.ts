@@ -43,10 +43,13 @@ export function assertAssignable({ name }: ClusterNetwork, subnet: ClusterSubnet
     );
 }
 
-/** Returns the display name of a feature's record, or undefined if the ID is unknown. */
+/** Returns the display name of an address's owner, or undefined if the ID is unknown. */
 export type NameOf = (id: Id) => string | undefined;
 
-/** The address may only be a spare, so the error carries the network for withFreeAddresses() to recall. */
+/**
+ * Builds an ADDRESS_IN_USE error. It includes the network ID so that withFreeAddresses() can reclaim spare
+ * addresses from the nodes and retry.
+ */
 export function inUse(
   reader: StoreReader,
   { id }: ClusterNetwork,
@@ -84,7 +87,6 @@ function describeOwner(holder: Id, nameOf: NameOf | undefined): string {
   return nameOf?.(holder) ?? `${shortId(holder)} (see weft inspect ${shortId(holder)} on a manager)`;
 }
 
-/** Returns the error for a worker that has reached its quota of `count` addresses. */
 export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
   return new WeftError(
     "QUOTA_EXCEEDED",

@@ -36,14 +36,12 @@ export class AddressHolders {
     return this.#holders.get(`${network} ${address}`);
   }
 
-  /** Lists a network's assigned addresses with their holders. */
   of(network: Id): readonly { readonly holder: Id; readonly address: IpAddress }[] {
     return [...this.#entries.values()]
       .filter((entry) => entry.network === network)
       .flatMap(({ holder, addresses }) => addresses.map((address) => ({ holder, address })));
   }
 
-  /** Whether a node holds any address in the network. */
   holds(node: Id, network: Id): boolean {
     return [...this.#entries.values()].some((entry) => entry.holder === node && entry.network === network);
   }

@@ -36,11 +36,11 @@ export interface AddressRequest {
   readonly count: number;
   /** The last {@link AssignedAddresses} revision the node has seen, or 0 if none. */
   readonly revision: number;
-  /** Maximum addresses for the node; any existing excess is kept. Default: unlimited. */
+  /** Maximum addresses the node may hold. Existing ones are never revoked. Default: unlimited. */
   readonly quota?: number;
-  /** Names an owner or holder other than a node in error messages. Defaults to its ID. */
+  /** Resolves an address owner's ID to a name for error messages. By default the ID is shown. */
   readonly nameOf?: NameOf;
-  /** Excluded from dynamic allocation because this transaction will request them explicitly. */
+  /** Addresses to skip in dynamic allocation, because the caller will request them explicitly. */
   readonly avoided?: readonly IpAddress[];
   /** Whether the node may use `owner`'s fixed addresses; see pinAddresses(). Default: false. */
   readonly mayUse?: (owner: Id) => boolean;
@@ -133,7 +133,7 @@ export function assignAddresses(
   const own = previous.addresses;
   const ownerOf = (address: IpAddress) => fixedTable.get(transaction, `${network.id}/${address}`);
   const holderOf = (address: IpAddress) => takenTable.get(transaction, `${network.id}/${address}`);
-  /** Tries to claim an address. A fixed one is revoked from its last holder, which may be down. */
+  /** Whether the node may take an address. Revokes a fixed address from its previous holder. */
   const claim = (address: IpAddress) => {
     const [owner, holder] = [ownerOf(address), holderOf(address)];
     if (owner === undefined || holder === node) return (holder ?? node) === node;
@@ -144,7 +144,7 @@ export function assignAddresses(
   const leased = network.ipam && new Set(leasedIn(transaction, network.id));
   const isLeased = (address: IpAddress) => leased?.has(address) ?? true;
 
-  // `held` includes addresses the node holds but does not know about; `assigned` excludes them.
+  // `held` may include addresses whose allocation the node never learned of. `assigned` does not.
   const reported = new Set(kept);
   const held = new Set(revision >= previous.revision ? own.filter((address) => reported.has(address)) : own);
   const hold = (address: IpAddress) => {
@@ -194,7 +194,6 @@ export function isAllocated(reader: StoreReader, network: Id, address: IpAddress
   return takenTable.has(reader, `${network}/${address}`) || fixedTable.has(reader, `${network}/${address}`);
 }
 
-/** Revokes one address from its holder. */
 export function revokeAddress(
   transaction: Transaction,
   network: Id,
@@ -268,8 +267,8 @@ export function recordExposure(
 }
 
 /**
- * Whether a node only exposes the network to host processes. It then holds exactly one address per subnet;
- * any endpoint would need a second.
+ * Whether a node exposes the network to the host but has no containers on it. Such a node holds exactly one
+ * address per subnet.
  */
 export function onlyExposes(reader: StoreReader, network: Id, node: Id): boolean {
   return assignedTable
@@ -277,7 +276,6 @@ export function onlyExposes(reader: StoreReader, network: Id, node: Id): boolean
     .every(({ addresses, exposed }) => exposed === true && addresses.length === 1);
 }
 
-/** Whether a node holds any address in the network. */
 export function holdsAddresses(reader: StoreReader, network: Id, node: Id): boolean {
   return assignedTable.list(reader, `${network}/${node}/`).some(({ addresses }) => addresses.length > 0);
 }
@@ -301,9 +299,8 @@ export function subscribe(transaction: Transaction, node: Id, network: Id): void
 }
 
 /**
- * Advances the allocation cursor by 3/8 of each subnet. After a restore, the addresses just past the cursor
- * are the most likely to have been allocated since the backup. Skipping half would land on them again after a
- * second call.
+ * Advances the allocation cursor by 3/8 of each subnet after a restore, to skip addresses that were probably
+ * allocated after the backup. Advancing by half would wrap back to them on a second restore.
  */
 export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetwork): void {
   for (const { subnet, range } of subnets) {

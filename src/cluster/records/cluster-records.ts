@@ -18,7 +18,7 @@ const ClusterRecord = recordOf({
   pools: arrayOf(recordOf({ base: z.string(), size: z.number() })),
   /** Lifetime of node certificates, in ms. */
   certificateExpiry: z.number(),
-  /** Whether a removed node, or anyone with a stolen old certificate, may know the cluster keys. */
+  /** Whether the cluster keys may be compromised by a removed node or a stolen certificate. */
   areKeysKnown: z.boolean(),
   /** Whether the last key rotation was triggered by a possible key exposure. */
   replacesKnownKeys: z.boolean().optional(),

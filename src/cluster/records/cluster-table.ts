@@ -3,9 +3,9 @@ import { type Id, WeftError } from "../../core/index.ts";
 import { type StoreValue, Table, type Transaction } from "../../core/store/index.ts";
 
 /**
- * Which nodes a table is replicated to, besides the managers. For `one node`, keys start with the node's ID
- * and a slash. For `subscribers`, keys start with a topic ID, such as a network's, and a node is subscribed
- * as long as one of its own records references the topic.
+ * Which nodes receive a table's records, in addition to the managers.
+ * - `one node`: the node whose ID is the first segment of the key.
+ * - `subscribers`: nodes subscribed to the topic (such as a network ID) that the key starts with.
  */
 export type Audience = "all nodes" | "one node" | "subscribers" | "managers";
 
@@ -16,7 +16,7 @@ export interface ClusterTableInit<R, Index extends string> {
   readonly audience: Audience;
   /** Delete a node's records when the node is removed. Keys must start with the node ID. */
   readonly deleteWithNode?: true;
-  /** Nodes keep these records only in memory. For data that doesn't affect the host or outlive a restart. */
+  /** If set, nodes keep the records in memory only and do not reconcile the host when they change. */
   readonly isEphemeral?: true;
   /** For `one node` tables, returns the topic that a record subscribes its node to. */
   readonly topicOf?: (record: R) => Id;
@@ -30,7 +30,7 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
   readonly deleteWithNode: boolean;
   readonly isEphemeral: boolean;
   readonly #topicOf: ((record: R) => Id) | undefined;
-  /** Cache of parsed records. Reads far outnumber updates, and an update leaves most copies unchanged. */
+  /** Caches the results of `readCopies`, since reads far outnumber updates. */
   readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
 
   constructor({
@@ -49,7 +49,7 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     this.#topicOf = topicOf;
   }
 
-  /** Returns the topic that a stored value references. Throws STORE. */
+  /** Returns the topic that a stored record subscribes its node to. Throws STORE. */
   topicOf(key: string, value: StoreValue): Id | undefined {
     return this.#topicOf?.(this.read(key, value));
   }

@@ -2,9 +2,8 @@ import { shortId, WeftError } from "../../core/index.ts";
 import type { NodeRecord } from "./records.ts";
 
 /**
- * Finds a node by ID, ID prefix or hostname. A host picks its own name and could pick another node's ID, so a
- * short ID as shown in listings always wins, and a hostname never overrides a shorter prefix match. Throws
- * NODE_NOT_FOUND or AMBIGUOUS_ID.
+ * Finds a node by ID, ID prefix or hostname. A short or full ID takes precedence, so a node cannot
+ * impersonate another by using its ID as a hostname. Throws NODE_NOT_FOUND or AMBIGUOUS_ID.
  */
 export function findNode<Node extends Pick<NodeRecord, "id" | "hostname">>(
   nodes: readonly Node[],

@@ -14,7 +14,6 @@ export interface Keyring<Key> {
   readonly changed: number;
 }
 
-/** Returns the keyring schema for the given key schema. */
 export function keyringOf<Key>(key: z.ZodType<Key>): z.ZodType<Keyring<Key>> {
   return recordOf({ keys: z.tuple([key], key), revision: z.number(), changed: z.number() });
 }

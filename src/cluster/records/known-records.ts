@@ -25,10 +25,7 @@ export function digestOf({ key, value }: StoreEntry): string {
   return digest;
 }
 
-/**
- * Builds a stream's first message: the diff between `all` and the node's `known` digests (see
- * RecordsRequest).
- */
+/** Builds a record stream's first message: the diff between `all` and the node's `known` digests. */
 export function firstMessage(all: readonly StoreEntry[], known: string): RecordChanges {
   const unconfirmed = new Map<string, number>();
   for (let at = 0; at < known.length / digestLength; at++)
@@ -41,7 +38,7 @@ export function firstMessage(all: readonly StoreEntry[], known: string): RecordC
   };
 }
 
-/** Completes a snapshot message with the `known` records, which the manager omitted. */
+/** Rebuilds the full snapshot from the manager's diff and the node's cached (`known`) records. */
 export function withKnown(message: RecordChanges, known: readonly StoreEntry[]): RecordChanges {
   if (!message.Complete) return message;
   const gone = new Set(message.Gone);

@@ -53,7 +53,7 @@ export class NodeRecords {
   /** Whether the replica has changes that are not yet persisted. */
   #isUnsaved = false;
   readonly #lock = new KeyedLock();
-  /** Cached because every endpoint check reads it. */
+  /** Cached because it is read each time a remote endpoint is validated. */
   #encrypted: ReadonlySet<Id> | undefined;
   #isClone = false;
 
@@ -73,7 +73,7 @@ export class NodeRecords {
     this.#copies = this.#changed(new Map(), saved);
   }
 
-  /** Whether this host is a clone of another node, whose assignments it must then ignore. */
+  /** Whether this host is a clone of another node. A clone must not run that node's tasks. */
   get isClone(): boolean {
     return this.#isClone;
   }
@@ -117,7 +117,7 @@ export class NodeRecords {
     return member;
   }
 
-  /** Undefined until the first records have arrived. */
+  /** The cluster-wide settings. Undefined until the first records arrive from a manager. */
   get fabric(): FabricRecord | undefined {
     return this.get(fabricTable, settingsKey);
   }
@@ -140,12 +140,11 @@ export class NodeRecords {
     return this.all(shutdownNoticeTable);
   }
 
-  /** The local node's record, once it has arrived. */
+  /** This node's own record. Undefined until it arrives from a manager. */
   get own(): NodeRecord | undefined {
     return this.member && this.node(this.member.node);
   }
 
-  /** Returns a node's record, or undefined if it is unknown or removed. */
   node(id: Id): NodeRecord | undefined {
     return this.get(nodeTable, id);
   }
@@ -169,9 +168,9 @@ export class NodeRecords {
   }
 
   /**
-   * Applies record changes from a manager. If persisting fails, {@link save} retries. Returns whether the
-   * host may need to reconcile, which address and ephemeral records don't require. Throws INVALID_RESPONSE,
-   * changing nothing, if a record fails validation.
+   * Applies record changes from a manager, and returns whether the host needs reconciling (false if only
+   * address or ephemeral records changed). If persisting fails, {@link save} retries. Throws
+   * INVALID_RESPONSE, changing nothing, if a record fails validation.
    */
   apply({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
@@ -288,7 +287,7 @@ function assignedIn(changes: Changes): readonly (readonly [StoreKey, AssignedAdd
     .map(([key, value]) => [key, value === null ? undefined : readRecord(assignedTable.schema, key, value)]);
 }
 
-/** Rethrows as INVALID_RESPONSE: the store's advice to restore a backup doesn't fit incoming records. */
+/** Rethrows parse errors as INVALID_RESPONSE, since the data came from a manager, not from disk. */
 function checked<T>(read: () => T): T {
   try {
     return read();
@@ -302,7 +301,6 @@ function checked<T>(read: () => T): T {
   }
 }
 
-/** The error for a host that is not in a cluster. */
 export function notInCluster(): WeftError {
   return new WeftError(
     "NOT_IN_CLUSTER",
@@ -310,7 +308,6 @@ export function notInCluster(): WeftError {
   );
 }
 
-/** The error for a node that tries to create or join a second cluster. */
 export function inCluster(): WeftError {
   return new WeftError("IN_CLUSTER", "this host is already part of a cluster. Run weft cluster leave first");
 }

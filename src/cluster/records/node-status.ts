@@ -41,14 +41,14 @@ export function nodeStatus(code: NodeStatusCode, reported?: string): NodeStatus 
   return { state, code, reason: reported ?? reason };
 }
 
-/** After a restore, a node gets no tasks or addresses until it finds the new manager. */
+/** Status of a node that hasn't reconnected since a restore. It gets no new tasks or addresses. */
 export const awaitingReconnect: NodeStatus = nodeStatus("awaiting-reconnect");
 
 /** Timeouts after which an unresponsive node loses its tasks, in ms. */
 export const LivenessTimes = recordOf({
-  /** Time without a heartbeat until a node gets no new tasks, or loses all if its host is dead. */
+  /** A node silent for this long gets no new tasks. If its host is down, its tasks are rescheduled. */
   heartbeatTimeout: z.number(),
-  /** How long a node keeps its tasks and DNS names while its host is still reachable. */
+  /** How long a node keeps its tasks and DNS names while its daemon is down but its host is up. */
   restartGrace: z.number(),
 });
 export type LivenessTimes = z.infer<typeof LivenessTimes>;

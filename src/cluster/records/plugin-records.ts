@@ -26,7 +26,6 @@ import { SubnetConfig } from "../../network/ipam/index.ts";
 import { type AnyTable, ClusterTable } from "./cluster-table.ts";
 import { ClusterNetwork } from "./records.ts";
 
-/** The error from a failed plugin request. */
 const PluginFailure = recordOf({
   code: z.custom<ErrorCode>((code) => typeof code === "string" && Object.hasOwn(errorCatalog, code)),
   message: z.string(),
@@ -60,7 +59,7 @@ export const draftTable = new ClusterTable({
   audience: "managers",
 });
 
-/** The addresses a manager needs: the specific `chosen` ones, plus any `count` others. */
+/** Addresses to lease from an IPAM plugin: those listed in `chosen`, plus `count` more. */
 export const AddressShortage = recordOf({
   network: IdText,
   subnet: PrefixText,
@@ -150,7 +149,6 @@ export function leasedIn(reader: StoreReader, network: Id): readonly IpAddress[]
     .sort((a, b) => Number(addressToBigInt(a) - addressToBigInt(b)));
 }
 
-/** Returns the leases of one plugin, with their keys. */
 export function leasesOf<Lease extends { readonly plugin: string }>(
   reader: StoreReader,
   table: Table<Lease>,

@@ -64,7 +64,7 @@ export const NodeRecord = recordOf({
   version: z.string(),
   /** The desired role. */
   role: Role,
-  /** Reconciled with `role` by the leader, so it lags briefly after a promotion or demotion. */
+  /** The actual consensus state. Lags `role` briefly after a promotion or demotion. */
   membership: Membership.optional(),
   availability: Availability,
   labels: mapOf(z.string()),
@@ -76,7 +76,7 @@ export const NodeRecord = recordOf({
   wireguard: NodeWireguard.optional(),
   /** Set if a user has designated the node as a relay. */
   isRelay: z.literal(true).optional(),
-  /** The address block for probes via this relay. Fixed, as a stopped daemon would miss a change. */
+  /** Index of this relay's block of probe addresses. Never changes, as stopped daemons would miss it. */
   relayBlock: z.number().optional(),
   /** Directly connected subnets. User-specified subnets must not overlap them. */
   subnets: arrayOf(PrefixText),
@@ -89,7 +89,6 @@ export const NodeRecord = recordOf({
 });
 export type NodeRecord = z.infer<typeof NodeRecord>;
 
-/** Nodes, keyed by ID. */
 export const nodeTable = new ClusterTable({
   name: "nodes",
   schema: NodeRecord,
@@ -138,7 +137,6 @@ export function clusterMtu(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
   return Math.min(65_535, ...nodes.flatMap(({ mtu }) => mtu ?? []));
 }
 
-/** One subnet of a cluster network. */
 const ClusterSubnet = recordOf({
   family: FamilyNumber,
   subnet: PrefixText,
@@ -153,7 +151,6 @@ const ClusterSubnet = recordOf({
 });
 export type ClusterSubnet = z.infer<typeof ClusterSubnet>;
 
-/** A cluster-scoped network. */
 export const ClusterNetwork = recordOf({
   id: IdText,
   name: z.string(),
@@ -170,7 +167,7 @@ export const ClusterNetwork = recordOf({
   labels: mapOf(z.string()),
   /** Creation time, in Unix ms. */
   created: z.number(),
-  /** Recall counter. Nodes release their spare addresses whenever it changes. */
+  /** Incremented to make all nodes release their spare addresses in this network. */
   recalls: z.number(),
 });
 export type ClusterNetwork = z.infer<typeof ClusterNetwork>;

@@ -19,7 +19,6 @@ import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
 /** Timeout for fetching the CA certificate and for each RPC. */
 const timeoutMs = 10_000;
 
-/** Settings for a daemon's manager client. */
 export interface ClientSettings {
   /** The daemon instance ID, which managers use to detect clones. */
   readonly daemon: string;
@@ -28,9 +27,9 @@ export interface ClientSettings {
 }
 
 /**
- * Returns the request timeout for the keep-alive connection, in ms. After a partition, reconnecting is faster
- * than waiting for a TCP retransmit. But mass reconnects would further slow a busy manager, so this scales
- * with the heartbeat timeout, which is longer in large clusters.
+ * Returns the request timeout for the keep-alive connection, in ms. It is short because, after a partition,
+ * reconnecting is faster than waiting for TCP to retransmit. It grows with the heartbeat timeout so that
+ * reconnects don't overload the managers of a large cluster.
  */
 function timeoutFor(heartbeatTimeout: number): number {
   return Math.min(Math.max(3000, (heartbeatTimeout * 3) / 8), 30_000);
@@ -104,7 +103,7 @@ export class ManagerClient implements ManagerCaller {
     }
   }
 
-  /** Opens the dial-back connection that the manager requested with `ticket`. */
+  /** Opens a reverse connection that the manager requested. `ticket` identifies the request. */
   async dialBack(ticket: string, signal: AbortSignal): Promise<Duplex> {
     const Path = dialBackPath.replace("{reference}", ticket);
     return (await this.#connection.upgrade({ Method: "POST", Path, token: this.#daemon }, signal)).connection;
@@ -157,7 +156,7 @@ async function roundTrip<T>(
   }
 }
 
-/** Throws INVALID_RESPONSE with no cause attached, as that could quote secrets from the response. */
+/** Parses a response. Throws INVALID_RESPONSE without the cause, which could contain secrets. */
 function read<T>(text: string, schema: z.ZodType<T>): T {
   try {
     return schema.parse(parseUntrustedJson(text));

@@ -19,7 +19,6 @@ export interface ManagerRoute<Session, Body = unknown, Result = unknown> {
   run(session: Session, body: Body, reference: string): Promise<Result> | Result;
 }
 
-/** Sends requests to a manager. */
 export interface ManagerCaller {
   /** Throws the manager's errors, MANAGER_UNREACHABLE, RESPONSE_LOST and INVALID_RESPONSE. */
   call<Body, Result>(

@@ -20,7 +20,6 @@ export interface ManagersInit {
 
 /** How long to wait for a manager before also sending the request to the next one. */
 const hedgeDelayMs = 1500;
-/** Timeout for a manager status request. */
 const statusTimeoutMs = 3000;
 const workerBatchSize = 8;
 const maxConnections = 64;
@@ -34,16 +33,16 @@ export function isManagerUnavailable(error: unknown): boolean {
 }
 
 /**
- * A node's failover client for the managers. It sticks with one manager until another responds first.
+ * A node's RPC client for the managers. It fails over when the current manager is slow or down.
  *
- * It only uses recorded manager addresses and the join address. A manager found anywhere else could be
- * proxied by a worker that withholds updates, so the node only fetches one snapshot from it.
+ * Only the addresses in the node records and the join address are trusted. Any other address could be a
+ * malicious worker's proxy that withholds updates, so it is only used to fetch one snapshot.
  */
 export class Managers implements ManagerCaller {
   readonly #init: ManagersInit;
   /** The manager host that responded last. */
   #current: string | undefined;
-  /** An unrecorded address at which a manager responded. */
+  /** An address where a manager responded but which is not in the node records, so is untrusted. */
   #unrecorded: string | undefined;
   #stream = new AbortController();
   /** Round-robin cursor over workers. */
@@ -70,7 +69,7 @@ export class Managers implements ManagerCaller {
     return this.#request((manager) => manager.call(route, body, reference));
   }
 
-  /** Fails all later calls with `error`, so a clone can't pose as the original while it restarts. */
+  /** Fails all later calls with `error`, so that a cloned host cannot impersonate the original node. */
   markCloned(error: WeftError): void {
     this.#cloned = error;
   }
@@ -113,7 +112,7 @@ export class Managers implements ManagerCaller {
     this.#stream.abort();
   }
 
-  /** Fails over if gossip reports the manager dead or moved, well before the stream times out. */
+  /** Fails over early if gossip reports that the current manager is down or a manager's IP changed. */
   async check(): Promise<void> {
     const isSilent = (node: NodeRecord) =>
       [this.#hostOf(node), this.#outerHostOf(node)].some((host) => host === this.#current) &&
@@ -198,7 +197,7 @@ export class Managers implements ManagerCaller {
     if (other !== undefined) this.#switchTo(other.host);
   }
 
-  /** Returns managers' gossip addresses that differ from the records. These can be forged. */
+  /** Returns new manager addresses learned from gossip. They are untrusted, as they can be forged. */
   #movedHosts(): readonly string[] {
     return this.#nodes("manager").flatMap(({ id, address }) => {
       const gossiped = this.#init.gossip()?.addressOf(id) ?? address;
@@ -206,7 +205,7 @@ export class Managers implements ManagerCaller {
     });
   }
 
-  /** Tries to fetch one snapshot from the unrecorded manager address. Throws NODE_REMOVED. */
+  /** Tries to fetch one record snapshot from the manager at `#unrecorded`. Throws NODE_REMOVED. */
   async #fetchUnrecorded(signal: AbortSignal): Promise<RecordChanges | undefined> {
     const host = this.#unrecorded;
     if (host === undefined) return undefined;
@@ -256,8 +255,8 @@ export class Managers implements ManagerCaller {
   }
 
   /**
-   * Resolves with the first response, even a rejection. If no manager is available, throws the most
-   * informative error.
+   * Sends a hedged request to the managers and returns the first response, which may be an error response. If
+   * no manager is available, throws the most informative error.
    */
   async #firstResponse<T>(
     request: (manager: ManagerConnection) => Promise<T>,
@@ -296,8 +295,8 @@ export class Managers implements ManagerCaller {
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
     const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
     const known = managers.map((node) => this.#outerHostOf(node));
-    // The join address may be the only path to a manager, and any worker can claim an address. Drop it only
-    // if it belongs to a demoted manager.
+    // Keep the join address unless it belongs to a demoted manager. It may be the only route to a manager, so
+    // a worker must not be able to disable it by advertising the same address.
     const wasDemoted = this.#nodes("worker").some(
       (node) => advertisedAddressOf(node) === manager.host && this.#init.records.isRemoved(node.id),
     );
@@ -316,8 +315,8 @@ export class Managers implements ManagerCaller {
   }
 
   /**
-   * Returns the address outside WireGuard, which is tried first. Only there can a node learn that it was
-   * removed, and can a manager tell it from a clone.
+   * Returns a manager's address outside the WireGuard tunnel. It is preferred because removed nodes can still
+   * reach it, and it lets the manager tell a node from its clone.
    */
   #outerHostOf(node: NodeRecord): string {
     const host = this.#hostOf(node);

@@ -23,7 +23,6 @@ function route<Body = undefined, Result = void>(definition: ManagerRoute<NodeSes
   return definition;
 }
 
-/** URL path of the record stream. */
 export const recordsPath = "/v1/records";
 
 /** URL path a node connects to when a manager asks it to dial back. */
@@ -74,7 +73,6 @@ export const managerRoutes = {
     response: ManagerStatus,
     run: (session) => session.status(),
   }),
-  /** Updates the caller's node info. */
   update: route({
     method: "POST",
     path: "/v1/node",

@@ -4,7 +4,7 @@ import type { WireguardEndpoint, WireguardPeer } from "../../linux/kernel/netlin
 import type { NodeRecord } from "../records/records.ts";
 
 // Timeouts are based on WireGuard's timers: https://www.wireguard.com/papers/wireguard.pdf, §6.
-/** A peer's kernel replies within 10 s even without its daemon, so longer silence means it moved. */
+/** A reachable peer's kernel replies within 10 s, so after this long the endpoint is considered dead. */
 const silentAfterMs = 12_000;
 /** How long to try each endpoint. The kernel retries handshakes every 5 s. */
 const attemptMs = 6000;
@@ -37,12 +37,12 @@ type Planned = NonNullable<WireguardPeerObject["search"]>;
 export class EndpointSearch {
   #planned: Planned;
   #receivedBytes: number;
-  /** The kernel's last handshake time, and when we first saw it, as the wall clock can jump. */
+  /** The last handshake's timestamp, and the monotonic time at which it was first observed. */
   #handshake: { readonly value: number; readonly time: number };
   #lastReceived: { readonly endpoint: WireguardEndpoint | undefined; readonly time: number } | undefined;
   #nextAttempt: number;
 
-  /** `known` is the kernel's existing peer state. A past handshake counts as active until timeout. */
+  /** `known` is the kernel's state for the peer. A peer with a past handshake starts out as active. */
   constructor([first]: readonly WireguardEndpoint[], known: WireguardPeer | undefined, now: number) {
     const { receivedBytes = 0, lastHandshake = 0 } = known ?? {};
     this.#planned = { endpoint: first, attempt: 0 };
@@ -57,7 +57,7 @@ export class EndpointSearch {
     return this.#planned;
   }
 
-  /** Whether the kernel has direct traffic with the peer. Needs no daemon; relays can't forge it. */
+  /** Whether the kernel recently received packets directly from the peer. A relay cannot fake this. */
   isActive(now: number): boolean {
     return this.#lastReceived !== undefined && now - this.#lastReceived.time < silentAfterMs;
   }

@@ -10,7 +10,7 @@ export interface PathProbe {
 
 /** A path is considered down after this long without a probe. */
 const lostAfterMs = 5000;
-/** How long a path must be up before it is selected. After a stall, any path may reply first. */
+/** How long a path must be up before it is selected, so the first to recover doesn't always win. */
 const steadyAfterMs = 2000;
 /** Minimum interval between peer-initiated path switches, since each one is costly. */
 const switchIntervalMs = 500;
@@ -26,7 +26,7 @@ interface PathState extends PathProbe {
  * node with the lower number decides and announces it in its probes. Times are in monotonic ms.
  */
 export class PathSelector {
-  /** Whether this node selects the path. */
+  /** Whether this node, rather than the peer, selects the path. */
   readonly #leads: boolean;
   /** Whether the kernel is receiving packets directly from the peer. */
   readonly #isActive: (now: number) => boolean;
@@ -40,7 +40,7 @@ export class PathSelector {
     this.#chosen = chosen;
   }
 
-  /** The active path. Kept if all probes stop, since kernels keep forwarding without the daemon. */
+  /** The active path. Unchanged if all probes stop, since only the peer's daemon may be down. */
   get chosen(): PeerPath {
     return this.#chosen;
   }
@@ -55,7 +55,6 @@ export class PathSelector {
     return this.#chosen === directPath && this.isUp(directPath, now) ? [directPath] : [directPath, ...relays];
   }
 
-  /** Returns the probe to send on a path. */
   probeFor(path: PeerPath, now: number): PathProbe {
     return { receives: this.#stateOf(path, now) !== undefined, uses: path === this.#chosen };
   }
@@ -76,7 +75,7 @@ export class PathSelector {
     return previous === undefined;
   }
 
-  /** Moves off a removed relay and, on the deciding node, selects the best path. */
+  /** Falls back to the direct path if the relay was removed. With `#leads`, also picks the best path. */
   choose(relays: readonly PeerPath[], now: number): void {
     if (!relays.includes(this.#chosen)) this.#chosen = directPath;
     if (!this.#leads || this.#staysDirect(now)) return;
@@ -87,9 +86,8 @@ export class PathSelector {
   }
 
   /**
-   * Whether to stay on the direct path. A relay could forge probes to attract traffic, so we only leave it
-   * based on direct probes or kernel-level silence. Allows for a restarted daemon that has not received
-   * probes yet.
+   * Whether to stay on the direct path. Ignores relayed probes, which a relay could forge to attract traffic.
+   * If no direct probes are arriving, as during a daemon restart, the kernel's receive counters decide.
    */
   #staysDirect(now: number): boolean {
     if (this.#chosen !== directPath) return false;

@@ -11,7 +11,7 @@ import type { WireguardPeers } from "./wireguard-peers.ts";
 /** Polling interval. Also caps the update rate for a node whose port keeps changing. */
 const pollIntervalMs = 2000;
 
-/** With WireGuard, returns the leader job that publishes nodes' NAT endpoints, in place of STUN. */
+/** Returns the leader job that publishes each node's public WireGuard endpoint, like a STUN server. */
 export function endpointJobs(
   { store }: { readonly store: Store },
   peers: Pick<WireguardPeers, "statusOf">,
@@ -44,6 +44,6 @@ export function endpointToRecord(
   if (observed === undefined || !isRoutable(observed.address)) return recorded;
   const isAdvertised = observed.port === wireguard?.port && wireguard.addresses.includes(observed.address);
   if (!isAdvertised) return observed;
-  // A leader on the node's LAN cannot see its NAT, so keep what a previous leader observed.
+  // This leader may be on the node's LAN, so keep the public endpoint that a previous leader saw.
   return recorded?.address === observed.address ? undefined : recorded;
 }

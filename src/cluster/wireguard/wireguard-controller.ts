@@ -65,8 +65,8 @@ export class WireguardController {
   }
 
   /**
-   * Removes the link on a removed or cloned host. A clone has the same key and would hijack the original's
-   * traffic. Throws KernelError.
+   * Deletes the WireGuard link if this node was removed or is a clone. A clone shares the original node's key
+   * and would hijack its traffic. Throws KernelError.
    */
   async teardown(): Promise<void> {
     if (this.#init.records.member?.wireguard !== undefined) await this.#init.controller.planHost("wireguard");
@@ -134,7 +134,7 @@ export class WireguardController {
       ?.send(tunnelAddress(subnet, block, node.number), probe);
   }
 
-  /** WireGuard has already verified that `from` belongs to the peer or to this path's relay. */
+  /** Handles a probe. WireGuard has already verified that it came from the peer or the path's relay. */
   #receive(from: string, datagram: Uint8Array): void {
     const sender = this.#senders.get(from);
     if (sender === undefined) return;

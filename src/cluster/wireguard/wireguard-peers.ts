@@ -25,7 +25,6 @@ export interface TunnelPeer {
   readonly search: EndpointSearch;
 }
 
-/** Connectivity status for one WireGuard peer. */
 export interface PeerStatus {
   readonly node: NodeRecord;
   /** The relay in use, or undefined for the direct path. */
@@ -38,10 +37,10 @@ export interface PeerStatus {
   readonly endpoints: readonly WireguardEndpoint[];
 }
 
-/** How long a new node waits for its first path, then the rest. Allows for 5 s handshake retries. */
+/** How long a new node waits to reach a relay, then all peers. Handshakes are retried every 5 s. */
 const firstPathMs = 14_000;
 const otherPathsMs = 10_000;
-/** How long the list of uplink bridges is cached. Reading it takes one request per bridge. */
+/** How long uplink bridges are cached, since listing them takes one netlink request per bridge. */
 const uplinksTtlMs = 10_000;
 
 /** Formats a path as `direct` or `relay NAME`, adding `(silent)` if it does not appear to work. */
@@ -93,7 +92,7 @@ export class WireguardPeers {
     return this.relays.filter((relay) => relay !== number && relay !== this.#init.records.own?.number);
   }
 
-  /** Returns the desired link, or undefined without WireGuard or records. Throws KernelError. */
+  /** Returns the desired WireGuard link configuration, if there is one yet. Throws KernelError. */
   desired(): WireguardConfig | undefined {
     const { records, facts } = this.#init;
     const { own, fabric, member } = records;
@@ -148,7 +147,6 @@ export class WireguardPeers {
     };
   }
 
-  /** Returns {@link statusOf} for all peers. */
   statuses(): readonly PeerStatus[] {
     return [...this.all.keys()].flatMap((id) => this.statusOf(id) ?? []);
   }

@@ -64,7 +64,7 @@ export async function unpackArchive(
   return images;
 }
 
-/** Returns undefined if the archive is not in Docker's format. */
+/** Lists the image tags in a `docker save` archive. Returns undefined for other formats. */
 async function dockerTags(
   archive: string,
   { skopeo, scratch, signal }: UnpackContext,

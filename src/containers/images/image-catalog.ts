@@ -31,8 +31,8 @@ export function findImage(reader: StoreReader, reference: string): ImageRecord {
 }
 
 /**
- * Stores an image and assigns it the `added` names, removing them from any other image. `pulledAs` marks an
- * image pulled for a task; without it, the image becomes permanently user-owned.
+ * Stores an image and moves the `added` names to it from any other image. Pass `pulledAs` for a task's pull.
+ * An image that has ever been stored without it is exempt from garbage collection.
  */
 export function putImage(
   transaction: Transaction,

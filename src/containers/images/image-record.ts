@@ -29,10 +29,8 @@ const ImageRecord = recordOf({
 });
 export type ImageRecord = z.infer<typeof ImageRecord>;
 
-/** Images, keyed by ID. */
 export const imageTable = new Table("image", ImageRecord);
 
-/** Converts an image record to its API representation. */
 export function imageView({
   id,
   names,
@@ -113,7 +111,7 @@ const Keys = z
 /** Restricted to safe characters because platform names appear in error messages. */
 const PlatformName = Text.pipe(z.string().regex(/^[\w./-]{0,32}$/));
 
-/** Images that run systemd declare /sys/fs/cgroup, so a reserved path is ignored rather than rejected. */
+/** Drops reserved paths instead of failing, since systemd images declare a /sys/fs/cgroup volume. */
 const Volumes = Keys.transform((paths) =>
   [...new Set(paths.map((path) => resolve("/", path)))].filter((path) => !isReservedPath(path)),
 ).pipe(z.array(z.string()).max(maxVolumes));
@@ -127,7 +125,7 @@ function isPortRange(text: string): boolean {
   }
 }
 
-/** Docker's builder lists every port of a range separately. */
+/** Merges consecutive ports into ranges, since Docker's builder lists each port separately. */
 const ExposedPorts = Keys.transform((ports) => mergeExposed(ports.filter(isPortRange))).pipe(
   z.array(z.string()).max(maxItems),
 );

@@ -189,7 +189,7 @@ export class Images implements ImageOperations {
     );
   }
 
-  /** skopeo can read from Docker directly, but Debian's build uses an API version newer Engines reject. */
+  /** Copies an image via `docker save`, since Debian's skopeo is too old for the current Docker API. */
   #copyFromDocker(
     name: ImageName,
     dockerId: string,
@@ -278,7 +278,7 @@ export class Images implements ImageOperations {
     );
   }
 
-  /** Returns garbage collection candidates. `remove` skips an image that has since been used or claimed. */
+  /** Lists images eligible for garbage collection. Each `remove` rechecks eligibility first. */
   unusedTaskImages(): readonly UnusedImage[] {
     const { records, usersOf } = this.#init;
     const isUnused = (image?: ImageRecord) => image?.pulledAs !== undefined && usersOf(image.id).length === 0;

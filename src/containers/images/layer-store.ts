@@ -22,7 +22,6 @@ const StoredLayer = z.looseObject({
   "diff-size": z.number().optional(),
 });
 
-/** An unpacked layer. */
 export interface Layer {
   readonly id: Id;
   /** Digest of the uncompressed layer archive, as computed by skopeo. */
@@ -33,7 +32,7 @@ export interface Layer {
 /** On-disk store for all image layers. */
 export class LayerStore {
   readonly dir: string;
-  /** Exists from the start of a change until its sweep ends, so a restarted daemon knows to clean up. */
+  /** Temporary directory, deleted by each sweep. If it exists at startup, the store needs cleanup. */
   readonly #scratch: string;
 
   constructor(dir: string) {
@@ -46,7 +45,7 @@ export class LayerStore {
     return existsSync(this.#scratch);
   }
 
-  /** Marks the start of a change. Returns a scratch directory, which the next sweep removes. */
+  /** Marks the store as needing a sweep and returns a scratch directory, which that sweep removes. */
   beginChange(): string {
     mkdirSync(this.#scratch, { recursive: true, mode: 0o700 });
     return this.#scratch;

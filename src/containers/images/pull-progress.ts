@@ -45,7 +45,7 @@ export async function* progressOf(
   }
 }
 
-/** Measures progress on disk: skopeo only reports it to a TTY, but keeps all downloads until it's done. */
+/** Measures download progress from file sizes, since skopeo only reports progress to a TTY. */
 function bytesIn(dir: string): number {
   try {
     const paths = readdirSync(dir, { recursive: true, encoding: "utf8" });

@@ -60,12 +60,11 @@ const requestTimeoutMs = 45_000;
  */
 const imageMissing = /manifest unknown|name unknown|not found|denied|unauthorized/i;
 
-/** Client for registries and their mirrors. */
 export class Registries {
   readonly #skopeo: Pick<Skopeo, "run">;
   readonly #config: RegistryConfig;
   readonly #jobs: Jobs;
-  /** One job per mirror. Pulls fall back silently, so failures only surface in the log and `weft doctor`. */
+  /** Tracks each mirror's failures for the log and `weft doctor`, since pulls fall back silently. */
   readonly #mirrorJobs = new Map<string, Job>();
 
   constructor(skopeo: Pick<Skopeo, "run">, config: RegistryConfig, jobs: Jobs) {

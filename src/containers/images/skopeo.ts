@@ -168,7 +168,7 @@ const killRetryMs = 10;
 const maxReasonLength = 350;
 
 const pollsPerTimeout = 10;
-/** Even an idle Go process does a few bytes of I/O between polls to wake its threads. */
+/** I/O below this many bytes per poll counts as idle. The Go runtime always does a little. */
 const idleBytes = 256;
 
 /** Returns the total bytes a process has read and written, including sockets and pipes (proc_pid_io(5)). */

@@ -18,7 +18,7 @@ export interface UnpackContext {
 
 /** Maximum image config size. Part of the config is copied into every container record. */
 const maxConfigBytes = 1024 * 1024;
-/** The number of layers that fit in the options of one mount. Docker builds at most 127. */
+/** Limited by the maximum length of overlayfs mount options. Docker builds at most 127 layers. */
 const maxLayers = 160;
 
 /**

@@ -151,7 +151,6 @@ export class HostNetworks implements NetworkOperations {
     return { NetworksDeleted };
   }
 
-  /** Connects a container to a network. */
   async connect(
     reference: string,
     { Container, ...endpoint }: NetworkConnect,
@@ -308,7 +307,6 @@ export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
   };
 }
 
-/** Converts a network create request to controller options. */
 export function networkOptions(request: NetworkCreate): NetworkOptions {
   const { IPAM, ConfigFrom } = request;
   return {

@@ -72,10 +72,7 @@ function sharedIpam({ ipam, subnets }: ClusterNetwork): NetworkDocument["IPAM"] 
   return { Driver: ipam?.driver ?? "default", Options: { ...ipam?.options }, Config };
 }
 
-/**
- * Returns a network's endpoints keyed by container ID. `sandboxOf` maps a CNM sandbox ID to the container's
- * ID and name.
- */
+/** Returns a network's endpoints by container ID. `containerOf` looks up a sandbox's container. */
 export function containersView(
   network: Network,
   containerOf: (id: Id) => { readonly id: string; readonly name: string } | undefined,
@@ -127,7 +124,6 @@ export function clusterView(
   return { Endpoints: byName(endpoints.map(endpointView)), Services: byName(services.map(serviceView)) };
 }
 
-/** Builds the API representation of a network's parent interface. */
 export function parentView(parent: NonNullable<NetworkStatus["parent"]>): NetworkParent {
   const { link, origin, mtu } = parent;
   const found = { Interface: link, Origin: origin, MTU: mtu };

@@ -31,7 +31,7 @@ type Runtime = Pick<AttachedProcess, "input" | "output" | "resize"> & { readonly
 
 /** Maximum bytes per terminal read or write (N_TTY_BUF_SIZE in Linux's drivers/tty/n_tty.c). */
 const terminalBytes = 4096;
-/** How long to wait for an exec process to start, so it can be stopped after its client disconnects. */
+/** If a client disconnects early, how long to wait for its exec process to start before stopping it. */
 const startMs = 5000;
 
 /**

@@ -12,9 +12,9 @@ import { sendSignal } from "./hang-up.ts";
 const maxEnvironBytes = 64 * 1024;
 const roundMs = 100;
 /**
- * Many init processes never reap orphans, so leaf processes are killed first and reaped by their parents. A
- * shell loop keeps respawning its child, but on SIGINT it reaps the child and exits. The last step may leave
- * zombies.
+ * Escalating steps that avoid leaving zombies, since many init processes never reap orphans. First kill leaf
+ * processes, so that their parents reap them. Then send SIGINT, which stops a shell loop that respawns its
+ * child. Finally kill everything.
  */
 const killSteps = [
   { rounds: 8, signal: "SIGKILL", leavesOnly: true },

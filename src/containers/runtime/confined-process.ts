@@ -65,10 +65,7 @@ export class ConfinedProcess {
     return existsSync(this.#pidFile) ? Number(readFileSync(this.#pidFile, "utf8")) || undefined : undefined;
   }
 
-  /**
-   * Kills the process and its children as soon as it has started. Killing the runtime instead would leak the
-   * container.
-   */
+  /** Kills the process and its children once it has started. Killing the runtime would orphan them. */
   kill(): void {
     const { pid, runtime } = this;
     if (runtime.exitCode !== null || runtime.signalCode !== null) return;
@@ -76,7 +73,7 @@ export class ConfinedProcess {
       if (pid === undefined) setTimeout(() => this.kill(), killRetryMs);
       else process.kill(pid, "SIGKILL");
     } catch {
-      // It has just exited.
+      // The process already exited.
     }
   }
 }

@@ -1,7 +1,6 @@
 import type { Id } from "../../core/index.ts";
 import type { Sandbox, SandboxRecord } from "../../network/cnm/index.ts";
 
-/** A container mount: a bind mount, a volume or a tmpfs. */
 export type MountInit =
   | {
       readonly type: "bind";

@@ -28,7 +28,6 @@ const secretDirs = [
   "/root/.config/weft",
 ];
 
-/** State shared by all of a launcher's containers. */
 interface Shared {
   /** weft's data directory. It appears empty inside containers. */
   readonly root: string;

@@ -7,7 +7,6 @@ import { type ProcessIdentity, processState } from "./process-identity.ts";
 const checkIntervalMs = 1000;
 const checkPerProcessMs = 2;
 
-/** A container being watched for exit. */
 interface Waiting {
   readonly process: ProcessIdentity;
   /** Kills the container's conmon. Called if it fails to report the exit. */

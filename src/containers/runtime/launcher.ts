@@ -158,7 +158,7 @@ export class Launcher {
     await removeTree(this.dirOf(id));
   }
 
-  /** Removes containers that fail `isKnown`, such as those orphaned by a crash before being recorded. */
+  /** Removes orphaned containers (those for which `isKnown` is false), such as after a crash. */
   async removeOthers(isKnown: (id: Id) => boolean): Promise<void> {
     const ids = new Set([...entriesOf(this.#containers), ...entriesOf(join(this.#run, "begun"))]);
     for (const id of ids) if (isId(id) && !isKnown(id)) await this.remove(id);
@@ -309,7 +309,7 @@ export class Launcher {
     );
   }
 
-  /** Path of the marker file that exists while the runtime may have the container. Empty until started. */
+  /** Path of a marker file that tracks runtime state: empty once created, non-empty once started. */
   #marker(id: Id): string {
     return join(this.#run, "begun", id);
   }

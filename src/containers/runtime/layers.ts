@@ -209,7 +209,7 @@ function copyOwnerAndMode(dir: string, other: string): void {
 function makeMountPoints(root: Layer): void {
   for (const path of ["proc", "sys", "dev", ...mountedFiles.map((file) => dirname(file))])
     makeUpperDir(root, path);
-  // Hide the image's own files here while the OCI runtime resolves mount targets (see mount-targets.ts).
+  // Hide the image's /dev, /proc and /sys, so they can't redirect mounts (see mount-targets.ts).
   for (const path of kernelDirs) makeOpaque(join(root.upper, path));
   for (const file of mountedFiles) writeFileSync(join(root.upper, file), "");
 }

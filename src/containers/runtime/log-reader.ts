@@ -39,7 +39,7 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
     if (follow) changes = new LogWatcher(path, options);
     let offset = tail === undefined ? 0 : await skipToTail(files, tail);
     for (let file = files[0]; file !== undefined; file = files[0]) {
-      // Checked before the read, so the read below covers everything written up to this moment.
+      // Check for the end before reading, so that the container's final lines aren't missed.
       const isLast = changes === undefined || changes.ended;
       const change = changes?.next();
       const isReplaced = files.length > 1 || (await isRotated(file, path));
@@ -63,7 +63,7 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
   }
 }
 
-/** Opens rotated logs newer than `after`, then the live log, into `files`. Returns the last generation. */
+/** Opens each rotated file `path.N` with N > `after`, then the live log. Returns the highest N. */
 async function openNewer(path: string, after: number, files: FileHandle[]): Promise<number> {
   const generations = logGenerations(path).filter((generation) => generation > after);
   for (const name of [...generations.map((generation) => `${path}.${generation}`), path]) {
@@ -99,7 +99,7 @@ async function* wholeLines(file: FileHandle, offset: number) {
   }
 }
 
-/** Seeks to the last `count` lines: closes earlier files and returns the offset in the first one left. */
+/** Skips to the last `count` lines. Drops older files and returns the byte offset in `files[0]`. */
 async function skipToTail(files: FileHandle[], count: number): Promise<number> {
   const starts: { readonly index: number; readonly at: number }[] = [];
   let [at, isNew] = [0, true];
@@ -119,7 +119,6 @@ async function skipToTail(files: FileHandle[], count: number): Promise<number> {
   return start.at;
 }
 
-/** Filters lines by time range. */
 function within(lines: Buffer, since: number | undefined, until: number | undefined): Buffer {
   if (since === undefined && until === undefined) return lines;
   return Buffer.concat(

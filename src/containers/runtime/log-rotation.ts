@@ -81,7 +81,7 @@ export function watchLog(path: string, onError: (error: unknown) => void): () =>
   };
 }
 
-/** Links the current log if it is new, and deletes the oldest files over the limit. */
+/** Hard-links a new log file as `path.N`, and deletes the oldest files over the limit. */
 function retainLog(path: string): void {
   const generations = logGenerations(path);
   const last = generations.at(-1) ?? 0;

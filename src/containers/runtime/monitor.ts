@@ -30,9 +30,9 @@ export const createTimeoutMs = 60_000;
  */
 export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
   const { init, programs, dir, exitDir } = monitorInit;
-  // conmon inherits the lock, which shows that it is alive, and writable descriptors for the sandbox's files.
-  // Keeping those files open stops the container from taking a lease on them (F_SETLEASE in fcntl(2)), which
-  // would stall weft's own access.
+  // conmon inherits this lock, so a held lock means that conmon is alive. It also keeps the sandbox's files
+  // open for writing, which stops the container from taking a lease on them (F_SETLEASE in fcntl(2)) and
+  // blocking weft.
   const lock = lockFile(join(dir, "lock"));
   const files: number[] = [];
   const done = new AbortController();

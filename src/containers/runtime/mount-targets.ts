@@ -1,6 +1,6 @@
 // The OCI runtime follows symbolic links in a mount's target, and an image or a container can plant such
-// links. With a volume on top of
-// /, /dev, /proc or /sys, the runtime would trust the attacker's files while it still has all privileges (CVE-2025-31133).
+// links. With a volume on top of /, /dev, /proc or /sys, the runtime would trust the attacker's files while
+// it still has all privileges (CVE-2025-31133).
 //
 // To prevent this, every start resolves the targets first and passes symlink-free paths to the runtime. The
 // runtime resolves each path several times and could otherwise be tricked into making the wrong mount
@@ -69,9 +69,9 @@ export async function resolveMounts(root: string, mounts: readonly OciMount[]): 
 }
 
 /**
- * Calls `create`, which returns the container's PID, and throws LAUNCH if a mount ends up covering `root`.
- * Only nested mounts are open to this race. If there are any, the runtime is given a canary mount whose
- * source exists only in the real root, so that an attack fails before /dev is set up.
+ * Calls `create` and returns the container's PID. Throws LAUNCH if a symlink race redirects a mount onto the
+ * container's root, which is only possible with nested mounts. To detect this before /dev is set up, it adds
+ * a canary mount whose source exists only in the real root.
  */
 export async function guardRoot(
   root: string,
@@ -87,8 +87,7 @@ export async function guardRoot(
   const source = join(root, `.weft-${randomUUID()}`);
   mkdirSync(source);
   try {
-    // sysfs hides this mount. It must not be on /sys itself, because removing the source would then detach
-    // sysfs.
+    // The canary mount is hidden by sysfs. On /sys itself, removing its source would unmount sysfs.
     const pid = await create(
       mounts.toSpliced(at, 0, { destination: "/sys/dev", type: "bind", source, options: ["bind"] }),
     );

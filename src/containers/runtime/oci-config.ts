@@ -152,7 +152,6 @@ export function checkContainer(initIn: (sandbox: ContainerInit["sandbox"]) => Co
   });
 }
 
-/** Builds the `process` section of the OCI config. */
 function ociProcess(
   {
     command,
@@ -220,7 +219,7 @@ export function mountsOf(
     ...own.filter(({ target }) => !isReservedPath(target)).map(ociMount),
     ...files.map(({ source, target }) => bind(source, target, fileOptions)),
     ...(initProgram === undefined ? [] : [bind(initProgram, initTarget, ["ro", "nosuid", "nodev"])]),
-    // These come last, so that they cover any mount that a symbolic link has redirected there.
+    // Mount kernel file systems last, so they hide any mount that a symlink redirected onto them.
     ...kernelMounts(init.privileged === true),
     ...own.filter(({ target }) => isReservedPath(target)).map(ociMount),
   ];

@@ -37,7 +37,7 @@ export class PolledFile implements OpenFile {
   readonly #fd: number;
   readonly #clock: Pick<Clock, "sleep">;
   #isClosed = false;
-  /** Aborted after each write to wake the reader, since a keystroke is echoed immediately. */
+  /** Aborted after each write to wake the polling reader, so that terminal echo isn't delayed. */
   #written = new AbortController();
 
   constructor(fd: number, clock: Pick<Clock, "sleep">) {

@@ -30,7 +30,7 @@ export async function populateVolume(root: string, target: string, volume: strin
   }
 }
 
-/** Removes the marker so that a failed copy is not resumed. The contents now belong to the user. */
+/** Removes a volume's copy-in-progress marker, so that later starts leave its contents alone. */
 export function markPopulated(volume: string): void {
   rmSync(markerOf(volume), { force: true });
 }

@@ -7,7 +7,6 @@ import { WeftError } from "../../core/index.ts";
 import { capabilitiesOf, capabilityNames } from "./capabilities.ts";
 import type { ContainerInit, SandboxNamespaces } from "./container-init.ts";
 
-/** A container's privilege settings. */
 export type Privileges = Pick<ContainerInit, "capabilities" | "privileged">;
 
 /** Capabilities that already give control of the host and normally need the host user namespace. */
@@ -52,7 +51,7 @@ function isHostAdmin(privileges: Privileges): boolean {
   return privileges.privileged === true || requested(privileges).some((name) => hostAdminCaps.includes(name));
 }
 
-/** Ignores the daemon's own capabilities, so that the result is the same across nodes and restarts. */
+/** Returns the capabilities a container asks for, whether or not this daemon can grant them. */
 function requested({ capabilities = {} }: Privileges): readonly string[] {
   return capabilitiesOf(capabilities, capabilityNames);
 }

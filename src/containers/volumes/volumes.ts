@@ -54,10 +54,7 @@ export class Volumes implements VolumeOperations {
     this.#mounts = join(init.root, "run/volumes");
   }
 
-  /**
-   * Completes interrupted removals, and registers volume directories without a record, such as those kept by
-   * a purge.
-   */
+  /** At startup, finishes interrupted removals and adopts volume directories that have no record. */
   async restore(): Promise<void> {
     for (const name of namesIn(this.#dir))
       if (name.startsWith(removedPrefix)) await removeTree(join(this.#dir, name));
@@ -99,7 +96,7 @@ export class Volumes implements VolumeOperations {
     return all.filter(volumeFilter(filters));
   }
 
-  /** Returns all volumes, except plain ones whose directory has been deleted behind weft's back. */
+  /** Lists volumes, skipping any whose data directory was deleted outside of weft. */
   existing(): readonly Volume[] {
     return this.volumes({}).filter((volume) => !isPlain(volume) || existsSync(volume.Mountpoint));
   }

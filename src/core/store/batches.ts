@@ -4,7 +4,6 @@
 import { setImmediate } from "node:timers/promises";
 import type { Store, StoreWrite } from "./store.ts";
 
-/** Maximum entries per batch. */
 export const entriesPerBatch = 1000;
 /** Soft limit on a batch's JSON length. Needed because a single secret can be half a megabyte. */
 const charsPerBatch = 1_000_000;

@@ -6,9 +6,8 @@ import type { Transaction, TransactionOptions } from "./store.ts";
 /** Size limits for one group commit, about 20 ms of work. */
 const batchLimits = { transactions: 200, writes: 500 };
 
-/** A transaction waiting to be committed. */
 interface QueuedTransaction {
-  /** Runs the transaction against `batch`. Returns a callback that settles it. Never throws. */
+  /** Runs the transaction on `batch`, returning a callback that settles its promise. Never throws. */
   readonly run: (batch: Overlay) => () => void;
   readonly reject: (error: unknown) => void;
   /** Whether this transaction must be the first in its batch. */
@@ -28,7 +27,7 @@ export abstract class BatchingStore extends MemoryStore {
   /** Persists and applies writes. Returns false on a conflict, which reruns the transactions. */
   protected abstract persist(writes: Writes): Promise<boolean>;
 
-  /** Refreshes the entries for a transaction queued at `_since`. An error fails that transaction. */
+  /** Hook for loading other hosts' commits before a batch. An error fails the oldest transaction. */
   protected async catchUp(_since: number): Promise<void> {}
 
   /** Returns the timestamp to pass to {@link catchUp}. */
@@ -58,7 +57,7 @@ export abstract class BatchingStore extends MemoryStore {
   async #commitAll(): Promise<void> {
     this.#isCommitting = true;
     for (let oldest = this.#queue[0]; oldest !== undefined; oldest = this.#queue[0]) {
-      // Fix the batch before catching up, since later transactions must see newer remote commits.
+      // Count the batch first: transactions queued during catchUp() could miss newer remote commits.
       const count = Math.min(this.#queue.length, batchLimits.transactions);
       try {
         await this.catchUp(oldest.since);

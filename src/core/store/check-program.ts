@@ -16,7 +16,7 @@ function check(dir: string): CheckedStore {
     maxDbs: 2,
     readOnly: true,
   });
-  // A used store has both tables. Despite its types, lmdb returns undefined for a missing one.
+  // An initialized store has both tables. Despite its types, lmdb returns undefined if one is missing.
   const options = { encoding: "string", create: false } as const;
   const meta: ReturnType<typeof root.openDB<string, string>> | undefined = root.openDB("meta", options);
   const data: typeof meta = root.openDB("data", options);
@@ -38,7 +38,7 @@ function result(): CheckResult {
   try {
     return check(process.argv[2] ?? "");
   } catch (error) {
-    // The cause describes the damage without the advice, which checkStore() adds.
+    // Report the underlying cause, since checkStore() appends its own recovery advice.
     return { error: messageOf((error instanceof Error && error.cause) || error) };
   }
 }

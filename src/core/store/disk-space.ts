@@ -3,9 +3,9 @@ import { diskFullBytes, freeBytes, storeError } from "./lmdb-errors.ts";
 
 /** With at least this much free space, transactions skip the size check. */
 const ampleFreeBytes = 64 * 1024 * 1024;
-/** Growth up to this many bytes counts as an update, not an insert. Most are deletions. */
+/** Transactions that add at most this many bytes are still allowed on a nearly full disk. */
 const smallGrowth = 256;
-/** Pages a small update needs across both tables and LMDB's own, since LMDB is copy-on-write. */
+/** Free pages required for even a small update, since LMDB is copy-on-write. */
 const pagesPerUpdate = 6;
 /** LMDB stores values larger than half a page in overflow pages. */
 const pageSize = 4096;

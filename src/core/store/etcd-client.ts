@@ -104,7 +104,6 @@ export class EtcdClient {
     }
   }
 
-  /** Closes all connections. */
   close(): void {
     this.#agent.destroy();
   }

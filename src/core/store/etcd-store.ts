@@ -23,7 +23,6 @@ const maxPageSize = 2500;
 /** etcd can't limit responses by size, so pages start small and grow while responses stay small. */
 const minPageSize = 20;
 const smallPageBytes = 2_000_000;
-/** Delay between retries. */
 const retryMs = 50;
 
 /**
@@ -34,11 +33,11 @@ const retryMs = 50;
 export class EtcdStore extends BatchingStore {
   readonly #init: EtcdStoreInit;
   readonly #closing = new AbortController();
-  /** The cache's position, as an etcd revision and as a store revision. */
+  /** The latest etcd revision and store revision (commit count) applied to the cache. */
   #seen = { etcd: 0, commits: 0 };
   /** When etcd last responded to a transaction, in monotonic ms. */
   #lastResponse = 0;
-  /** The revision the in-flight commit is aiming for, and the ID of the commit that won it. */
+  /** The in-flight commit's target revision. `winner` is the ID of the commit that got that revision. */
   #pending: { readonly revision: number; winner?: string | undefined } | undefined;
   #onCommit = () => {};
 
@@ -94,7 +93,7 @@ export class EtcdStore extends BatchingStore {
     this.#pending = { revision: this.#seen.commits + 1 };
     const pending = this.#pending;
     let attempts = 0;
-    // At most one attempt can succeed. If its response is lost, the watch shows whose commit won.
+    // Compare-and-swap makes retries safe. If a response is lost, the watch reveals the outcome.
     return this.#withRetries(
       clock.monotonic(),
       "The change may or may not have been applied",

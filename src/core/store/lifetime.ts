@@ -12,7 +12,6 @@ export class Lifetime {
     this.#name = name;
   }
 
-  /** The commits in progress. */
   get commits(): ReadonlySet<Promise<unknown>> {
     return this.#commits;
   }

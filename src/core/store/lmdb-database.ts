@@ -16,7 +16,6 @@ export interface StoreMeta {
 }
 
 interface Tables {
-  /** Application data. */
   readonly data: Database<string, string>;
   /** The {@link StoreMeta} fields, stored as decimal strings. */
   readonly meta: Database<string, string>;
@@ -55,8 +54,8 @@ export class LmdbDatabase implements StoreReader {
         // Prevents readers from seeing commits before they are on disk. This does not slow down individual
         // commits.
         overlappingSync: false,
-        // Concurrent transactions share a commit even without this option. Enabling it makes lmdb create an
-        // extra promise per commit, which causes an unhandled rejection when the disk is full.
+        // With this option on, lmdb causes an unhandled rejection when the disk is full. Concurrent
+        // transactions still share a commit with it off.
         eventTurnBatching: false,
       });
       return new LmdbDatabase(path, root);

@@ -49,9 +49,8 @@ export function prepareDir(path: string): void {
 }
 
 /**
- * Throws if the files are not readable and writable, or if the data file is not an LMDB database, where lmdb
- * 3.5 would crash with SIGSEGV. A partially created data file holds no data, so it is truncated for LMDB to
- * reinitialize.
+ * Throws if the files are inaccessible or the data file is not an LMDB database, which would crash lmdb 3.5
+ * with SIGSEGV. A partially created data file is emptied so that LMDB reinitializes it.
  */
 export function checkFiles(path: string): void {
   // Use access(2) rather than open(2). Closing any descriptor for the lock file would release all of this

@@ -17,7 +17,6 @@ export function recordOf<Shape extends z.ZodRawShape>(shape: Shape) {
   return z.strictObject(shape).readonly();
 }
 
-/** Builds a read-only array schema. */
 export function arrayOf<Item extends z.ZodType>(item: Item) {
   return z.array(item).readonly();
 }
@@ -47,7 +46,6 @@ function isCidr(text: string): boolean {
 
 /** The ID of a node, network, endpoint, sandbox, service or task. */
 export const IdText = textOf<Id>("an ID", isId);
-/** An address family. */
 export const FamilyNumber = z.literal([4, 6]);
 /** An IPv4 or IPv6 address. */
 export const AddressText = textOf<IpAddress>("an address", (text) => isIP(text) !== 0);

@@ -56,7 +56,6 @@ export function migrationsFrom(stored: number, schema: Schema, path: string): re
   return steps;
 }
 
-/** Whether the number is a valid schema version. */
 export function isVersion(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 1;
 }

@@ -26,7 +26,6 @@ export interface StoreChange {
 
 /** A consistent view of the store. */
 export interface StoreReader {
-  /** Returns the value of `key`, or undefined. */
   get(key: StoreKey): StoreValue | undefined;
   /** Returns all entries whose keys begin with `prefix`, in key order. */
   range(prefix: string): Iterable<StoreEntry>;

@@ -16,7 +16,7 @@ export class Table<R, Index extends string = never> {
   readonly keyPrefix: string;
   readonly schema: z.ZodType<R>;
   readonly #indexes: readonly (readonly [string, Indexer<R>])[];
-  /** Caches validated records by identity. In-memory stores return the same object until it changes. */
+  /** Cache of validated records, keyed by the raw stored object, so each is validated only once. */
   readonly #records = new WeakMap<object, R>();
 
   /** Each secondary index stores one entry per record, maintained by {@link put} and {@link delete}. */

@@ -367,7 +367,7 @@ export class HostCluster implements ClusterOperations {
   }
 }
 
-/** Warns about a non-local advertise address, which could be either NAT or a mistake. */
+/** Warns if the advertise address isn't assigned to this host, since it then needs port forwarding. */
 function routerWarnings(local: NodeRecord | undefined): readonly string[] {
   if (local?.wireguard === undefined || advertisedAddressOf(local) === local.wireguard.address) return [];
   const ports = `${local.wireguard.port}/udp${local.role === "manager" ? " and the manager TCP port" : ""}`;
@@ -400,7 +400,7 @@ function addressesOf({
   };
 }
 
-/** Strips the port from a Docker-style advertise address. Throws INVALID_ADDRESS if not `port`. */
+/** Strips the port from an advertise address. Throws INVALID_ADDRESS if it differs from `port`. */
 function withoutPort(text: string | undefined, port: number): string | undefined {
   if (!text) return text;
   const address = parseManager(text, port);

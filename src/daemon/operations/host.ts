@@ -296,12 +296,11 @@ export class Host implements HostOperations {
     },
   };
 
-  /** Returns a container's current host port bindings. */
   #bindings(id: Id): readonly PortBinding[] {
     return this.#init.manager.openSandboxes.get(id)?.ports() ?? [];
   }
 
-  /** Resolves a network name, tolerating removed networks that stopped containers may still list. */
+  /** Resolves a network ID or name to its name. Returns `reference` as is if the network is gone. */
   #networkName(reference: string): string {
     try {
       return this.#init.controller.network(reference).name;

@@ -35,7 +35,7 @@ export interface StoreReport {
 const ownEntries =
   /^(store|etcd|containers|images|volumes|files|run|lock|drivers\.json|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
 
-/** Created by ext4 at the root of each file system. */
+/** Present when the directory is the root of an ext4 file system. Never deleted. */
 const lostAndFound = "lost+found";
 
 /** Throws DIRECTORY_NOT_OWNED if a directory contains unrelated files, which a purge would delete. */

@@ -88,7 +88,7 @@ function unsupported(): never {
   );
 }
 
-/** Network API routes support dry runs, but calls that would reach the cluster must be rejected. */
+/** Cluster stub for dry runs. It rejects any operation that would involve other hosts. */
 const dryRunCluster: HostNetworksInit["cluster"] = {
   isJoined: false,
   create: unsupported,

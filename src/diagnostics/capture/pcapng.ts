@@ -3,7 +3,7 @@
 import { type CapturedPacket, snapLength } from "../../linux/kernel/index.ts";
 
 const blockTypes = { section: 0x0a0d_0d0a, interface: 1, statistics: 5, packet: 6 } as const;
-/** One header for all link types: https://www.tcpdump.org/linktypes/LINKTYPE_LINUX_SLL.html */
+/** The Linux "cooked" capture header: https://www.tcpdump.org/linktypes/LINKTYPE_LINUX_SLL.html */
 const cooked = { linkType: 113, bytes: 16 } as const;
 /** Option codes for if_name and isb_osdrop. */
 const optionCodes = { name: 2, drops: 7 } as const;

@@ -40,7 +40,7 @@ function fullPoolFindings(network: Network): readonly Finding[] {
   return full.map(({ pool }) => finding("addresses/pool-full", network.name, { pool }));
 }
 
-/** How long to wait for replies to conflict probes. */
+/** How long to wait for another machine to reply when probing for duplicate IP addresses. */
 const windowMs = 300;
 
 /** Probes the physical network for other machines that use a container's address. */

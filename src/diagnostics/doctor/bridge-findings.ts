@@ -37,7 +37,7 @@ export function bridgeRouteFindings(
       .find((one) => contains(subnet, one));
     if (address === undefined) return [];
     const bridge = network.status().interfaceName;
-    // Some networks deliberately have no host address. `weft drift` reports one that is missing by accident.
+    // Skip bridges with no address in the subnet. If that is unintended, `weft drift` reports it.
     if (bridge === undefined || !facts.addressesOn(bridge).some((own) => contains(subnet, addressPart(own))))
       return [];
     const link = facts.linkTo(address);

@@ -128,7 +128,7 @@ export interface DaemonState {
   readonly cluster: NodeHealth | undefined;
   /** The result of checkTraffic(). */
   readonly traffic: readonly Finding[];
-  /** Findings for exposed networks. */
+  /** Findings on whether the host can resolve container names on exposed networks. */
   readonly names: readonly Finding[];
   readonly engines: readonly Engine[];
   readonly jobs: readonly FailingJob[];
@@ -200,7 +200,7 @@ function featureFinding({ name, available, module, neededFor }: Feature): Findin
   return finding("kernel-feature/missing", name, { module, neededFor });
 }
 
-/** Checks for the binaries that `weft run` needs. External namespaces work without them. */
+/** Checks that the OCI runtime, conmon, cgroups and AppArmor are set up for `weft run`. */
 function runtimeFindings(): readonly Finding[] {
   let programs: RuntimeBinaries;
   try {

@@ -21,7 +21,7 @@ export function shadowedNameFindings(
   return controller.sandboxes().flatMap((sandbox) =>
     sandbox.endpoints().flatMap((endpoint) => {
       const { network, aliases, join } = endpoint.record();
-      if (join?.backend !== undefined) return []; // skip tasks: clients want the service, even if an engine adds the hostname as an alias
+      if (join?.backend !== undefined) return []; // skip tasks, whose aliases may legitimately match their service's name
       const onNetwork = services.filter((service) => service.network === network);
       return [...new Set([sandbox.containerId, ...aliases])].flatMap((name): readonly Finding[] => {
         const owner = onNetwork.find(

@@ -96,7 +96,7 @@ export function overlapFindings(
   ];
   return subnets.flatMap((routed) => {
     const { network, subnet } = routed;
-    // If the route already exists, the name server may be a container on the network. Only a query can tell.
+    // If the network is active on this host, a name server in its subnet may just be a container.
     const isOnHost = addresses.some(({ address }) => contains(subnet, address));
     const server = isOnHost ? undefined : nameservers.find((address) => contains(subnet, address));
     return [
@@ -147,7 +147,7 @@ function routeArgs({ destination, table, link, gateways }: HostRoute): RouteArgs
 function routeOverlaps(routed: RoutedSubnet, all: readonly HostRoute[]): readonly Finding[] {
   const { network, subnet } = routed;
   const bridge = network.info().options[bridgeOption.name];
-  // An adopted bridge isn't a weft link, so the network's own route has to be filtered out here.
+  // Ignore the network's own route, which shows up here if it uses a bridge weft didn't create.
   const routes = all.filter(({ link }) => link === undefined || link !== bridge);
   const overlapping = routes
     .filter((route) => isSpecific(route) && overlaps(subnet, route.destination))
@@ -173,7 +173,7 @@ function describe({ destination, table, link, gateway }: RouteArgs): string {
   return `the route to ${destination}${via === undefined ? "" : ` via ${via}`}${table === mainTable ? "" : ` in table ${table}`}`;
 }
 
-/** Summarizes overlaps on other nodes in one finding, since a thousand may share a name server. */
+/** Reports subnet overlaps on other nodes as a single finding, to keep the output short. */
 function nodeOverlaps(routed: RoutedSubnet, nodes: NodeHealth["usedByOthers"]): readonly Finding[] {
   const { network, subnet } = routed;
   const [first, ...more] = nodes.flatMap(({ hostname, taken, routed: routes }) => {

@@ -75,7 +75,6 @@ export interface UnderlayNetwork {
   readonly joined: boolean;
 }
 
-/** Returns the networks that are attached to a physical segment. */
 export function underlayNetworksOf(controller: Pick<Controller, "networks">): readonly UnderlayNetwork[] {
   return controller.networks().flatMap((network) => {
     const underlay = network.underlay();
@@ -86,7 +85,7 @@ export function underlayNetworksOf(controller: Pick<Controller, "networks">): re
 
 export type UnderlayFacts = Pick<HostFacts, "wireLink" | "hardwareLinks" | "platform">;
 
-/** Checks each network's physical segment. If there are none, reports obstacles to using one. */
+/** Checks the physical interfaces that networks use or, if there are none, those they could use. */
 export function underlayFindings(
   facts: UnderlayFacts,
   networks: readonly UnderlayNetwork[],
@@ -96,7 +95,7 @@ export function underlayFindings(
   return networks.flatMap((network) => networkFindings(facts, platform, network));
 }
 
-/** Reports only potential obstacles, since the user may never create an underlay network. */
+/** Notes host limitations that would affect a future macvlan or LAN-bridged network. */
 function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined): readonly Finding[] {
   const links = facts.hardwareLinks().flatMap((name) => facts.wireLink(name) ?? []);
   const wireless = links.filter(hasOneMacAddress);

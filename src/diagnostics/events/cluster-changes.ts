@@ -22,7 +22,7 @@ import { type Loss, lossesOf, pairOf } from "../probes/losses.ts";
 import { probeReportTable } from "../probes/records.ts";
 import type { EventLog } from "./event-log.ts";
 
-/** A record snapshot. A new `action` emits that event, and changed `settings` emit `update`. */
+/** The parts of a record that are compared before and after a change to produce events. */
 interface Snapshot {
   readonly id: string;
   readonly name: string;
@@ -32,7 +32,7 @@ interface Snapshot {
   readonly details?: Readonly<Record<string, string>>;
 }
 
-/** Event names for a record's creation and deletion. If unset, only changes emit events. */
+/** The event actions for a record's creation and deletion, if it has any. */
 type Lifecycle = { readonly created?: string; readonly removed?: string };
 
 /** Returns the cluster feature that makes managers emit and log cluster events. */
@@ -172,7 +172,7 @@ function eventsOf(
   ];
 }
 
-/** Emits one event per packet loss incident, even though its direction is determined later. */
+/** Emits events when packet loss between two nodes starts and stops, regardless of direction. */
 function followLosses(store: Store, emit: (action: string, loss: Loss) => void): Unsubscribe {
   const read = () => new Map(lossesOf(probeReportTable.list(store)).map((loss) => [pairOf(loss), loss]));
   let known = read();

@@ -15,9 +15,9 @@ const eventsRpc = question({
 
 /** How long to wait for other nodes to send their event backlog. */
 const backlogTimeoutMs = 3000;
-/** Backpressure: producers pause, polling at this interval, while the buffer exceeds this size. */
+/** While the event buffer exceeds `bytes`, producers pause and recheck every `intervalMs`. */
 const maxBuffer = { bytes: 16_000_000, intervalMs: 50 } as const;
-/** Maximum number of readers whose stream position a host remembers. */
+/** Maximum number of event subscribers whose stream position this host remembers. */
 const maxReaders = 64;
 
 export interface EventDeps {
@@ -29,7 +29,7 @@ export interface EventDeps {
 
 /** Registers the RPC handler that streams this host's events to a manager. */
 export function serveEvents({ node, events }: EventDeps): void {
-  // Track each reader's position, because a host that rejoins the cluster receives open requests again.
+  // Remember the last event sent to each reader, so a redelivered request causes no duplicates.
   const lastSent = new Map<string, string>();
   node.questions.answer(eventsRpc, async ({ reader, since: first, filters }, signal, send) => {
     const since = lastSent.get(reader) ?? first;
@@ -141,8 +141,7 @@ function filterRemote(
         event !== null && Date.parse(event.Time) <= until ? withNode(event, hostname) : [],
       )
       .filter(eventFilter(filters))
-      // Event IDs are node-local, so use a timestamp as the cursor. Subtract 1 ms because events can share
-      // one.
+      // Event IDs are node-local, so resume by timestamp, 1 ms early to include simultaneous events.
       .map((event) => ({ ...event, Id: timeText(Date.parse(event.Time) - 1) }))
   );
 }

@@ -108,7 +108,7 @@ export class EventLog {
     return this.#read(from, matches, end, signal, cluster);
   }
 
-  /** Converts `since` to an epoch time in ms that skips no events. Throws like {@link follow}. */
+  /** Converts `since` (an event ID or a time) to Unix ms. Throws the same errors as {@link follow}. */
   timeOf(since: string): number {
     if (parseEventId(since) === undefined) return parseTime("since", since, this.#clock.now());
     const event = this.#events[Math.max(0, this.#after(since) - 1 - this.#first)];
@@ -179,7 +179,6 @@ function parseEventId(text: string): { readonly run: string; readonly number: nu
   return run === undefined || /^[0-9]+$/.test(run) ? undefined : { run, number: Number(number) };
 }
 
-/** Returns a copy of the event with its `node` attribute set. */
 export function withNode(event: Event, node: string): Event {
   return { ...event, Actor: { ...event.Actor, Attributes: { ...event.Actor.Attributes, node } } };
 }
@@ -188,7 +187,6 @@ function isActor({ Id, Name }: Event["Actor"], value: string): boolean {
   return Name === value || (value !== "" && Id.startsWith(value));
 }
 
-/** Returns the error for a reader that has fallen too far behind. */
 function eventsLost(): WeftError {
   return new WeftError("EVENTS_LOST", `events were lost: the daemon keeps only the last ${maxEvents}`);
 }

@@ -5,7 +5,6 @@ import type { Controller } from "../../network/cnm/index.ts";
 import { containerTraffic } from "../stats/container-stats.ts";
 import { counter, gauge, type MetricValue } from "./metrics.ts";
 
-/** The daemon components that provide metrics. */
 export interface MetricsDeps {
   readonly controller: Controller;
   readonly registry: Pick<ContainerRegistry, "all">;
@@ -33,7 +32,7 @@ export async function hostMetrics({
         },
       ),
     ),
-    // Always emit a zero sample, so that merged() returns 0 rather than no data when no job is failing.
+    // Always emit a zero sample, so that a PromQL sum returns 0 instead of no data when no job fails.
     gauge("jobs_failing", jobsHelp, 0, { component: "", name: "" }),
     ...jobs.failing().map(({ component, name }) => gauge("jobs_failing", jobsHelp, 1, { component, name })),
     counter(

@@ -21,7 +21,7 @@ const finding = defineFindings({
 /** Advice for when a firewall drops packets after WireGuard has decrypted them. */
 export const openLinkAdvice = `allow all incoming traffic on ${wireguardLink} in both nodes' firewalls (for example, ufw allow in on ${wireguardLink})`;
 
-/** Packet loss on one channel between two nodes. */
+/** Packet loss between two nodes for one type of cluster traffic, such as VXLAN or gossip. */
 export interface Loss {
   readonly from: Id;
   readonly to: Id;
@@ -30,7 +30,7 @@ export interface Loss {
   readonly isDirected: boolean;
 }
 
-/** Merges the nodes' reports. A report with a known direction supersedes one without. */
+/** Merges probe reports into a list of losses, preferring reports that know the failing direction. */
 export function lossesOf(reports: readonly ProbeReport[]): readonly Loss[] {
   const all = reports.flatMap(({ reporter, failures }) =>
     failures.map(({ peer, channel, direction }): Loss => {
@@ -76,7 +76,7 @@ export function lossText(names: Names, loss: Loss): string {
 
 const open = "allow this traffic in the firewalls on and between both nodes";
 
-/** The impact of losing each channel, and how to fix it. */
+/** For each type of cluster traffic, what breaks if it is blocked and how to fix it. */
 const lossAdvice = (fix: string): Readonly<Record<ProbeChannel, string>> => ({
   tunnel: `containers on these nodes cannot reach each other. To fix this, ${fix}. Run a trace between two of the containers to find the blocking rule`,
   "tunnel TCP":
@@ -88,7 +88,6 @@ const lossAdvice = (fix: string): Readonly<Record<ProbeChannel, string>> => ({
   manager: `the node cannot receive tasks or networks from this manager. To fix this, ${fix}`,
 });
 
-/** Converts losses to `weft doctor` findings. */
 export function lossFindings(names: Names, losses: readonly Loss[]): readonly Finding[] {
   return losses.map((loss) => lossFinding(names, loss));
 }

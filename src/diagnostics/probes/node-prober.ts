@@ -11,15 +11,15 @@ import {
   reportProbeFailures,
 } from "./records.ts";
 
-/** Each round probes this many peers round-robin, plus as many suspects, whatever the cluster size. */
+/** Peers probed per round, chosen round-robin. Up to this many failing peers are probed as well. */
 const peersPerRound = 8;
-/** Intervals between regular probe rounds, and between probes of suspect peers. */
+/** Intervals between regular probe rounds, and between probes of peers with known failures. */
 const pauseMs = { round: 10_000, suspect: 2000 } as const;
 /** Maximum number of peers in an on-demand probe. */
 const maxPeers = 64;
-/** How long an on-demand probe waits to learn the direction of a loss from the peer. */
+/** How long `probeNow` waits for peers to report in which direction packets are being lost. */
 const directionMs = 3000;
-/** How long an on-demand probe waits for other nodes to retract stale loss reports. */
+/** How long `probeNow` waits for other nodes to withdraw outdated packet loss reports. */
 const reportsMs = 2000;
 /** How long a packet or report from a peer counts as recent. */
 const recentMs = 25_000;
@@ -36,7 +36,7 @@ export interface PeerState {
 type Probes = Pick<PeerProbes, "probe" | "lastSeen" | "close">;
 type OpenProbes = (...init: ConstructorParameters<typeof PeerProbes>) => Probes;
 
-/** Probes other nodes on every channel the cluster needs, and reports failures to the managers. */
+/** Checks that other nodes are reachable on all cluster ports, and reports failures to the managers. */
 export class NodeProber {
   readonly #deps: ProbeDeps;
   readonly #openProbes: OpenProbes;
@@ -78,12 +78,11 @@ export class NodeProber {
     void this.#reports.repeat({ delayMs: pauseMs.round }, () => this.#report());
   }
 
-  /** The latest probe results for each peer. */
   get peers(): ReadonlyMap<Id, PeerState> {
     return this.#peers;
   }
 
-  /** Returns losses between running nodes: cluster-wide on a manager, only its own on a worker. */
+  /** Returns current packet loss: cluster-wide on a manager, or only involving this node on a worker. */
   losses(): readonly Loss[] {
     const { node } = this.#deps;
     const { own } = node.records;
@@ -105,7 +104,7 @@ export class NodeProber {
     return lossesOf(reports).filter(({ from, to }) => isRunning(from) && isRunning(to));
   }
 
-  /** Probes peers now, then waits briefly for loss directions. Errors are recorded on the job. */
+  /** Probes peers immediately and waits briefly for their reports. Never rejects. */
   async probeNow(): Promise<void> {
     const { node, clock } = this.#deps;
     const start = clock.monotonic();
@@ -151,7 +150,7 @@ export class NodeProber {
     this.#reports.wake();
   }
 
-  /** Marks a channel lost after two consecutive failures, or three if the peer may have just died. */
+  /** Probes a peer. Reports loss after two failures in a row, or three if the peer may have crashed. */
   async #probe(probes: Probes, peer: NodeRecord): Promise<void> {
     const start = this.#deps.clock.monotonic();
     const known = this.#peers.get(peer.id)?.lost ?? new Map<ProbeChannel, number>();
@@ -172,7 +171,7 @@ export class NodeProber {
     }
   }
 
-  /** If the peer's datagrams arrive but ours go unanswered, the loss is outbound. */
+  /** Lists the failing probes. A failure is outbound if the peer's own probes still arrive here. */
   #failures(): readonly ProbeFailure[] {
     const now = this.#deps.clock.monotonic();
     const failuresOf = (peer: NodeRecord): ProbeFailure[] => [

@@ -38,7 +38,7 @@ export class PeerProbes {
     this.#tunnel = new ProbeTunnel(own, tunnelPorts(dataPort), (...echo) => this.#handleEcho(...echo));
   }
 
-  /** Probes every channel. `noManager` tells the peer its manager port failed. Throws KernelError. */
+  /** Runs all probes. `noManager` tells the peer its manager port is unreachable. Throws KernelError. */
   async probe(peer: NodeRecord, noManager: boolean): Promise<ProbeResults> {
     const { node, controller, hostNetns } = this.#deps;
     const { fabric, encrypted } = node.records;
@@ -110,7 +110,7 @@ export class PeerProbes {
     });
   }
 
-  /** Ignores a timeout to a sole manager that is reachable only at the address used to join. */
+  /** Probes a manager's port. Ignores a timeout if the sole manager is connected via another address. */
   async #connectToManager(peer: NodeRecord): Promise<ConnectResult | undefined> {
     const { node, hostNetns } = this.#deps;
     const { nodes, joined } = node.records;

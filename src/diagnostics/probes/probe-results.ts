@@ -25,7 +25,7 @@ export function isDaemonUp({ echo, gossipPing, gossipTcp, manager, isAlive }: Pr
   return isAlive && gossipTcp !== "refused"; // gossip takes a few seconds to detect a stopped daemon
 }
 
-/** Returns the channels that the network drops. Empty if the peer is down, which managers report. */
+/** Returns the traffic types that are being dropped. Empty if the peer's daemon is down or hung. */
 export function lostChannels(results: ProbeResults): readonly ProbeChannel[] {
   const { echo, encryptedEcho, gossipPing, tunnelTcp, gossipTcp, manager } = results;
   const isStalled = echo === "silent" && tunnelTcp === "accepted";

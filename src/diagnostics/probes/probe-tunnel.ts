@@ -18,14 +18,14 @@ import { probeVni, type TunnelPorts } from "../../network/drivers/index.ts";
 export type TunnelKind = keyof TunnelPorts;
 type Peer = Pick<NodeRecord, "number" | "vtep">;
 
-/** A reply echoes the request's `number`. `noManager` means our manager port was unreachable. */
+/** An echo request or reply. `noManager` means the requester can't reach the peer's manager port. */
 export interface Echo {
   readonly isRequest: boolean;
   readonly noManager: boolean;
   readonly number: number;
 }
 
-/** Each tunnel's ifindex, also the second byte of its IPs. The last two bytes are the node number. */
+/** Interface index of each probe tunnel. Probe IPs are 10.INDEX.0.0 plus the node number. */
 const linkIndexes: Readonly<Record<TunnelKind, number>> = { clear: 101, encrypted: 102 };
 const kinds = ["clear", "encrypted"] as const;
 /** The UDP echo port (RFC 862), also used for the TCP probe listener. */
@@ -46,7 +46,7 @@ export class ProbeTunnel {
   /** The VTEP currently programmed for each peer address. */
   readonly #entries = new Map<IpAddress, IpAddress>();
 
-  /** `onEcho` gets each datagram and its sender's node number. Cleans up and throws on KernelError. */
+  /** `onEcho` receives each echo and its sender's node number. Throws KernelError after cleaning up. */
   constructor(own: Peer, ports: TunnelPorts, onEcho: (echo: Echo, node: number, kind: TunnelKind) => void) {
     this.netns = `/proc/self/fd/${this.#netnsFd}`;
     this.#links = inNetnsAt(this.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
@@ -98,7 +98,7 @@ export class ProbeTunnel {
     sys.close(this.#netnsFd);
   }
 
-  /** Creates the link from the host namespace, where its UDP socket then stays. */
+  /** Creates the VXLAN link from the host namespace, so that its UDP socket stays on the host. */
   #addLink(own: Peer, kind: TunnelKind, port: number): void {
     const index = linkIndexes[kind];
     const vxlan = { kind: "vxlan", id: probeVni, local: own.vtep, port, ...vxlanSettings } as const;

@@ -32,7 +32,7 @@ export const maxProbeFailures = 64;
 const ProbeReport = recordOf({ reporter: IdText, failures: arrayOf(ProbeFailure) });
 export type ProbeReport = z.infer<typeof ProbeReport>;
 
-/** Probe failures, keyed by `PEER/REPORTER`. The peer then probes back to find the direction. */
+/** Probe failures, keyed by `PEER/REPORTER`. Sent to the peer so it can test the reverse direction. */
 export const probeReportTable = new ClusterTable({
   name: "troubles",
   schema: ProbeReport,
@@ -42,7 +42,7 @@ export const probeReportTable = new ClusterTable({
   indexes: { reporter: ({ reporter }) => reporter },
 });
 
-/** Replaces a node's report. Reports are informational, so a lying node can only mislead the user. */
+/** RPC that replaces a node's probe failure report. Reports are unverified and only for diagnostics. */
 export const reportProbeFailures = nodeRoute({
   method: "POST",
   path: "/v1/troubles",

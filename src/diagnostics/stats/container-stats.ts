@@ -5,7 +5,7 @@ import { type Clock, compact, inSlices, timeText } from "../../core/index.ts";
 import { inNetnsAt } from "../../linux/kernel/index.ts";
 import type { Controller, Sandbox } from "../../network/cnm/index.ts";
 
-/** Reading one container's stats takes about 0.2 ms. */
+/** Containers to read before yielding to the event loop. Each takes about 0.2 ms. */
 const containersPerSlice = 50;
 
 /** A container's traffic counters, summed over all interfaces except `lo`. */

@@ -1,5 +1,5 @@
-// Schemas for nodes' trace reports. Everything is size-limited, because a node may be malicious, and so may
-// the containers that name the links and chains.
+// Schemas for nodes' trace reports. All fields are size-limited, because the data comes from untrusted nodes
+// and containers.
 
 import { z } from "zod";
 import { DriftItem } from "../../api/index.ts";
@@ -26,12 +26,12 @@ export type RuleMatch = z.infer<typeof RuleMatch>;
 
 /** A packet observed entering or leaving a netfilter hook. */
 const TraceEvent = z.object({
-  /** The probe index. Unset for sampled packets, which may be unrelated traffic. */
+  /** Index of the probe this packet belongs to. Unset for ESP, ARP and neighbor discovery packets. */
   probe: Count.optional(),
   direction: z.enum(["there", "back"]),
   /**
-   * `inner` is the probe itself and `tunnel` is the VXLAN packet that carries it. `esp` and `neighbor` are
-   * sampled, because rules can't see inside ESP and ARP isn't tied to one probe.
+   * `inner` is the probe packet itself, and `tunnel` is the VXLAN packet that carries it. `esp` and
+   * `neighbor` (ARP or NDP) packets can't be matched to a probe, so they are sampled from all traffic.
    */
   layer: z.enum(["inner", "tunnel", "esp", "neighbor"]),
   level: z.enum(["link", "bridge", "ip"]),
@@ -48,7 +48,7 @@ const TraceEvent = z.object({
   vni: Count.optional(),
   /** The size of the IP packet in bytes. */
   length: Count,
-  /** Rules in other tables that matched the packet before the next trace event. */
+  /** Firewall rules that matched the packet between this trace event and the next. */
   rules: listOf(RuleMatch, limits.rules),
 });
 export type TraceEvent = z.infer<typeof TraceEvent>;

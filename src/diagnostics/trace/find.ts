@@ -89,7 +89,7 @@ function byId(controller: Controller, reference: string, advice: string): string
   throw new WeftError("CONTAINER_NOT_FOUND", `no container, service or node named ${reference}: ${advice}`);
 }
 
-/** Searches the cluster for a service or container with a name that the source couldn't resolve. */
+/** After a failed DNS lookup, searches the whole cluster for a service or container with that name. */
 export async function findNameOwner(
   { node, controller }: TraceDeps,
   source: TraceSource,

@@ -46,7 +46,7 @@ const TraceTarget = z.object({
   lookup: Lookup,
   /** Set if the name didn't resolve and policy blocks the source from looking it up externally. */
   denial: Denial.optional(),
-  /** The source's networks. */
+  /** Names of the networks that the source container is connected to. */
   networks: listOf(StatusMessage, limits.items),
   /** Set if the target is a VIP or a routing mesh port. */
   service: z.object({ name: StatusMessage, isVip: z.boolean(), tasks: z.int().min(0) }).optional(),

@@ -63,7 +63,7 @@ export async function traceConnection(deps: TraceDeps, request: TraceRequest): P
 /** Size of a probe with a few bytes of payload. User-specified sizes are always larger. */
 const smallPacketBytes = 99;
 
-/** Traces the first packet and then, if needed, post-handshake data and large packets both ways. */
+/** Traces a small probe. Then, if needed, traces data sent after the handshake and large packets. */
 async function traceAllPackets(
   deps: TraceDeps,
   source: TraceSource,
@@ -134,7 +134,7 @@ async function traceFrom(
   };
 }
 
-/** Starts tracing, sends the probes, and returns evidence for the first and any failed ones. */
+/** Sends and traces one round of probes. Returns evidence for the first probe and each failed one. */
 async function runRound(
   deps: TraceDeps,
   round: ProbeRound,

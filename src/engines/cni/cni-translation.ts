@@ -16,7 +16,7 @@ export function containerConfig(
     Hostname: args.NERDCTL_CNI_DHCP_HOSTNAME ?? "",
     Labels: {
       ...Object.fromEntries((given?.cni?.labels ?? []).map(({ key, value }) => [key, value])),
-      // Kubernetes doesn't pass pod labels to CNI plugins, but it sets these two on every container in a pod.
+      // CNI plugins don't receive pod labels, so derive the two standard Kubernetes labels from CNI_ARGS.
       ...(args.K8S_POD_NAMESPACE !== undefined && {
         "io.kubernetes.pod.name": args.K8S_POD_NAME ?? "",
         "io.kubernetes.pod.namespace": args.K8S_POD_NAMESPACE,
@@ -43,7 +43,6 @@ function camelCaseKeys(mapping: PortMapping): PortMapping {
   return Object.fromEntries(entries);
 }
 
-/** Builds the endpoint configuration for a CNI request. */
 export function endpointRequest(
   { name, runtimeConfig = {} }: CniConfig,
   { args }: CniAttachment,

@@ -112,8 +112,7 @@ export class DockerEndpoints {
     this.#created.delete(id);
     for (const address of addresses) await ipam.release(network, address);
     const sandbox = this.#sandboxWith(id);
-    // On Docker 28 the namespace already exists. An error here makes Docker delete the endpoint and fail the
-    // start.
+    // Docker 28 has already created the namespace, so set it up now. An error fails the container start.
     if (sandbox !== undefined && !(await sandbox.followEngine())) void this.#awaitInterfaces(sandbox);
     return joinResponse(endpoint.record(), publisher, created.prefix);
   }
@@ -124,7 +123,7 @@ export class DockerEndpoints {
     return { Value: {} };
   }
 
-  /** Keeps the endpoint and its link, because Docker is about to move the link back to the host. */
+  /** Handles Leave. The veth is kept, because Docker is about to move it back to the host. */
   async leave(id: Id): Promise<void> {
     await this.#sandboxWith(id)?.releaseInterface(id);
   }

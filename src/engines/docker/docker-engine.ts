@@ -155,11 +155,10 @@ export class DockerEngine {
     }
   }
 
-  /** Reconciles changes made while weft or Docker was down, as events aren't resent. Throws ENGINE. */
+  /** Catches up on changes missed while disconnected from Docker's event stream. Throws ENGINE. */
   async #catchUp(): Promise<void> {
     await this.sync();
-    // Docker lists an endpoint before calling Join, so a joined endpoint missing from a later list was
-    // deleted.
+    // Snapshot weft's endpoints before listing Docker's, so that a new one isn't mistaken for deleted.
     const joined = this.#endpoints.ids();
     const members = await listMembers(this.api);
     for (const id of joined)
@@ -179,7 +178,7 @@ export class DockerEngine {
       await this.sync();
   }
 
-  /** Serialized per container, so that a stale response can't overwrite a newer one. */
+  /** Refreshes a container's metadata from Docker. Serialized so that stale responses can't win. */
   #describe(container: string): Promise<void> {
     return this.#lock.run(container, () => describeContainer(this.api, this.#init.attachments, container));
   }

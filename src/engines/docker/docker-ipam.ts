@@ -22,7 +22,7 @@ import type { AddressRequest, PoolId, PoolRequest } from "./messages.ts";
 
 /** Unclaimed reservations expire, because Docker leaks addresses if it crashes during a start. */
 const reservationTtlMs = 60_000;
-/** Number of free subnets to scan ahead. The default pools contain 31. */
+/** How many free subnets to scan for a new network. Covers all 31 in Docker's default pools. */
 const subnetsAhead = 32;
 
 export interface DockerIpamInit {
@@ -35,11 +35,11 @@ export interface DockerIpamInit {
   readonly onError: (error: unknown) => void;
 }
 
-/** Docker IPAM plugin. Docker requests subnets and addresses before naming their network or endpoint. */
+/** Docker IPAM plugin. Requests arrive before Docker creates the network or endpoint they are for. */
 export class DockerIpam {
   readonly #init: DockerIpamInit;
   readonly #lock = new KeyedLock();
-  /** Subnets offered to Docker for new networks. weft's IPAM allocates them once the name is known. */
+  /** Subnets returned to Docker for new networks, which weft's own IPAM may not have allocated yet. */
   readonly #offered = new Set<Prefix>();
   /** Keyed by network ID and address. */
   readonly #reservations = new Map<string, Reservation>();
@@ -61,9 +61,9 @@ export class DockerIpam {
   }
 
   /**
-   * Picks the last of the next `subnetsAhead` free subnets. Docker's built-in IPAM has the same default pools
-   * and takes the first subnet not yet on the host, so picking the first would race when Compose creates both
-   * kinds of network concurrently.
+   * Picks a free subnet from the far end of the pools. Docker's built-in IPAM allocates from the start of the
+   * same default pools, so this avoids a collision when Compose creates a Docker bridge network and a weft
+   * network concurrently.
    */
   #offerSubnet(wanted: Prefix): Promise<Prefix> {
     const next = (skipped: readonly Prefix[]) =>

@@ -78,11 +78,11 @@ export class DockerNetworks {
     await this.#put(message.NetworkID, { request });
   }
 
-  /** Creates the weft network for one created through Docker, if not yet done. Throws on failure. */
+  /** Creates the weft network behind a new Docker network, now that its name is known. Idempotent. */
   async complete({ Id, Name, Labels, IPAM }: EngineNetwork): Promise<void> {
     const { network, request } = this.#record(Id) ?? {};
     if (network !== undefined || request === undefined) return;
-    // Docker doesn't pass the IP range to plugins either.
+    // Take the IP range from the Docker API, since Docker doesn't pass it to network plugins.
     const Config = request.IPAM?.Config?.map((pool) => {
       const { IPRange = "" } = IPAM.Config?.find(({ Subnet }) => Subnet === pool.Subnet) ?? {};
       return IPRange === "" ? pool : { ...pool, IPRange };
@@ -166,7 +166,6 @@ export class DockerNetworks {
     );
   }
 
-  /** Returns [Docker network ID, record] pairs. */
   #records(): readonly (readonly [string, DockerNetworkRecord])[] {
     return [...networkTable.entries(this.#init.records)];
   }

@@ -49,7 +49,7 @@ export function pluginMethods(
     "NetworkDriver.Leave": method(EndpointMessage, ({ EndpointID }) => endpoints.leave(EndpointID)),
     "NetworkDriver.DeleteEndpoint": method(EndpointMessage, ({ EndpointID }) => endpoints.delete(EndpointID)),
 
-    // No-ops for weft.
+    // Docker calls these methods, but weft has nothing to do for them.
     "NetworkDriver.ProgramExternalConnectivity": constant({}),
     "NetworkDriver.RevokeExternalConnectivity": constant({}),
     "NetworkDriver.DiscoverNew": constant({}),

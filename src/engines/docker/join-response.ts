@@ -13,8 +13,8 @@ const exposedPortsLabel = "weft.docker.list-exposed-ports";
 export type Publisher = "docker" | "weft" | "nobody";
 
 /**
- * Decides who publishes an endpoint's ports. `weftPublishes` is the endpoint's opt-in. Throws INVALID_PORT if
- * Docker would bind all addresses on a network that is restricted to one.
+ * Decides whether Docker or weft publishes an endpoint's ports. `weftPublishes` forces weft. Throws
+ * INVALID_PORT if Docker would bind all host addresses although the network allows only one.
  */
 export function publisherOf(
   network: Pick<Network, "name" | "publishesPorts" | "publishing" | "info">,
@@ -37,9 +37,9 @@ export function publisherOf(
 }
 
 /**
- * Throws INVALID_PORT if the container's other networks use a different publisher. `weftPorts` lists the
- * ports that weft publishes on them, or is undefined if none can publish. The result doesn't depend on the
- * order in which Docker connects networks, which is random.
+ * Throws INVALID_PORT if Docker would publish a container's ports on one network and weft on another, in
+ * whichever order they are connected. `weftPorts` lists the ports weft already publishes for the container,
+ * or is undefined if none of its other networks can publish ports.
  */
 export function checkOnePublisher(
   { name }: Pick<Network, "name">,
@@ -84,7 +84,7 @@ export function joinResponse(endpoint: EndpointRecord, publisher: Publisher, pre
       Destination: family === 4 ? "0.0.0.0/0" : "::/0",
       RouteType: connectedRoute,
     })),
-    // Docker skips endpoints with this flag when choosing a gateway, so set it only if there is none.
+    // Set this flag only if the endpoint has no gateway, or Docker would ignore that gateway.
     DisableGatewayService: gateways.length === 0,
   };
 }

@@ -35,7 +35,7 @@ export const PoolMessage = z.object({
 export const AddressRequest = PoolMessage.extend({ Address: z.string().default(""), Options: Strings });
 export type AddressRequest = z.infer<typeof AddressRequest>;
 
-/** These addresses are in CIDR notation. */
+/** A network's address pools. The gateway and auxiliary addresses are also in CIDR notation. */
 const Pools = listOf(z.object({ Pool: z.string(), Gateway: z.string().default(""), AuxAddresses: Strings }));
 
 export const NetworkMessage = z.object({ NetworkID: z.string() });
@@ -121,7 +121,6 @@ export function formatPort({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortM
   return `${hostPart}${Port}/${protocols.get(Proto) ?? Proto}`;
 }
 
-/** Returns an address without its prefix length. */
 export function withoutLength(address: string): string {
   return address.replace(/\/.*/, "");
 }

@@ -74,7 +74,7 @@ async function closeServer(
   await ended;
 }
 
-/** Docker shows errors to the user. It reads `Err` from network plugins and `Error` from IPAM plugins. */
+/** Handles a plugin request. Errors go in both `Err` (network plugins) and `Error` (IPAM plugins). */
 async function handle(
   methods: Readonly<Record<string, PluginMethod>>,
   request: IncomingMessage,

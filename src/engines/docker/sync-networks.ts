@@ -31,8 +31,7 @@ export async function syncNetworks({
   const all = await api.get("/networks", z.array(EngineNetwork));
   const inDocker = all.filter(({ Driver }) => Driver === driverName);
 
-  // Docker can remove a network while weft is down. If weft still uses it, it is kept and recreated in Docker
-  // below.
+  // Clean up networks removed from Docker while weft was down. Any still in use are recreated below.
   for (const id of networks.completed().filter((id) => !inDocker.some(({ Id }) => Id === id)))
     await networks.remove(id).catch(() => {}); // still in use
 
@@ -127,7 +126,7 @@ export async function removeNetworks({
   return [...own.map(({ Name }) => Name), ...(isRemoved ? [gwbridge] : [])];
 }
 
-/** Excludes config-only networks, and predefined ones, whose names the engines already use. */
+/** Whether to offer a network to Docker. Predefined ones would clash with Docker's own names. */
 function isForEngines(network: Network): boolean {
   const { predefined, configOnly } = network.info();
   return predefined !== true && !configOnly;
@@ -207,7 +206,7 @@ const EndpointSettings = z.object({
   }),
 });
 
-/** Reattaches stopped containers, which can't start once `docker network prune` removes their network. */
+/** Reconnects stopped containers to a recreated network. They can't start with the old network ID. */
 async function reconnectStopped(api: EngineApi, name: string): Promise<void> {
   const containers = await api.get("/containers/json?all=1", Containers);
   const current = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);

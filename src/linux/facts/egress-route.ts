@@ -14,7 +14,7 @@ export interface EgressRoute {
   readonly source?: IpAddress | undefined;
 }
 
-/** Addresses of a.root-servers.net, used to find the default route since they have no specific route. */
+/** Public addresses (a.root-servers.net) for looking up the default route. No packets are sent. */
 const probeTargets = { 4: "198.41.0.4", 6: "2001:503:ba3e::2:30" } as Readonly<Record<Family, IpAddress>>; // both are valid
 
 /** Looks up the route to the Internet. Returns undefined if there is none. Throws KernelError. */

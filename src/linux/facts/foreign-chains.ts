@@ -20,9 +20,8 @@ export interface ForeignChain {
    */
   readonly acceptIn?: string;
   /**
-   * Bridges of Docker 27 and earlier that are unprotected because the chain has no catch-all. Those versions
-   * rely on the chain policy to block unpublished ports, but set it only if they enable forwarding
-   * themselves. Omitted if empty.
+   * Docker bridges whose unpublished ports are exposed because this chain accepts by default. Docker 27 and
+   * earlier rely on a drop policy, but set it only if they enable forwarding themselves. Omitted if empty.
    */
   readonly openDockerBridges?: readonly string[];
 }

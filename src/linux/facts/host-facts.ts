@@ -17,13 +17,12 @@ import type { Platform } from "./platform.ts";
 import type { HostRoute, HostSubnet } from "./route-tracker.ts";
 import type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
 
-/** Host state, read on demand. Plans never use it directly: what they need is saved in the records. */
+/** Reads the host's live network state. Values that a plan depends on must be saved in the store. */
 export interface HostFacts {
   /** Whether any iptables-legacy tables are in use. They aren't visible through nftables. */
   usesLegacyIptables(): boolean;
   /** Returns a link's IFLA_INFO_KIND, "device" if it has none, or undefined if it doesn't exist. */
   linkKind(name: string): string | undefined;
-  /** Looks up a host link by name. */
   link(name: string): HostLink | undefined;
   /** Like {@link link}, but includes promiscuous mode and wireless details. Throws KernelError. */
   wireLink(name: string): WireLink | undefined;
@@ -46,7 +45,7 @@ export interface HostFacts {
   linksOn(name: string): readonly HostLink[];
   /** Returns the host's directly connected non-weft subnets, which a network must not shadow. */
   hostSubnets(): readonly HostSubnet[];
-  /** Returns the routes in all tables, except weft's own and a router's full Internet table. */
+  /** Returns the routes in all tables, excluding weft's own and any full Internet routing table. */
   hostRoutes(): readonly HostRoute[];
   /** Returns non-weft bridges that have ports. An empty one may belong to another container engine. */
   bridgesInUse(): readonly string[];
@@ -114,7 +113,6 @@ export interface HostFacts {
   features(): readonly Feature[];
   /** Returns the feature's details if the kernel is missing it, or undefined if it is available. */
   missingFeature(name: FeatureName): Feature | undefined;
-  /** Closes the sockets. */
   close(): void;
 }
 

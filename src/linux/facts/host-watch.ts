@@ -49,7 +49,7 @@ class RuleSetChanges {
   #ours = false;
   #chains = false;
 
-  /** Returns the transactions that these messages complete. A partial one carries over. */
+  /** Returns one change per completed transaction, and buffers any incomplete transaction. */
   from(messages: readonly NetlinkMessage[]): readonly ForeignRules[] {
     const changes: ForeignRules[] = [];
     for (const message of messages) {
@@ -91,8 +91,8 @@ export type HostChange =
   /** Names of weft links that were removed, went down, or lost an address, route or other setting. */
   | { readonly change: "links"; readonly links: readonly string[] }
   /**
-   * Names of non-weft links that were added, removed, or changed in a way that affects child links, and of
-   * bridges that gained or lost a default route.
+   * Names of non-weft links that were added, removed, or changed in a way that affects their subinterfaces.
+   * Also includes bridges that gained or lost a default route.
    */
   | { readonly change: "other links"; readonly links: readonly string[] }
   /**
@@ -104,7 +104,7 @@ export type HostChange =
   | { readonly change: "forwarding" }
   /** Anything may have changed: notifications were lost, or IPsec states or policies were flushed. */
   | { readonly change: "unknown" }
-  /** No more changes will be reported. */
+  /** The watch failed and will report no more changes. */
   | { readonly change: "ended"; readonly error: WeftError };
 
 const { decodeAddress, decodeFdbEntry, decodeLink, decodeNeighbor, decodeRoute, getLink } = rtnetlink;
@@ -232,7 +232,7 @@ export class HostWatch {
           continue;
         }
         (link.group === linkGroup ? links : others).add(link.name);
-        // A new port may connect a bridge to the physical network, so its bridge is reported too.
+        // Report the link's bridge too, since this port may connect it to the physical network.
         const master = link.group === linkGroup ? undefined : link.master;
         const bridge = master === undefined ? undefined : linkAt(master);
         if (bridge !== undefined) others.add(bridge.name);

@@ -74,14 +74,14 @@ export class LinuxFacts implements HostFacts {
   readonly #resolvConfPath: string;
   readonly #prober: AddressProber;
   readonly #watchers = new Set<ResolvConfWatcher>();
-  /** Features known to be available. Cached, because they don't go away. */
+  /** Cache of kernel features already found to be available. */
   readonly #available = new Set<FeatureName>();
-  /** Opened lazily and kept open, as closing it can block on the kernel's deferred nftables cleanup. */
+  /** Opened lazily and reused, because closing a netfilter socket can block on kernel cleanup. */
   #netfilter: NetlinkSocket | undefined;
   /** Cached until the next microtask. */
   #linkSummary: LinkSummary | undefined;
 
-  /** Opens the namespace at `netnsPath`. `clock` times address probes. Throws KernelError. */
+  /** Opens the namespace at `netnsPath`. `clock` is used for probe timeouts. Throws KernelError. */
   constructor(netnsPath: string, resolvConfPath = "/etc/resolv.conf", clock: Clock = systemClock) {
     this.#netnsPath = netnsPath;
     this.#resolvConfPath = resolvConfPath;

@@ -2,7 +2,6 @@ import { type FSWatcher, realpathSync, watch } from "node:fs";
 import { dirname } from "node:path";
 import { compact, type IpAddress, isWeftError, parseAddress } from "../../core/index.ts";
 
-/** A name server in a resolv.conf file. */
 export interface NameServer {
   readonly address: IpAddress;
   /** The zone ID of a link-local address: `eth0` in `fe80::1%eth0`. */

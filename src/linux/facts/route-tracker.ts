@@ -58,8 +58,8 @@ export interface HostRoute {
 }
 
 /**
- * Minimum prefix length of a real subnet; none is larger than 10.0.0.0/8. VPNs capture all traffic with
- * shorter prefixes such as 0.0.0.0/1 and 128.0.0.0/1, which are effectively default routes.
+ * Routes with a shorter prefix than this are treated as default routes. No real subnet is larger than
+ * 10.0.0.0/8, but VPNs use 0.0.0.0/1 and 128.0.0.0/1 to capture all traffic.
  */
 const minPrefixLength = 8;
 
@@ -177,8 +177,8 @@ export class RouteTracker {
   }
 
   /**
-   * Drops the route that a replace notification superseded, which the kernel doesn't identify. Avoids a full
-   * dump for routing daemons, which replace routes often but keep one per destination.
+   * Removes a replaced route from the cache. The notification describes only the new route, so the old one is
+   * matched by destination. This avoids a full dump each time a routing daemon updates a route.
    */
   #dropReplaced({ destination, table, priority }: Route): void {
     const [previous, ...others] = [...this.#routes.values()].filter(
@@ -193,7 +193,7 @@ export class RouteTracker {
     const previous = this.#links.get(index);
     if (isGone) this.#links.delete(index);
     else this.#links.set(index, { name, group });
-    // The link's routes were ignored while weft owned it.
+    // weft no longer owns this link, so reload the routes to pick up those that were skipped.
     if (!isGone && previous !== undefined && isOwnLink(previous) && !isOwnLink({ group })) this.#stale = true;
     // The kernel silently removes IPv4 routes when their link is deleted or goes down.
     if (isGone || !up || isOwnLink({ group })) this.#invalidateIf((route) => usesLink(route, index));
@@ -214,8 +214,8 @@ export class RouteTracker {
   }
 
   /**
-   * Routes over weft's links are tracked only if they have a gateway, such as a VPN container. The WireGuard
-   * link is an exception because it reaches other hosts.
+   * Skips routes over weft's links, unless the route has a gateway (such as a VPN container) or uses the
+   * WireGuard link, which reaches other hosts.
    */
   #isTracked(route: Route): boolean {
     if (ignoredTypes.includes(route.type) || isLinkLocal(addressPart(route.destination))) return false;
@@ -231,8 +231,8 @@ export class RouteTracker {
 const invertedRule = 2;
 
 /**
- * A rule such as `to 172.18.0.0/16 lookup 100` turns that table's default route into a specific route. A rule
- * that looks up `main` only exempts its destination from other rules.
+ * Returns the route implied by a policy rule. For example, `to 172.18.0.0/16 lookup 100` sends that subnet
+ * via table 100's default route. Rules that look up `main` only bypass other rules and are ignored.
  */
 function routeOfRule(
   { to, table, flags = 0 }: rtnetlink.Rule,
@@ -245,7 +245,6 @@ function routeOfRule(
   return broader === undefined ? [] : [{ ...broader, destination: to }];
 }
 
-/** Whether the route's destination is a directly connected subnet. */
 function isConnectedRoute(route: Route): boolean {
   const { destination, gateway, scope, protocol = 0, link, table } = route;
   if (link === undefined || table !== RT_TABLE_MAIN || gateway !== undefined || !isSpecific(route))

@@ -26,7 +26,7 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
       .filter((link) => hasPort(link) && !isOwnLink(link))
       .map(({ name }) => `VXLAN interface ${name} in another network namespace`),
   ];
-  // A VXLAN link that is up binds the wildcard address, so no process can use the port in that family.
+  // Skip address families in which an active VXLAN link has bound the port: no process can use it.
   const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
   const sockets = ([4, 6] as const)
     .filter((family) => !linkFamilies.includes(family))
@@ -55,7 +55,7 @@ function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlin
       throw error;
     }
   });
-  const host = namespaceIdOf(socket, netnsFd); // the dumps assign the host an ID if a link uses it
+  const host = namespaceIdOf(socket, netnsFd); // read last: listing links may assign this ID
   return links.filter(({ lowerNetnsId }) => lowerNetnsId !== undefined && lowerNetnsId === host);
 }
 

@@ -18,8 +18,8 @@ export interface UsedPrefixes {
   /** The host's addresses, their subnets, and its gateways and name servers. */
   readonly taken: readonly Prefix[];
   /**
-   * Destinations of the remaining non-default routes. These may be only partly in use: VPNs often route the
-   * entire private address space.
+   * Destinations of non-default routes that aren't in `taken`. These ranges may be mostly unused, since VPNs
+   * often route the entire private address space.
    */
   readonly routed: readonly Prefix[];
 }
@@ -59,7 +59,7 @@ function unmapped(address: IpAddress): IpAddress {
   return parseAddress(address.replace(/^::ffff:(?=.*\.)/, ""));
 }
 
-/** Loopback and link-local addresses can't be shadowed by a network. */
+/** Whether an overlapping network could make the prefix unreachable. */
 function canBeShadowed(prefix: Prefix): boolean {
   return !isLoopback(addressPart(prefix)) && !isLinkLocal(addressPart(prefix));
 }

@@ -20,8 +20,8 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
   if (wanted.kind === "nft-element" && found.kind === "nft-element") {
     if (deepEqual(wanted.element, found.element) || deepEqual(normalValueOf(wanted), normalValueOf(found)))
       return "none";
-    // Update these in place, so that they don't go missing between the delete and create phases. A service
-    // change spans many namespaces, and a container is unprotected without its policy element.
+    // Update elements of these tables in place. Recreating them would leave a gap in which services are
+    // unreachable across many namespaces, or a container has no network policy.
     return [serviceTableName, boundTableName, exposedTableName, policyTableName].includes(wanted.table)
       ? "in-place"
       : "recreate";
@@ -52,8 +52,8 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
 
 function compareLinks(wanted: LinkObject, found: LinkObject): Difference {
   if (wanted.handedOver === true) return "none";
-  // Adopted and moved links only need the right name, regardless of type. A moved link's original name isn't
-  // always known, because it looks like an adopted link when read back from the kernel.
+  // Links that weft adopted or moved into a container match by name alone. The original name of a moved link
+  // is compared only when known, because the kernel doesn't report it.
   if (wanted.spec.type === "moved" && found.spec.type === "moved")
     return wanted.spec.from === found.spec.from ? "none" : "recreate";
   if (wanted.spec.type === "adopted" || wanted.spec.type === "moved") return "none";
@@ -108,7 +108,7 @@ function sameTable(wanted: TableDefinition, found: TableDefinition): boolean {
   return isShared && deepEqual(managedPart(wanted, wanted), managedPart(found, wanted));
 }
 
-/** Returns the part of a table to compare. Includes unknown base chains, since they see traffic directly. */
+/** Returns the sets and chains that weft manages, plus any extra base chains, which affect traffic. */
 function managedPart({ family, table, flags, sets, chains }: TableDefinition, wanted: TableDefinition) {
   const named = Object.entries(sets).filter(([set]) => wanted.sets[set] !== undefined);
   const compared = Object.entries(chains).filter(

@@ -7,7 +7,6 @@ export interface Ipv4Peer {
   readonly port: number;
 }
 
-/** Buffer sizes for a {@link DatagramBatch}. */
 export interface DatagramBatchInit {
   /** Maximum number of datagrams received per system call. */
   readonly slots: number;
@@ -141,7 +140,6 @@ export class DatagramBatch {
 /** Sizes and field offsets of struct mmsghdr and struct iovec, in pointer-sized words. */
 const header = { words: 8, name: 0, nameLength: 1, vector: 2, vectorCount: 3, received: 7 };
 const vector = { words: 2, base: 0, length: 1 };
-/** Number of 32-bit units per word. */
 const parts = sys.pointerBytes / 4;
 
 /** An array of struct mmsghdr. Each element has a single iovec and an address in `sockaddrs`. */

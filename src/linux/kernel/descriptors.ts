@@ -85,7 +85,7 @@ export function writeLock(fd: number, pid: number): void {
   writeSync(fd, `${pid}\n`, 0);
 }
 
-/** Closes a file descriptor returned by the kernel module. Throws KernelError. */
+/** Closes a file descriptor. Throws KernelError. */
 export function closeFd(fd: number): void {
   sys.close(fd);
 }
@@ -101,7 +101,7 @@ export function closeOnExecBelow(dir: string): void {
   }
 }
 
-/** Returns a descriptor's path, or undefined if it is closed, like the one used to list /proc/self/fd. */
+/** Returns the path that a file descriptor refers to, or undefined if it has since been closed. */
 function targetOf(name: string): string | undefined {
   try {
     return readlinkSync(`/proc/self/fd/${name}`);

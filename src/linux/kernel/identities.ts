@@ -204,11 +204,11 @@ export function removedWith(object: KernelObject): readonly Identity[] {
 }
 
 /**
- * Whether deleting `parent` also removes the objects inside it, or `object` in particular.
+ * Whether deleting `parent` also removes `object`, or its contents in general if `object` is omitted.
  *
- * Deleting an adopted link is a no-op. Deleting a namespace created by a container runtime only unmounts it,
- * and the namespace may live on. weft must therefore delete its tables and links there individually, but
- * leaves lo and the sysctls as they are.
+ * Deleting a link that weft didn't create is a no-op. Deleting a container runtime's namespace only unmounts
+ * it, so weft must delete the tables and links it added there one by one. It leaves lo and the sysctls as
+ * they are.
  */
 export function removesContents(parent: KernelObject, object?: KernelObject): boolean {
   if (parent.kind === "link") return parent.spec.type !== "adopted";

@@ -55,14 +55,14 @@ export interface DeleteFlowsEffect {
   readonly replySource?: IpAddress | undefined;
 }
 
-/** Deletes host conntrack entries, then adds entries for connections established while untracked. */
+/** Deletes host conntrack entries, then adds entries for open connections that conntrack missed. */
 export interface ReplaceFlowsEffect {
   readonly effect: "replace-flows";
   readonly deleted: readonly Flow[];
   readonly added: readonly UntrackedFlow[];
 }
 
-/** Updates the host's dynamic sets, whose elements aren't in any plan. Renewing resets the timeout. */
+/** Deletes elements from the host's dynamic nftables sets, or renews them to reset their timeout. */
 export interface RenewElementsEffect {
   readonly effect: "renew-elements";
   readonly deleted: readonly NftElementObject[];
@@ -72,14 +72,12 @@ export interface RenewElementsEffect {
 /** An effect's result: undefined on success. */
 export type EffectResult = Error | undefined;
 
-/** Selects what {@link Kernel.read} reads. */
 export interface KernelQuery {
   /** Namespaces to dump in full. Any that don't exist are omitted from the result. */
   readonly namespaces: readonly NetnsRef[];
   /**
-   * The subset of `namespaces` that is no longer wanted. A crash can leave a namespace file with nothing
-   * mounted on it. `read` still reports those for abandoned namespaces, so that the reconciler removes the
-   * file.
+   * The entries of `namespaces` that are due for deletion. `read` reports them even if a crash left only an
+   * unmounted namespace file, so that the reconciler can remove the file.
    */
   readonly abandoned?: ReadonlySet<NetnsRef> | undefined;
   /** Directory of weft's namespaces. weft owns everything in it. */
@@ -95,10 +93,9 @@ export interface KernelQuery {
   readonly lookUp: readonly KernelObject[];
 }
 
-/** An object observed in the kernel. */
 export interface FoundObject {
   readonly object: KernelObject;
-  /** Whether the object has weft's mark or is in a weft directory, making it an orphan if unclaimed. */
+  /** Whether the object is marked as weft's or is in a weft directory. Used to detect orphans. */
   readonly marked: boolean;
 }
 

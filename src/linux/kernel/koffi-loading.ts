@@ -12,7 +12,7 @@ const key = "weft: threads that load koffi";
 /** Indices into the shared state: the number of threads loading koffi, and a process-exiting flag. */
 const loading = 0;
 const exiting = 1;
-/** Bounds the wait on exit, because a thread terminated while loading koffi never reports completion. */
+/** Max time to delay exit. A thread that is killed while loading koffi never reports completion. */
 const loadTimeoutMs = 2000;
 
 const shared = sharedState();

@@ -1,6 +1,6 @@
 /** IFLA_GROUP of every link that weft creates. */
 export const linkGroup = 30565;
-/** IFLA_GROUP of links that weft is about to delete. Deleting a group is as fast as deleting one link. */
+/** IFLA_GROUP of links pending deletion, so that a single fast request can delete them all. */
 export const deletionLinkGroup = 30566;
 
 /** Whether a link's IFLA_GROUP marks it as created by weft, including links pending deletion. */
@@ -17,7 +17,7 @@ export const protocolNumber = 119;
 export const ipsecReqid = 0x77656674;
 /**
  * UDP source port range for weft's tunnels. Only root can bind ports below 1024, so local users can't spoof
- * tunnel traffic even before the guard rules are installed, such as right after boot.
+ * tunnel traffic even before weft's firewall rules are installed at boot.
  */
 export const tunnelSourcePorts = { from: 768, to: 1023 } as const;
 /** Name of weft's main nftables table, in any namespace. */
@@ -26,7 +26,7 @@ export const tableName = "weft";
 export const overlayTableName = "weft-overlay";
 /** Name of the host tables for overlay networks with `enable_icc=false`. */
 export const closedTableName = "weft-closed";
-/** Name of the host table for overlay networks with the `lan` option. */
+/** Name of the host nftables table for overlay networks with the `lan` option. */
 export const lanTableName = "weft-lan";
 /** Name of the host table for encrypted networks. */
 export const encryptionTableName = "weft-encryption";
@@ -35,7 +35,7 @@ export const encryptionTableName = "weft-encryption";
 export const wireguardLink = "weft-wg";
 export const wireguardTableName = "weft-wireguard";
 
-/** Name of the host tables for networks that have a policy or whose flows are being watched. */
+/** Name of the host nftables tables for network policy and flow monitoring. */
 export const policyTableName = "weft-policy";
 
 /** Name of the service load-balancing tables: for VIPs in sandboxes, and published ports on the host. */
@@ -46,9 +46,9 @@ export const boundTableName = "weft-services-bound";
 export const exposedTableName = "weft-exposed";
 /** Name of the tables that handle the return path from tasks to routing mesh clients. */
 export const meshTableName = "weft-mesh";
-/** Name of the host table that exists while another process is bound to a published port. */
+/** Name of the nftables table for published ports that another process has already bound. */
 export const takenPortsTableName = "weft-taken-ports";
-/** Name of the host table that exists while a container is blocked for filling the conntrack table. */
+/** Name of the nftables table that blocks containers that are filling up the conntrack table. */
 export const limitTableName = "weft-limit";
 
 /** Name prefix for packet trace tables. They never modify packets, and the reconciler ignores them. */
@@ -84,14 +84,14 @@ export const blockingSets: ReadonlySet<string> = new Set([
   "internal",
   "guarded",
   "foreign",
-  // Holds the exceptions to "foreign", so it needs the same lifetime.
+  // This set lists exceptions to the "foreign" set, so both must be cleared at the same time.
   "routers",
   "encrypted",
   "closed",
 ]);
 /**
- * Packet mark bit indicating that weft has already filtered the packet. weft adds a rule to other firewalls
- * that accepts marked packets ahead of their catch-all. See {@link AcceptRuleObject}.
+ * Packet mark bit for packets that weft has already filtered. weft adds a rule to third-party firewalls so
+ * that their default drop doesn't apply to marked packets. See {@link AcceptRuleObject}.
  */
 export const acceptMark = 0x1000000;
 /**

@@ -202,7 +202,7 @@ export function mountPrivateDir(path: string): void {
   mkdirSync(path, { recursive: true, mode: 0o700 });
   if (!isMountPoint(path))
     sys.mount("weft", path, "tmpfs", sys.MS_NOSUID | sys.MS_NODEV | sys.MS_NOEXEC, "mode=0700");
-  // Do this for an existing mount too, in case the process that created it was killed before this step.
+  // Make an existing mount private too, in case its creator was killed before doing so.
   sys.mount(null, path, null, sys.MS_PRIVATE, null);
 }
 
@@ -229,8 +229,8 @@ export function isMountPoint(path: string): boolean {
 const requiredCapabilities = { CAP_NET_ADMIN: 1n << 12n, CAP_SYS_ADMIN: 1n << 21n } as const;
 
 /**
- * Throws ROOT_REQUIRED unless the process runs as root with CAP_NET_ADMIN (for networking) and CAP_SYS_ADMIN (for
- * namespaces and mounts). Root in a container usually has neither.
+ * Throws ROOT_REQUIRED unless the process runs as root with CAP_NET_ADMIN (for networking) and CAP_SYS_ADMIN
+ * (for namespaces and mounts). Root in a container usually has neither.
  */
 export function requireRoot(): void {
   if (process.geteuid?.() !== 0)

@@ -5,14 +5,14 @@ import type { SetElement, SetType, TableDefinition } from "./netlink/nftables/in
 /** Either {@link hostNetns} or the absolute path of the bind mount that pins a sandbox's namespace. */
 export type NetnsRef = string;
 
-/** The namespace that the controller treats as the host. */
+/** Refers to the network namespace that weft manages as the host. */
 export const hostNetns: NetnsRef = "host";
 
 /** A network namespace pinned by a bind mount at `netns`. Newly created unless `from` is set. */
 export interface NetnsObject {
   readonly kind: "netns";
   readonly netns: NetnsRef;
-  /** A runtime-created namespace (`/proc/PID/ns/net`). Only used to mount it, as the process may exit. */
+  /** Path of an existing namespace to bind-mount (`/proc/PID/ns/net`). May be invalid afterward. */
   readonly from?: string | undefined;
   /** Expected identity of the namespace at `from`, to guard against PID reuse (`durableNetnsIdentity`). */
   readonly identity?: string | undefined;
@@ -119,8 +119,8 @@ export interface LinkObject {
   /** Human-readable description (IFLA_IFALIAS). Only for links created in the host namespace. */
   readonly alias?: string | undefined;
   /**
-   * Set if a container engine takes over the link (or its peer, for a veth): the engine moves it out of the
-   * host namespace, renames it, and returns it on teardown. weft neither marks nor modifies that interface.
+   * True if the link (or its veth peer) is handed to a container engine, which moves it into a container,
+   * renames it, and returns it on teardown. weft doesn't mark or modify that interface.
    */
   readonly handedOver?: true | undefined;
 }
@@ -152,8 +152,8 @@ export interface PortObject {
   /** Blocks traffic between this port and other isolated ports (IFLA_BRPORT_ISOLATED). */
   readonly isolated: boolean;
   /**
-   * Set for a {@link VxlanSpec} port. Learning and flooding are disabled, so it only receives frames for
-   * addresses with an {@link FdbObject}, and the bridge answers ARP and NDP requests locally.
+   * True for a VXLAN port. Disables learning and flooding, so the port only receives frames for MAC addresses
+   * with an FDB entry, and makes the bridge answer ARP and NDP requests locally.
    */
   readonly tunnel?: true | undefined;
   /** Floods broadcast, multicast and unknown unicast to the tunnel, and disables ARP/NDP suppression. */
@@ -241,16 +241,16 @@ export interface IpsecStateObject {
   /** An AES-256 key plus a 4-byte salt (36 bytes). KeyObject keeps it out of logs, errors and JSON. */
   readonly key: KeyObject;
   /**
-   * Set on the sending host. Recreating an outbound SA would reset its sequence numbers, and the peer would
-   * drop the traffic as replays. If one is deleted externally, the reconciler therefore reports it as missing
-   * instead of restoring it, and its owner must switch to an SPI that the two hosts have never used.
+   * True for an outbound SA. If an outbound SA is deleted externally, the reconciler reports it instead of
+   * recreating it: its sequence numbers would restart, and the peer would drop the traffic as replays. The
+   * caller must switch to a new SPI.
    */
   readonly sends?: true | undefined;
 }
 
 /**
- * Forces UDP traffic to another host through a specific {@link IpsecStateObject}, dropping it if that state
- * is missing. To switch states without packet loss, update the policy.
+ * An IPsec policy that encrypts UDP traffic to another host with a specific SA. Traffic is dropped if that SA
+ * is missing. To switch SAs without packet loss, update the policy.
  */
 export interface IpsecPolicyObject {
   readonly kind: "ipsec-policy";
@@ -261,7 +261,7 @@ export interface IpsecPolicyObject {
   readonly port: number;
   /** Packet mark bits that must all be set for the policy to apply. */
   readonly mark: number;
-  /** The state's SPI. */
+  /** SPI of the security association to use. */
   readonly spi: number;
 }
 
@@ -274,7 +274,7 @@ export interface WireguardDeviceObject {
   readonly port: number;
   /** 32 bytes, base64-encoded. */
   readonly publicKey: string;
-  /** Absent in observed state, which uses the public key. KeyObject hides it from logs, errors and JSON. */
+  /** Never read back from the kernel. Stored as a KeyObject to keep it out of logs, errors and JSON. */
   readonly privateKey?: KeyObject | undefined;
 }
 
@@ -285,9 +285,9 @@ export interface WireguardPeerObject {
   readonly link: string;
   readonly publicKey: string;
   /**
-   * The endpoint to try. The kernel updates a peer's endpoint as it roams, and drift repair must not undo
-   * that. Observed peers therefore have no `search`, and weft only writes the endpoint for a new peer or when
-   * the plan changes. Change `attempt` to write the same endpoint again.
+   * The endpoint at which to try reaching the peer. It is only written when the peer is created or this value
+   * changes, so that drift repair doesn't undo WireGuard's roaming. Change `attempt` to write the same
+   * endpoint again. Never read back from the kernel.
    */
   readonly search?:
     | {
@@ -315,7 +315,6 @@ export type ForwardFamily = "inet" | "ip" | "ip6";
 /** nftables table families that weft uses. */
 export type NftFamily = ForwardFamily | "bridge" | "netdev";
 
-/** Whether tables of this family see forwarded packets. */
 export function isForwardFamily(family: string): family is ForwardFamily {
   return family === "inet" || family === "ip" || family === "ip6";
 }

@@ -100,7 +100,7 @@ const ops = {
 /** SKF_AD_OFF + SKF_AD_PROTOCOL: the packet's EtherType. */
 const etherType = 0xffff_f000;
 
-/** Builds a port filter for packets that start at the IP header. Jump offsets are instructions to skip. */
+/** Builds a BPF filter that matches the given ports. Packets must start at the IP header. */
 function portFilter(ports: readonly number[]): readonly BpfInstruction[] {
   const [accept, drop] = [
     [bpf.return, 0, 0, snapLength],

@@ -13,7 +13,7 @@ export interface ProbePath {
 
 /** Sends ICMP echo requests of varying sizes to one host. Sizes are total IP packet lengths in bytes. */
 export interface Pinger {
-  /** Sends an echo request with fragmentation disabled, best effort. */
+  /** Sends an echo request with fragmentation disabled. Ignores send errors. */
   request(size: number): void;
   /** Returns the sizes of the echo replies received since the last call. */
   replies(): readonly number[];

@@ -1,11 +1,11 @@
-// All system calls deliberately live in this one file. Other threads wait while a worker thread loads it, and
-// splitting it into ten files cost 10% more CPU time at load.
+// All system call wrappers are deliberately in one file. Splitting it into ten took 10% more CPU time to
+// load, and other threads are blocked while a worker loads it.
 
 import { protocolNumbers } from "../../core/index.ts";
 import { KernelError } from "./kernel-error.ts";
 import { koffi, markKoffiLoaded } from "./koffi-loading.ts";
 
-// Async calls run on koffi's threads. Its default of 256 concurrent calls is too low for a large teardown.
+// Raise koffi's limit of 256 concurrent async calls, which a large teardown can exceed.
 koffi.config({ max_async_calls: 4096 });
 
 const libc = koffi.load("libc.so.6");
@@ -427,9 +427,9 @@ export function eventfd(): number {
 }
 
 /**
- * Grows the process's file descriptor table in one step to fit `highest`. Otherwise the table doubles each
- * time it fills up, and every resize costs a multithreaded process an RCU grace period (5 to 20 ms). Does
- * nothing if `highest` exceeds the open file limit.
+ * Grows the process's file descriptor table to fit descriptor number `highest`. Otherwise the table doubles
+ * each time it fills up, and every resize stalls a multithreaded process for an RCU grace period (5 to 20
+ * ms). Does nothing if `highest` exceeds the open file limit.
  */
 export function growDescriptorTable(highest: number): void {
   // This call is meant to fail, so nothing is opened or closed. Linux grows the table before it validates the
@@ -526,7 +526,7 @@ export function unshare(flags: number): void {
   check(raw.unshare(flags), "unshare", `flags 0x${flags.toString(16)}`);
 }
 
-/** Maximum lifetime of an idle child. If orphaned, it holds this process's locks until it exits. */
+/** Max lifetime of a {@link startIdleChild} process. Short, because an orphan would hold our locks. */
 const idleSeconds = 2;
 
 /**

@@ -3,7 +3,7 @@ import { isKernelError, KernelError } from "./kernel-error.ts";
 import { asKernelError } from "./native/files.ts";
 import * as sys from "./syscalls.ts";
 
-/** Number of UIDs or GIDs. weft's user namespaces map each ID to itself to preserve file ownership. */
+/** Size of the UID and GID maps. Every ID maps to itself, which preserves file ownership. */
 export const mappedIds = 2 ** 32 - 1;
 
 /**
@@ -11,7 +11,7 @@ export const mappedIds = 2 ** 32 - 1;
  * lives as long as the network namespace. Throws KernelError.
  */
 export function mountNetnsWithOwner(path: string): void {
-  // A multithreaded process cannot enter another user namespace, so a short-lived child holds it instead.
+  // A multithreaded process can't enter a new user namespace, so create it in a short-lived child.
   const child = startChild();
   try {
     for (const map of ["uid_map", "gid_map"]) writeFileSync(`/proc/${child}/${map}`, `0 0 ${mappedIds}\n`);

@@ -5,7 +5,7 @@ import { identityOfPlanned, type OwnerId, type PlannedObject, type Wanted } from
 /** New desired objects, per owner. Each list fully replaces that owner's previous list. */
 export type Changes = ReadonlyMap<OwnerId, readonly Wanted[]>;
 
-/** The effects that one owner attached to an object. */
+/** The side effects that one owner wants run when an object is created or removed. */
 type OwnerEffects = Required<Pick<Wanted, "effects" | "effectsWhenGone">>;
 
 type Owners = ReadonlyMap<OwnerId, OwnerEffects>;
@@ -71,14 +71,14 @@ class Draft {
     );
   }
 
-  /** Returns a draft for a new value of the object, carrying over the owner removals. */
+  /** Returns a new draft with a different object value and the same removed owners. */
   withObject(object: PlannedObject): Draft {
     const draft = new Draft(object, this.#base);
     for (const owner of this.#removed ?? []) draft.remove(owner);
     return draft;
   }
 
-  /** Returns the owners after the change. `before` is modified in place. */
+  /** Applies the owner changes to `before` in place and returns the result. */
   applyTo(before: Map<OwnerId, OwnerEffects> | undefined): Map<OwnerId, OwnerEffects> {
     if (before === undefined) return this.#added;
     for (const owner of this.#removed ?? []) before.delete(owner);
@@ -135,7 +135,7 @@ class Entry {
 /** A change that has been computed but not yet accepted. See {@link Desired.propose}. */
 export interface Proposal {
   readonly changes: Changes;
-  /** Every object that the changed owners had or will have. Undefined if it would have no owner left. */
+  /** A draft for each object affected by the change, or undefined if the object loses its last owner. */
   readonly entries: ReadonlyMap<Identity, Draft | undefined>;
   /** The version of the desired state that this proposal is based on. */
   readonly version: number;

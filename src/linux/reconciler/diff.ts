@@ -40,11 +40,11 @@ export type ReconcileStep =
 
 /** The steps that take a set of objects from the current state to the desired state. */
 export interface StepList {
-  /** Deletions, from the highest rank to the lowest. */
+  /** Deletions, ordered so that dependents are deleted first. */
   readonly deletions: readonly ReconcileStep[];
   /** Objects that need no delete step, because deleting or rebuilding their parent removes them. */
   readonly implied: ReadonlySet<Identity>;
-  /** Creations and changes, from the lowest rank to the highest. */
+  /** Creations and updates, ordered so that dependencies come first. */
   readonly creations: readonly ReconcileStep[];
 }
 
@@ -54,7 +54,6 @@ interface WantedObject {
   readonly effects: readonly Effect[];
 }
 
-/** Looks up a desired object by identity. */
 export type WantedOf = (identity: Identity) => WantedObject | undefined;
 
 /**
@@ -102,7 +101,7 @@ class Comparison {
   readonly creations = new Map<Identity, ReconcileStep>();
   readonly #wantedOf: WantedOf;
   readonly #cache: StateCache;
-  /** Objects that will disappear with their parent, or must be released when it is removed. */
+  /** Objects whose parent is being removed. */
   readonly #lost = new Set<Identity>();
   /** Tables being rebuilt, which clears all their elements. */
   readonly #rebuilt = new Set<Identity>();
@@ -131,7 +130,7 @@ class Comparison {
     return implied;
   }
 
-  /** Whether the steps so far remove `container`, and `object` with it. */
+  /** Whether `object` will be removed implicitly because this parent is being deleted or rebuilt. */
   #isRemovedWith(object: KernelObject, container: Identity): boolean {
     const identity = this.#cache.providerOf(container);
     if (this.#rebuilt.has(identity)) return true;
@@ -160,7 +159,7 @@ class Comparison {
     } else if (found === undefined || this.#lost.has(identity)) {
       this.#create(identity, wanted);
       if (found === undefined) this.#loseHeldContents(identity);
-      // Objects that outlive their parent, mainly held objects, must be deleted before they can be recreated.
+      // In-process resources and some other objects outlive their parent, so delete before recreating.
       if (found !== undefined) this.deletions.set(identity, { step: "delete", identity, object: found });
     } else {
       this.#change(identity, wanted, found);
@@ -183,9 +182,9 @@ class Comparison {
   }
 
   /**
-   * Whether a desired link's parent interface is missing and was not created by weft. The parent may just
-   * have been renamed, with weft's link still attached. The link could not be recreated without it, so it is
-   * left alone and reported as drift.
+   * Whether a link depends on an externally managed parent interface that is missing. The link can't be
+   * recreated without its parent, which may only have been renamed, so it is left alone and reported as
+   * drift.
    */
   #isParentMissing(wanted: PlannedObject): boolean {
     if (wanted.kind !== "link") return false;
@@ -205,7 +204,7 @@ class Comparison {
     for (const child of this.#cache.descendants(identity)) this.#markLost(child);
   }
 
-  /** Queues held objects for re-evaluation after their parent was removed externally. */
+  /** Queues in-process resources for re-evaluation after their parent was removed externally. */
   #loseHeldContents(identity: Identity): void {
     for (const child of this.#cache.descendants(identity))
       if (this.#cache.get(child)?.kind === "held") this.#markLost(child);
@@ -236,7 +235,7 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   neighbor: 7,
   "nft-table": 10,
   "nft-element": 11,
-  // Accepts packets marked by weft's own table, so it comes after that table.
+  // This rule accepts packets that weft's own table has marked, so create it after that table.
   "accept-rule": 11.2,
   "ipsec-state": 11.3,
   "ipsec-policy": 11.4,
@@ -246,8 +245,8 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
 };
 
 /**
- * Sysctls that let traffic through, such as IP forwarding, are set after all rules exist and restored before
- * the rules are deleted. Tunnels are attached to their bridge at the same rank.
+ * Rank of objects that let traffic through: forwarding sysctls and tunnel bridge ports. They are enabled
+ * after all firewall rules exist, and disabled before the rules are deleted.
  */
 const openingRank = 11.5;
 
@@ -260,7 +259,7 @@ const gatewayRouteRank = 7.1;
 /** Policy rules are created before any link, so a container is never attached without them. */
 const policyRanks = { table: -2, element: -1 } as const;
 
-/** Returns a kernel object's creation rank. */
+/** Returns a kernel object's position in the creation order. Lower ranks are created first. */
 export function rankOfObject(object: KernelObject): number {
   if (object.kind === "nft-table" && object.definition.table === policyTableName) return policyRanks.table;
   if (object.kind === "nft-element" && object.table === policyTableName) return policyRanks.element;
@@ -273,16 +272,15 @@ export function rankOfObject(object: KernelObject): number {
 }
 
 /**
- * Objects that protect traffic are deleted after the links that could send it. This covers elements of
- * blocking sets, and IPsec policies, without which packets would leave unencrypted. Tables and IPsec states
- * are deleted last.
+ * Firewall block entries and IPsec policies are deleted after the links they protect, so that no traffic
+ * escapes unfiltered or unencrypted. nftables tables and IPsec states are deleted after that.
  */
 const closingRank = 1.5;
 const lastRank = 1.4;
 
 /**
- * Returns a kernel object's deletion rank. It differs from {@link rankOfObject} only for objects that must
- * outlive the links, and for policy elements, which must be removed immediately.
+ * Returns a kernel object's position in the deletion order (highest first). This is the reverse of the
+ * creation order, except that protective objects outlive links and network policy entries are removed early.
  */
 export function deletionRankOfObject(object: KernelObject): number {
   if (object.kind === "nft-table" || object.kind === "ipsec-state") return lastRank;
@@ -294,24 +292,23 @@ export function deletionRankOfObject(object: KernelObject): number {
 }
 
 /**
- * Held object ranks. A listener comes after its filter and before the rules that redirect to it. DNS names
- * are published last.
+ * Creation order of in-process resources. A DNS listener starts after its name filter is set up and before
+ * the rules that redirect to it. DNS names are published last.
  */
 export const heldRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
 
 /**
- * Objects at or above this rank admit traffic or publish DNS names. A deletion removes them before it
- * returns, and removes lower ranks in the background.
+ * Objects at or above this rank admit traffic or publish DNS names, so they are deleted synchronously. Lower
+ * ranks are deleted in the background.
  */
 export const withdrawnFromRank = rankOfKind["nft-table"];
 
-/** Rank functions that cover both kernel objects and held objects. */
+/** Functions that determine the order in which objects are created and deleted. */
 export interface Ranks {
   readonly creation: (object: PlannedObject) => number;
   readonly deletion: (object: PlannedObject) => number;
 }
 
-/** Returns the ranks for a reconciler with these handlers. */
 export function ranksWith(handlers: HeldHandlers): Ranks {
   return {
     creation: (one) => (one.kind === "held" ? handlerOf(handlers, one).rank : rankOfObject(one)),

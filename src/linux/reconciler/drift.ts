@@ -33,15 +33,15 @@ export interface WantedObjects {
 interface WantedEntry {
   readonly object: PlannedObject;
   /**
-   * Set for an object left by an interrupted removal. It matches an unmarked kernel object only if their
-   * values are equal.
+   * True if the object is left over from an interrupted removal. A kernel object without weft's ownership
+   * mark is only treated as this object if their values are equal.
    */
   readonly abandoned?: true;
 }
 
 /**
- * Adds desired links that a container engine has moved out of the host namespace, since they exist but do not
- * show up in a kernel read. Veth pairs are excluded, because their host end can still be checked.
+ * Adds the links that were handed over to a container engine to the observed state. They exist, but a read of
+ * the host namespace misses them. Veth pairs are skipped, because their host end is still visible.
  */
 export function withHandedOver(
   desired: WantedObjects,
@@ -56,7 +56,7 @@ export function withHandedOver(
     : [...found.filter(({ object }) => !moved.has(identityOf(object))), ...moved.values()];
 }
 
-/** Compares the observed objects with the desired state. No removal may run during the kernel read. */
+/** Compares observed and desired state. `found` must be read while no deletions are in progress. */
 export async function driftOf(
   desired: WantedObjects,
   found: readonly FoundObject[],
@@ -104,7 +104,7 @@ export async function manageableObjects(
   return objects;
 }
 
-/** Whether the object belongs to a set that the operator added to weft's table for the user chain. */
+/** Whether the object is an element of a user-defined set in one of weft's nftables tables. */
 function isElementOfForeignSet(desired: Pick<WantedObjects, "get">, object: KernelObject): boolean {
   if (object.kind !== "nft-element") return false;
   const table = desired.get(tableIdentity(object.netns, object.family, object.table))?.object;
@@ -130,7 +130,7 @@ function foreignLinks(
   return foreign;
 }
 
-/** Builds the kernel query for `wants`. Namespaces that `desired` does not use are marked abandoned. */
+/** Builds the query that reads `wants` from the kernel, flagging namespaces no longer desired. */
 export function queryFor(
   wants: WantedObjects,
   desired: WantedObjects = wants,

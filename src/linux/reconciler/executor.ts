@@ -60,8 +60,8 @@ export class Executor {
   }
 
   /**
-   * Runs `steps`, batching consecutive kernel operations. {@link HeldHandler.concurrent} controls which held
-   * objects are acquired concurrently.
+   * Runs the steps, batching consecutive kernel operations. In-process resources are acquired concurrently if
+   * their handler sets {@link HeldHandler.concurrent}.
    */
   async run(steps: readonly ReconcileStep[], onFailure: OnFailure): Promise<RunResult> {
     const failures: StepFailure[] = [];
@@ -96,8 +96,8 @@ export class Executor {
   }
 
   /**
-   * Returns the end index of the batch starting at `at`. A batch extends up to the next held object. It may
-   * start with one held object, or several of the same rank that can be acquired concurrently.
+   * Returns the end index of the batch starting at `at`. A batch is either a single in-process resource, or a
+   * run of kernel steps optionally preceded by resources that can be acquired concurrently.
    */
   #batchEnd(steps: readonly ReconcileStep[], at: number): number {
     let end = at;
@@ -107,7 +107,7 @@ export class Executor {
     return Math.max(at + 1, end);
   }
 
-  /** Returns the step's rank if it acquires a held object concurrently, otherwise undefined. */
+  /** Returns the step's rank if it acquires an in-process resource and can run concurrently. */
   #concurrentRank(step: ReconcileStep | undefined): number | undefined {
     if (step?.step !== "create" || step.object.kind !== "held") return undefined;
     const handler = this.#handlers.get(step.object.type);
@@ -130,15 +130,15 @@ export class Executor {
     };
   }
 
-  /** Sends a kernel batch once the concurrent acquisitions have started, unless one has already failed. */
+  /** Sends a kernel batch while in-process resources are being acquired. Skips it if one has failed. */
   async #afterFirstWait(
     acquiring: readonly Promise<BatchResult>[],
     batch: readonly ReconcileStep[],
   ): Promise<BatchResult> {
     let failed = false;
     for (const one of acquiring) void one.then((result) => (failed ||= result.failed.length > 0));
-    // Netlink requests block this thread, so yield to the event loop once to let the acquisitions send their
-    // requests first.
+    // Netlink calls block this thread, so yield once to let the pending `acquire` calls start their I/O
+    // first.
     await new Promise<void>((resolve) => setImmediate(resolve));
     return failed ? { ...nothingDone, skipped: batch } : this.#kernelBatch(batch);
   }

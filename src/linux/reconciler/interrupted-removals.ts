@@ -21,14 +21,14 @@ export function withInterrupted(desired: WantedObjects, interrupted: readonly Ch
   }
   return {
     get: (identity) => desired.get(identity) ?? remains.get(identity),
-    // Desired objects come first, because a namespace with two names is read under the first one.
+    // List desired objects first: a namespace mounted at two paths is only read under the first.
     identities: () => [...desired.identities(), ...remains.keys()],
   };
 }
 
 /**
- * Puts the surviving objects of interrupted removals back in the desired state so that the normal teardown
- * removes them. Returns the removal effects of objects that are already gone.
+ * Prepares to resume interrupted removals by putting their remaining objects back in the desired state, where
+ * the normal teardown will find them. Returns the cleanup effects of objects that are already gone.
  */
 export function adoptRemainingObjects(
   desired: Desired,
@@ -55,8 +55,8 @@ export function adoptRemainingObjects(
 }
 
 /**
- * Whether `object` is a link that weft moved into a sandbox and that still occupies the name now claimed by
- * `successor`. Moved links have no ownership mark, so they are told apart by MAC address.
+ * Whether `object` is an old link, moved into a sandbox, that still has the name `successor` needs. Moved
+ * links have no ownership mark, so the two are compared by MAC address.
  */
 function isMovedLink(
   object: PlannedObject,

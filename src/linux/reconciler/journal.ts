@@ -6,8 +6,9 @@ import type { PlannedObject } from "./object.ts";
 const onLink = { netns: z.string(), link: z.string() };
 
 /**
- * A kernel object that cannot be marked as weft's. The fields are documented in src/linux/kernel/objects.ts, which
- * has no schemas of its own so that worker threads and the CLI can load it without zod.
+ * Schema for kernel objects that can't carry weft's ownership mark, such as sysctls. See
+ * src/linux/kernel/objects.ts for the fields. The schema lives here so that worker threads and the CLI can
+ * load that file without zod.
  */
 const JournalObject = z.discriminatedUnion("kind", [
   recordOf({
@@ -32,7 +33,6 @@ const JournalObject = z.discriminatedUnion("kind", [
 ]);
 export type JournalObject = z.infer<typeof JournalObject>;
 
-/** Whether objects of this kind can be journaled. */
 export function isJournalKind(object: PlannedObject): object is JournalObject {
   return ["sysctl", "port", "address", "up"].includes(object.kind);
 }
@@ -89,8 +89,8 @@ export class StoreJournal implements Journal {
   }
 
   /**
-   * Binds the journal to `host`, which identifies a network namespace and a boot. Entries for any other host
-   * are deleted: a reboot discards weft's changes, so there is nothing left to restore.
+   * Opens the journal for `host`, an ID for the current network namespace and boot. Deletes entries with any
+   * other ID, because a reboot discards weft's changes and leaves nothing to restore.
    */
   async startOn(host: string): Promise<void> {
     this.#host = host;

@@ -41,7 +41,6 @@ export interface Wanted {
 /** An object owner: `network:ID`, `endpoint:ID`, `sandbox:ID`, or `host:NAME` for host-wide objects. */
 export type OwnerId = string;
 
-/** Returns the identity of a kernel object or held object. */
 export function identityOfPlanned(object: PlannedObject): Identity {
   if (object.kind !== "held") return identityOf(object);
   return `held ${object.type} ${object.id}` as Identity; // identities of kernel objects never begin with "held"
@@ -68,21 +67,21 @@ export function comparePlanned(wanted: PlannedObject, found: PlannedObject): Dif
   return compare(wanted, found);
 }
 
-/** Acquires and releases the held objects of one type. */
+/** Acquires and releases one type of in-process resource, such as listening sockets. */
 export interface HeldHandler {
   readonly type: string;
   /** The position of these objects in the creation order. See diff.ts. */
   readonly rank: number;
   /**
-   * Whether {@link acquire} may run concurrently with other acquisitions of the same rank and the kernel
-   * steps that follow. If so, it must claim everything that those steps depend on before its first `await`.
+   * Whether {@link acquire} may run concurrently with other acquisitions of the same rank and with later
+   * kernel steps. If true, `acquire` must set up whatever those steps need before its first `await`.
    */
   readonly concurrent?: boolean;
-  /** Acquires the object. Must hold nothing if it rejects. */
+  /** Acquires the resource. On failure, it must release anything that it already acquired. */
   acquire(object: HeldObject): Promise<void>;
   /**
-   * Updates a held object in place, keeping the previous one on failure. If this method is omitted, the
-   * previous object is released and the new one acquired.
+   * Updates a resource in place, leaving it unchanged on failure. If this method is omitted, the old resource
+   * is released and the new one acquired.
    */
   change?(object: HeldObject, previous: HeldObject): Promise<void>;
   release(object: HeldObject): Promise<void>;
@@ -91,7 +90,7 @@ export interface HeldHandler {
 /** A reconciler's handlers, keyed by type. */
 export type HeldHandlers = ReadonlyMap<string, HeldHandler>;
 
-/** Returns the handler for a held object. Throws INTERNAL if none is registered. */
+/** Returns the handler for an in-process resource. Throws INTERNAL if none is registered. */
 export function handlerOf(handlers: HeldHandlers, object: HeldObject): HeldHandler {
   const handler = handlers.get(object.type);
   if (handler === undefined)

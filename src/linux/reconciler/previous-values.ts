@@ -14,8 +14,8 @@ import { identityOfPlanned, type PlannedObject } from "./object.ts";
 import type { StateCache } from "./state-cache.ts";
 
 /**
- * Whether an object's original value must be journaled. This applies to objects in the host namespace that
- * are not on a link weft created, as reported by `isOwnLink`.
+ * Whether weft must save an object's original value before changing it. True for host settings, except those
+ * on links that weft created.
  */
 export function needsJournal(
   object: PlannedObject,
@@ -51,7 +51,7 @@ export class PreviousValues {
 
   /** Journals the current values of the objects about to change. Existing entries are not overwritten. */
   async record(creations: readonly ReconcileStep[]): Promise<void> {
-    // Links created by these same steps count as weft's, even though they do not exist yet.
+    // Treat links that these steps are about to create as weft's own.
     const newLinks = new Set<string>();
     for (const { object } of creations) {
       if (!isOwnHostLink(object)) continue;
@@ -74,15 +74,14 @@ export class PreviousValues {
     );
   }
 
-  /** Whether the journal has an entry for the object. */
   has(identity: Identity): boolean {
     return this.#journal.get(identity) !== undefined;
   }
 
   /**
-   * Turns a deletion into a restore if the journal has an original value. A link's up state or bridge
-   * membership with no journal entry is left unchanged: weft always journals first, so it cannot have set
-   * that state.
+   * Replaces a deletion with a step that restores the object's original value, if the journal has one. A
+   * link's up state or bridge membership is left unchanged if it has no journal entry, because that means
+   * weft never set it.
    */
   restoreInstead(deletion: ReconcileStep): ReconcileStep {
     const { object, identity } = deletion;
@@ -95,9 +94,9 @@ export class PreviousValues {
   }
 
   /**
-   * Rechecks journaled objects that are about to be released but are missing from the cache. Those that still
-   * exist are cached again so that their original values get restored. The rest are dropped from the journal,
-   * so that weft never overwrites a later object with the same name.
+   * Checks whether journaled objects that are missing from the cache still exist, before they are released.
+   * If one does, it is cached again so that its original value gets restored. If not, its journal entry is
+   * dropped so that weft can't overwrite a later object with the same name.
    */
   async refresh(released: readonly Identity[]): Promise<void> {
     const entries = released.flatMap((identity) => {

@@ -39,25 +39,25 @@ import { StateCache } from "./state-cache.ts";
 export interface ReconcilerInit {
   readonly kernel: Kernel;
   readonly journal: Journal;
-  /** One handler per type of held object. See object.ts. */
+  /** One handler per type of in-process resource. See object.ts. */
   readonly held: readonly HeldHandler[];
   /** Directory for the namespaces that weft creates. weft owns everything in it. */
   readonly netnsDir?: string;
   /** Directory for sandbox files. weft owns everything in it. */
   readonly fileDir?: string;
   /**
-   * Returns additional changes to objects that are derived from all records rather than from a single one.
-   * Called for each change after all earlier changes have finished.
+   * Hook that extends each change with updates to host-wide objects, which depend on the state of all
+   * networks and containers. Called after all earlier changes have finished.
    */
   readonly consequences?: (changes: Changes) => Changes;
 }
 
 export interface SyncOptions {
-  /** Owners whose effects run even if their objects already exist, in case a crash skipped them. */
+  /** Owners whose side effects are rerun even if nothing changed, in case a crash skipped them. */
   readonly repeatEffectsOf?: ReadonlySet<OwnerId>;
   /**
-   * Removals interrupted by a crash or error, given as each deleted owner's last objects. Any that still
-   * exist are removed as in {@link Reconciler.tearDown}, and none are recreated.
+   * Removals that a crash or error interrupted, each listing the objects of a deleted owner. Objects that
+   * still exist are removed as in {@link Reconciler.tearDown}.
    */
   readonly interrupted?: readonly Changes[];
 }
@@ -65,8 +65,8 @@ export interface SyncOptions {
 export interface SyncResult extends Applied {
   readonly failures: readonly StepFailure[];
   /**
-   * Desired objects that are still missing or incorrect, including those omitted from `failures` because
-   * their parent failed. If any leftover could not be removed, all leftovers are listed too.
+   * Objects that are still missing or incorrect after the sync, including those skipped because their parent
+   * failed. If any orphaned object could not be removed, all orphans are listed too.
    */
   readonly unrepaired: readonly Identity[];
   /** The results of the interrupted removals, in the order of {@link SyncOptions.interrupted}. */
@@ -118,7 +118,7 @@ export class Reconciler {
     return this.#desired;
   }
 
-  /** A read-only view of the cached current state: weft's kernel objects and all held objects. */
+  /** A read-only view of the cached current state: weft's kernel objects and in-process resources. */
   get cache(): Pick<StateCache, "get" | "identities"> {
     return this.#cache;
   }
@@ -167,8 +167,8 @@ export class Reconciler {
   }
 
   /**
-   * Like {@link stage}, but calls `changes` only after running and queued changes have finished. Until then,
-   * the records may not match the desired state.
+   * Like {@link stage}, but waits for running and queued changes to finish before calling `changes`, so that
+   * the callback sees consistent records.
    */
   stageAfterPending(changes: () => Changes): Promise<void> {
     return this.#locked(async () => this.stage(changes()));
@@ -232,7 +232,7 @@ export class Reconciler {
     });
   }
 
-  /** Reports drift from the desired state. Held objects are excluded because they cannot be read back. */
+  /** Reports how the kernel has drifted from the desired state. In-process resources aren't checked. */
   drift(): Promise<readonly Drift[]> {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
@@ -251,7 +251,7 @@ export class Reconciler {
     return this.#removals.idle();
   }
 
-  /** Releases all held objects and closes the netlink sockets. Kernel objects are left in place. */
+  /** Releases in-process resources and closes the netlink sockets. Kernel objects are left in place. */
   async close(): Promise<void> {
     await this.#locked(async () => {
       await this.idle();
@@ -313,8 +313,8 @@ export class Reconciler {
   }
 
   /**
-   * Waits for background removals that would block a creation, then journals the original values. Returns the
-   * steps, with deletions replaced by restores where the journal has an original value.
+   * Prepares steps for execution: waits for conflicting background deletions and journals the values about to
+   * be overwritten. In the returned steps, deletions of journaled objects become restores.
    */
   async #prepare(steps: StepList): Promise<StepList> {
     await this.#removals.waitFor(identitiesNeeded(steps.creations));
@@ -365,9 +365,8 @@ export class Reconciler {
   }
 
   /**
-   * Refreshes the cache from the kernel. Surviving objects of interrupted removals are put back in the
-   * desired state so that the normal teardown removes them. Returns the removal effects of those already
-   * gone.
+   * Refreshes the cache from the kernel and prepares to resume any interrupted removals. Returns the cleanup
+   * effects of objects that those removals had already deleted.
    */
   async #observe(interrupted: readonly Changes[] = []): Promise<readonly Effect[]> {
     await this.#removals.allDeleted();
@@ -399,7 +398,7 @@ function releasedBy({ entries }: Proposal): readonly Identity[] {
   return [...entries].flatMap(([identity, wanted]) => (wanted === undefined ? [identity] : []));
 }
 
-/** Returns the identities that a background removal must not be deleting while the steps run. */
+/** Yields every object that these steps create or depend on. */
 function* identitiesNeeded(creations: readonly ReconcileStep[]): Iterable<Identity> {
   for (const { identity, object } of creations) {
     yield identity;
@@ -424,8 +423,8 @@ function failedTeardown(error: unknown): Applied {
 }
 
 /**
- * Builds the error for an incomplete rollback. The owner must keep its record until the remaining objects are
- * removed.
+ * Builds the TEARDOWN error for a failed rollback. The caller must keep the resource's record until the
+ * leftover objects have been removed.
  */
 function rollbackFailed(cause: unknown, errors: readonly unknown[]): WeftError {
   const reasons = errors.map(messageOf).join("; ");

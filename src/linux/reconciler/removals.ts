@@ -21,7 +21,6 @@ export type ReconcilerEvent =
   | { readonly event: "effect-failed"; readonly effect: Effect; readonly error: unknown }
   | { readonly event: "removal-failed"; readonly errors: readonly unknown[] };
 
-/** The result of an applied change. */
 export interface Applied {
   /**
    * Resolves once the change's deletions have completed in the kernel, and rejects if any failed. Failures
@@ -36,7 +35,7 @@ type EffectsAfterRemoval = ReadonlyMap<
   { readonly object: PlannedObject; readonly effects: readonly Effect[] }
 >;
 
-/** Collects the effects to run after a proposal's removals. Call it before accepting the proposal. */
+/** Collects the cleanup effects of objects that a proposal removes. Call before accepting it. */
 export function effectsAfterRemoval(
   { entries }: Proposal,
   desired: Desired,
@@ -54,7 +53,7 @@ export function effectsAfterRemoval(
   return after;
 }
 
-/** An object queued for deletion. It is out of service but stays in the kernel for a few more ms. */
+/** A kernel object that is no longer in use and is queued for background deletion. */
 interface Removal {
   readonly object: KernelObject;
   readonly identity: Identity;
@@ -85,9 +84,9 @@ export class Removals {
   }
 
   /**
-   * Runs `effects`, plus the `after` effects of objects that are already gone. Then drops `deletions` from
-   * the cache, starts them in the background, and runs the remaining `after` effects when they finish.
-   * `errors` are earlier failures of the same change, to be reported through `removed`.
+   * Runs `effects`, then starts `deletions` in the background and drops them from the cache. Each cleanup
+   * effect in `after` runs once its object is gone. `errors` are earlier failures of the same change, which
+   * are reported through `removed`.
    */
   async start(
     deletions: readonly ReconcileStep[],
@@ -110,7 +109,7 @@ export class Removals {
     return { removed };
   }
 
-  /** Runs effects. A failure is reported as an event, because the change itself has succeeded. */
+  /** Runs side effects. Failures are emitted as events, because the change itself has succeeded. */
   runEffects(effects: readonly Effect[]): Promise<void> {
     return runEffects(this.#kernel, effects, (effect, error) =>
       this.#events.emit({ event: "effect-failed", effect, error }),

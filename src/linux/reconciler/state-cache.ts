@@ -4,8 +4,8 @@ import { containersOfPlanned, identityOfPlanned, type PlannedObject, providesOf 
 const nothing: ReadonlySet<Identity> = new Set();
 
 /**
- * The reconciler's cache of existing objects: the last kernel read plus every change applied since. A kernel
- * object is dropped along with its parent, whereas a held object stays until it is released.
+ * The reconciler's cache of existing objects: the last kernel read plus every change applied since. Removing
+ * an object also removes its children, except for in-process resources, which stay until released.
  */
 export class StateCache {
   readonly #objects = new Map<Identity, PlannedObject>();
@@ -21,7 +21,7 @@ export class StateCache {
     return this.#objects.keys();
   }
 
-  /** Returns the object whose creation produces `identity`. Usually that is `identity` itself. */
+  /** Maps a veth peer to the link it was created with. Any other identity is returned unchanged. */
   providerOf(identity: Identity): Identity {
     return this.#providers.get(identity) ?? identity;
   }
@@ -49,7 +49,7 @@ export class StateCache {
     this.#removeOne(identity);
   }
 
-  /** Replaces the kernel objects matching `isReplaced` (default: all). Held objects are kept. */
+  /** Replaces the cached kernel objects that match `isReplaced` (default: all). */
   replaceKernelObjects(
     objects: Iterable<PlannedObject>,
     isReplaced: (object: PlannedObject) => boolean = () => true,

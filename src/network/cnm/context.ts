@@ -52,12 +52,12 @@ export interface CnmContext {
   engineDirs: EngineDirs;
   readonly defaultNetworkOptions: Readonly<Record<string, DriverOptions>>;
   readonly hostGatewayAddresses: readonly IpAddress[];
-  /** Addresses that must stay reachable but aren't in the host facts: DNS servers and peer nodes. */
+  /** Returns addresses that new subnets must not overlap: extra DNS servers and peer nodes. */
   readonly remoteHosts: () => readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
   readonly staleFlows: StaleFlows;
-  /** Backend changes not yet applied to sandboxes. Each item is a count of tasks added or removed. */
+  /** Queued load balancer updates for sandboxes. Each item counts the backends added or removed. */
   readonly backendChanges: KeyedBatches<number>;
   readonly policyState: PolicyState;
   /** Addresses reserved for future endpoints, keyed by network and address. See reserve-address.ts. */
@@ -68,19 +68,19 @@ export interface CnmContext {
 export interface OtherFirewalls {
   /** Base chains that filter forwarded packets. */
   chains: readonly ForeignChain[];
-  /** Bridges that connect the host to its LAN. Empty unless a chain needs weft's accept rule. */
+  /** Bridges that connect the host to its LAN. Only tracked if another firewall drops by default. */
   uplinkBridges: readonly string[];
   /** br_netfilter sysctls that weft may disable because no other firewall needs them. */
   idleBridgeNetfilter: readonly string[];
-  /** Owners that currently need a rule or sysctl because of another firewall. */
+  /** Reconciler owner IDs of the rules and sysctls that weft maintains because of other firewalls. */
   readonly owners: Set<OwnerId>;
-  /** Owners whose last change failed, tracked so that each failure is reported only once. */
+  /** Owner IDs whose last firewall update failed, so that each failure is reported only once. */
   readonly failed: Set<OwnerId>;
 }
 
 /**
  * Published ports that could not be rebound after a restart, keyed by sandbox or service ID and then by host
- * port. If another process holds a port, its rules stay in place and weft rebinds it once it is free.
+ * port. Their NAT rules stay in place, and weft rebinds each port once it is free.
  */
 export type LostPorts = Map<Id, ReadonlyMap<string, TakenPort>>;
 
@@ -88,10 +88,7 @@ export type LostPorts = Map<Id, ReadonlyMap<string, TakenPort>>;
 export type ControllerEvent =
   /** A deleted object could not be removed from the kernel. Retried on the next repair or startup. */
   | { readonly event: "removal-failed"; readonly what: string; readonly error: unknown }
-  /**
-   * Some host state could not be restored at startup, or a sandbox's DNS server could not be restored after
-   * "resolver-crashed". `what` says which.
-   */
+  /** Host state could not be restored at startup, or a sandbox's DNS server after a resolver crash. */
   | { readonly event: "restore-failed"; readonly what: string; readonly error: unknown }
   /** A background store write failed. It is retried with the next write, unless it is invalid. */
   | { readonly event: "write-failed"; readonly what: string; readonly error: unknown }
@@ -105,7 +102,7 @@ export type ControllerEvent =
   | { readonly event: "repaired"; readonly by: string | undefined; readonly what: readonly string[] }
   /** Another process modified one of weft's objects, and the repair failed. */
   | { readonly event: "repair-failed"; readonly what: string; readonly error: unknown }
-  /** A change on the host could not be applied to all networks or sandboxes. */
+  /** weft failed to update a network or sandbox in response to a host or cluster change. */
   | { readonly event: "follow-failed"; readonly what: string; readonly error: unknown }
   /** Announcing an address or flushing stale conntrack entries failed. */
   | { readonly event: "effect-failed"; readonly what: string; readonly error: unknown }
@@ -120,8 +117,8 @@ export type ControllerEvent =
       readonly taken: readonly InterfaceAddress[];
     }
   /**
-   * This host's outbound IPsec states are gone. They cannot be recreated with the same key, so the node must
-   * start a new epoch. See {@link OverlayNode}.
+   * This host's outbound IPsec SAs were deleted. They can't be recreated with the same keys, so the node must
+   * rekey by starting a new epoch. See {@link OverlayNode}.
    */
   | { readonly event: "states-lost" }
   /** The DNS thread crashed or failed to start. It is restarted automatically. */
@@ -160,19 +157,19 @@ export function serviceOwner(id: Id, client?: Id): OwnerId {
   return client === undefined ? `service:${id}` : `service:${id}:${client}`;
 }
 
-/** Owner ID for one group of a network's policy enforcement or flow logging objects. */
+/** Returns the reconciler owner ID for one part of a network's policy or flow logging rules. */
 export function policyOwner(network: Id, part: string): OwnerId {
   return `policy:${network}:${part}`;
 }
 
-/** Owner ID for one group of a driver's host-wide objects, shared by all its networks. */
+/** Returns the reconciler owner ID for one part of a driver's host-wide configuration. */
 export function driverOwner(name: string, part: HostPart): OwnerId {
   return `driver:${name}:${part}`;
 }
 
 /**
- * Returns an owner's display name: `network front`, `sandbox web`, or `web on front` for an endpoint. Other
- * strings are returned unchanged.
+ * Converts a reconciler owner ID to a display name: `network front`, `container web`, or `web on front` for
+ * an endpoint. Other strings are returned unchanged.
  */
 export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: OwnerId): string {
   const [kind, id] = owner.split(":") as [string, Id]; // owner IDs embed the record ID
@@ -257,7 +254,7 @@ export function awaitsNetns({ handover, externalIdentity }: SandboxRecord): bool
   return handover === true && externalIdentity === undefined;
 }
 
-/** Whether a local sandbox, or the host itself (routing mesh, host access), is on the network. */
+/** Whether the network is in use on this host, by a sandbox, the routing mesh or host access. */
 export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): boolean {
   if (tables.networks.get(network)?.meshAddresses !== undefined) return true;
   for (const id of tables.endpointsOf(network).values()) {
@@ -275,7 +272,7 @@ export function attachmentsOf({ tables }: CnmContext, sandbox: Id): readonly End
   });
 }
 
-/** Calls `allocate`. If a resource is in use while deletions are pending, waits and retries once. */
+/** Calls `allocate`, retrying once after pending deletions finish if the resource is still in use. */
 export async function allocateOrWait<T>(context: CnmContext, allocate: () => Promise<T>): Promise<T> {
   try {
     return await allocate();
@@ -287,8 +284,8 @@ export async function allocateOrWait<T>(context: CnmContext, allocate: () => Pro
 }
 
 /**
- * Removes objects that their owners no longer need. Never rejects, because the deletion is already committed.
- * `removed` resolves once the objects are gone from the kernel, and carries any failure.
+ * Applies a teardown through the reconciler. Never rejects, because the deletion is already committed to the
+ * store. `removed` resolves once the objects are gone from the kernel, or rejects on failure.
  */
 export async function takeDown(
   context: CnmContext,

@@ -67,11 +67,10 @@ export interface ControllerDeps {
   readonly kernel: Kernel;
   readonly facts: HostFacts;
   readonly held: readonly HeldHandler[];
-  /** Reserves host ports for published ports. */
   readonly hostPorts: HostPorts;
   /**
-   * Returns dry-run sockets, which detect ports used by other processes without binding anything. `own` lists
-   * this controller's bindings.
+   * Creates fake sockets for dry runs, which detect port conflicts without binding anything. `own` lists the
+   * ports that this controller has already bound.
    */
   readonly observePorts?: (own: readonly PortBinding[]) => PortSockets;
   readonly drivers: readonly (Driver | NativeDriverName)[];
@@ -95,10 +94,9 @@ export interface ControllerDeps {
   readonly onClose: readonly (() => unknown)[];
   /** Purge hooks that remove the dependencies' files and mounts from the host. */
   readonly onPurge: readonly (() => unknown)[];
-  /** Worker thread statistics. */
   readonly threads?: ThreadStats;
   /** Called once to register a listener for DNS lookups by egress-restricted sandboxes. */
   readonly watchLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
-  /** Called once to register a listener for the dependencies' events. */
+  /** Registers a listener for failures of the DNS and port proxy threads. Called once. */
   readonly subscribe?: (listener: (event: ControllerEvent) => void) => void;
 }

@@ -101,9 +101,9 @@ export class Controller {
   }
 
   /**
-   * Opens a controller and reconciles the host with the stored records. Throws ROOT_REQUIRED, CONTROLLER_RUNNING
-   * (with the other PID), SCHEMA_NEWER, INVALID_OPTION, or DRIVER_NOT_FOUND if an existing network's driver
-   * is missing. These errors leave the host unchanged.
+   * Opens a controller and reconciles the host with the stored records. Throws ROOT_REQUIRED,
+   * CONTROLLER_RUNNING (with the other PID), SCHEMA_NEWER, INVALID_OPTION, or DRIVER_NOT_FOUND if an existing
+   * network's driver is missing. These errors leave the host unchanged.
    */
   static async open(options: ControllerOptions): Promise<Controller> {
     return Controller.assemble(await openDeps(options), options.onEvent);
@@ -210,7 +210,7 @@ export class Controller {
     return records.map((record) => new Sandbox(this.#context, record, this.#deps.hostNetnsPath));
   }
 
-  /** Returns a network's known remote endpoints. Tracked only while it has a local endpoint. */
+  /** Returns a network's endpoints on other hosts. Only tracked while this host is on the network. */
   remotes(network: Id): readonly RemoteRecord[] {
     return this.#context.tables.remotes.of(network);
   }
@@ -228,7 +228,7 @@ export class Controller {
     return [...this.#context.tables.services.all()].filter(({ isDraining }) => !isDraining);
   }
 
-  /** Returns the current host addresses that match a service port's selector. Throws KernelError. */
+  /** Returns the host addresses that match an interface name or subnet. Throws KernelError. */
   selectedAddresses(selector: string): readonly IpAddress[] {
     return selectedAddresses(this.#context.facts, selector);
   }
@@ -236,8 +236,7 @@ export class Controller {
   /**
    * Replaces the full set of services: DNS names, VIPs in the sandboxes, and published ports on this host.
    * Add backends with Endpoint.setBackend(). Returns the ports that could not be opened, which the next call
-   * retries. A removed service keeps its established connections until a call in which `hasTasks` returns
-   * false for it.
+   * retries. A removed service keeps its established connections as long as `hasTasks` returns true for it.
    */
   setServices(
     services: readonly VirtualService[],
@@ -246,7 +245,7 @@ export class Controller {
     return this.#run(() => setServices(this.#context, services, hasTasks));
   }
 
-  /** Replans and applies one group of the drivers' host-wide objects. Throws KernelError. */
+  /** Recomputes and applies one part of the drivers' host-wide configuration. Throws KernelError. */
   async planHost(part: HostPart): Promise<void> {
     await this.#run(async () => {
       await this.#context.reconciler.change(driverPlans(this.#context, [part]));
@@ -254,12 +253,12 @@ export class Controller {
     });
   }
 
-  /** Moves the container engines' network config files. On FILE_EXISTS, nothing is moved. */
+  /** Moves container engine config files to new directories. Throws FILE_EXISTS without moving any. */
   setEngineDirs(dirs: EngineDirs): Promise<void> {
     return this.#run(() => moveEngineFiles(this.#context, dirs));
   }
 
-  /** Returns the differences between the host and the records, caused by external changes. */
+  /** Reports where external changes have made the host differ from the stored configuration. */
   drift(): Promise<readonly HostDrift[]> {
     return this.#run(async () => {
       await stageChangedFacts(this.#context);
@@ -392,7 +391,7 @@ export class Controller {
   #watchHost(): void {
     const { operations, facts } = this.#context;
     const stop = facts.watchResolvConf(() => {
-      // Fails only during shutdown, and the next controller rereads the file.
+      // Ignore errors: this only fails during shutdown, and the next startup rereads resolv.conf.
       operations.run(() => applyHostResolvConf(this.#context)).catch(() => {});
     });
     this.#unsubscribers.push(stop);

@@ -24,7 +24,7 @@ import type {
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
 import type { RootPaths } from "./records/root-dir.ts";
 
-/** Cached because each new network needs a view of every other one. Records are immutable. */
+/** Caches the driver's view of each immutable record, since creating a network reads all of them. */
 const views = new WeakMap<NetworkRecord, DriverNetwork>();
 
 /** Returns the driver-facing view of a network record. */

@@ -70,7 +70,7 @@ function bridgeFacts(facts: HostFacts, journal: Journal, parents: ParentFacts): 
   };
 }
 
-/** Returns what drivers need to know about parent interfaces, including which networks use them. */
+/** Returns lookups that let drivers inspect parent interfaces and the networks that use them. */
 function parentFacts(
   facts: HostFacts,
   tables: Pick<Tables, "networks">,
@@ -88,7 +88,7 @@ function parentFacts(
   };
 }
 
-/** Returns the networks using a parent interface. Includes deleting ones, whose links may remain. */
+/** Lists the networks with a parent interface, even those being deleted, whose links may remain. */
 function parentUsers(
   { networks }: Pick<Tables, "networks">,
   drivers: ReadonlyMap<string, Driver>,

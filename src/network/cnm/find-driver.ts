@@ -9,7 +9,7 @@ export function findDriver({ drivers, plugins }: CnmContext, name: string): Prom
   return resolveDriver("driver", name, drivers, (one) => plugins?.driver(one));
 }
 
-/** Tracks lease replay per IPAM driver, so that existing leases are replayed once after startup. */
+/** Ensures that existing allocations are replayed to each IPAM plugin only once after startup. */
 const replays = new WeakMap<IpamDriver, Promise<void>>();
 
 /** Like {@link findDriver}, but for IPAM drivers. */

@@ -4,7 +4,7 @@ import type { IpamDriver } from "../ipam/index.ts";
 import type { CnmContext } from "./context.ts";
 import { findDriver, findIpamDriver } from "./find-driver.ts";
 
-/** Exposes the controller's drivers to the cluster, whose leader uses them for global networks. */
+/** Gives the cluster leader access to this host's drivers, for managing global-scope networks. */
 export class HostDrivers {
   readonly #context: CnmContext;
   /** Serializes discovery, since concurrent calls would notify a plugin of the same host twice. */
@@ -24,7 +24,7 @@ export class HostDrivers {
     return findIpamDriver(this.#context, name);
   }
 
-  /** Sends the cluster's host list to each of `drivers` (default: all), then throws any errors. */
+  /** Sends the cluster's host list to `drivers` (default: all). Tries every driver before throwing. */
   discover(
     hosts: readonly ClusterHost[],
     drivers: readonly Driver[] = [...this.#context.drivers.values()],

@@ -4,7 +4,7 @@ import { WeftError } from "../../core/index.ts";
 const maxNameLength = 128;
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]*$/;
 
-/** Whether {@link checkName} accepts the name. */
+/** Whether a string is a valid network, endpoint or container name. */
 export function isName(name: string): boolean {
   return name.length <= maxNameLength && namePattern.test(name);
 }

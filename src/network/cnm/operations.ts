@@ -37,7 +37,6 @@ export class Operations {
     return Object.fromEntries([...this.#counters].map(([verb, counter]) => [verb, counter.stats]));
   }
 
-  /** The number of in-flight operations. */
   get running(): number {
     return this.#running.size;
   }
@@ -157,7 +156,6 @@ export interface Durations {
   readonly buckets: readonly number[];
 }
 
-/** Accumulates a {@link Durations} histogram. */
 export class DurationCounter {
   #count = 0;
   #failures = 0;

@@ -46,7 +46,7 @@ import { resolverPlan } from "./resolver/resolver.ts";
 import { hostnameFile, hostsFile, resolvConfFile } from "./sandboxes/sandbox-files.ts";
 import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts";
 
-/** Plans each driver's host-wide objects, optionally limited to `parts`. */
+/** Computes each driver's desired host-wide objects, optionally limited to `parts`. */
 export function driverPlans({ drivers }: CnmContext, parts: readonly HostPart[] = hostParts): Changes {
   return new Map(
     [...drivers.values()].flatMap((driver) =>
@@ -68,7 +68,7 @@ export function networkPlan(context: CnmContext, network: NetworkRecord): readon
   const mesh =
     network.meshAddresses && driver.cluster?.planMesh(driverNetwork(network), network.meshAddresses);
   const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
-  // Skip engine config files: engines already have their own networks with the predefined names.
+  // Write no CNI or netavark config for predefined networks: engines have their own with these names.
   if (network.predefined === true) return planned;
   return [...planned, ...engineFiles(context.engineDirs, network).map((object) => ({ object }))];
 }
@@ -144,8 +144,8 @@ export async function applySandbox(context: CnmContext, sandbox: SandboxRecord):
 }
 
 /**
- * Plans a sandbox's own objects, excluding its endpoints: the namespace, files, default routes, resolver and
- * published ports. `attachments` must be in join order.
+ * Computes a sandbox's desired state, excluding its endpoints: the namespace, files, default routes, resolver
+ * and published ports. `attachments` must be in join order.
  */
 export function sandboxPlan(
   context: CnmContext,
@@ -156,7 +156,7 @@ export function sandboxPlan(
   const netns = sandboxNetns(paths, sandbox);
   const ordered = inGatewayOrder(attachments);
   const named = ordered.filter(({ network }) => drivers.get(network.driver)?.capabilities.names === true);
-  // Don't resolve names on icc=false overlays: the target may be reachable on another shared network.
+  // Skip overlays with icc=false in DNS lookups, so that names resolve to an address that is reachable.
   const searched = named.filter(({ network }) => !drivers.get(network.driver)?.cluster?.isClosed(network));
   const hasResolver = named.length > 0 && !sandbox.hostNetns;
   const file = (name: "hosts" | "resolv.conf" | "hostname", content: string): KernelObject => ({
@@ -191,8 +191,8 @@ export function sandboxPlan(
 }
 
 /**
- * Metric for default routes in externally owned namespaces. A container engine may also attach its own
- * network, and adding that default route would fail if weft's had the same metric.
+ * Metric for default routes in namespaces that weft didn't create. It must differ from the container engine's
+ * metric, or the engine would fail to add its own default route.
  */
 const externalMetric = 2048;
 
@@ -215,9 +215,9 @@ function defaultRoutes(
 }
 
 /**
- * Returns a sandbox's bindings, except those in an address family that the host no longer supports. A port
- * held by another process is kept, since otherwise any local user could hijack its traffic. Bindings are
- * compared by identity, because a lost port gets a new binding when it is reallocated.
+ * Returns a sandbox's port bindings, except those in an IP family that the host no longer supports. Ports
+ * taken by another process are included, since dropping their rules would let any local user hijack the
+ * traffic. Bindings are compared by reference, because reallocating a port creates a new binding.
  */
 function activeBindings(
   lostPorts: LostPorts,
@@ -231,7 +231,7 @@ function activeBindings(
   });
 }
 
-/** The path of published-port traffic for one address family: via the default gateway endpoint. */
+/** How published-port traffic in one IP family reaches a sandbox, via its default gateway endpoint. */
 interface IngressPath {
   readonly mode: Publishing["mode"][Family];
   readonly attachment?: EndpointAttachment;
@@ -241,7 +241,7 @@ interface IngressPath {
 /** Ingress paths, keyed by the family of the sandbox's address. */
 export type IngressPaths = Readonly<Record<Family, IngressPath>>;
 
-/** Returns a sandbox's ingress path per address family. `ordered` must be in gateway order. */
+/** Returns how published ports reach a sandbox, per IP family. `ordered` is best gateway first. */
 export function ingressPaths({ drivers }: CnmContext, ordered: readonly EndpointAttachment[]): IngressPaths {
   const pathFor = (family: Family): IngressPath => {
     const attachment = gatewayFor(ordered, family)?.attachment;
@@ -256,9 +256,9 @@ export function ingressPaths({ drivers }: CnmContext, ordered: readonly Endpoint
 }
 
 /**
- * Returns the sandbox address family that serves a host address of `family`. NAT keeps the same family.
- * Without NAT, the userland proxy can cross families, except for SCTP. Returns undefined if the port cannot
- * be served.
+ * Returns the IP family of the sandbox address to forward to, for a host port in `family`. NAT keeps the same
+ * family, while the userland proxy can translate between families, except for SCTP. Returns undefined if the
+ * port can't be forwarded.
  */
 export function targetFamily(
   family: Family,
@@ -272,8 +272,8 @@ export function targetFamily(
 }
 
 /**
- * Plans a sandbox's published ports: the sockets that reserve the host ports in `bindings`, plus the network
- * drivers' objects. `ordered` must be in gateway order.
+ * Computes the desired state for a sandbox's published ports: the sockets that reserve them and the drivers'
+ * forwarding rules. `ordered` must be sorted by gateway priority.
  */
 export function portsPlan(
   context: CnmContext,

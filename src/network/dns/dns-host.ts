@@ -20,7 +20,6 @@ import { createResponder, type Forward } from "./responder.ts";
 import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
 import { systemTimer } from "./timers.ts";
 
-/** The current state of the DNS service, and its counters. */
 export interface DnsStats {
   readonly sandboxes: number;
   readonly networks: number;
@@ -37,7 +36,7 @@ interface Sandbox {
   server: Promise<DnsServer> | undefined;
 }
 
-/** The DNS worker thread's state: all endpoint names, plus each sandbox's view and servers. */
+/** The DNS worker thread's state: all endpoint names, plus each sandbox's settings and listeners. */
 export class DnsHost {
   readonly #table = new NameTable();
   readonly #counters = newCounters();
@@ -60,12 +59,10 @@ export class DnsHost {
     this.#report = report;
   }
 
-  /** See {@link NameTable.publish}. */
   publish(network: Id, endpoint: Id, publication: Publication): void {
     this.#table.publish(network, endpoint, publication);
   }
 
-  /** See {@link NameTable.withdraw}. */
   withdraw(network: Id, endpoint: Id): void {
     this.#table.withdraw(network, endpoint);
   }
@@ -84,7 +81,7 @@ export class DnsHost {
     });
   }
 
-  /** Restricts the external names `sandbox` may resolve (undefined: all). Survives {@link stop}. */
+  /** Limits the external names `sandbox` may resolve. The rules are kept after {@link stop}. */
   restrict(sandbox: Id, rules: NameRules | undefined): void {
     const filter = this.#filters.get(sandbox);
     const serversChanged = !deepEqual(filter?.rules.servers, rules?.servers);
@@ -99,7 +96,6 @@ export class DnsHost {
     if (serversChanged && forwarding !== undefined) this.forward(sandbox, forwarding);
   }
 
-  /** See {@link Forwarder.flushCache}. */
   flushCache(): void {
     this.#forwarder.flushCache();
   }
@@ -138,7 +134,7 @@ export class DnsHost {
     }
   }
 
-  /** Stops serving a sandbox and drops its view and upstreams. Resolves once its sockets are closed. */
+  /** Stops serving a sandbox and drops its settings. Resolves once its sockets are closed. */
   async stop(id: Id): Promise<void> {
     this.#forwarder.remove(id);
     this.#forwardings.delete(id);

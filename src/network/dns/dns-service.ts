@@ -23,7 +23,10 @@ const workerProgram = new URL("./dns-worker.js", import.meta.url);
 export class DnsService {
   /** Emitted when the worker crashes, which closes its sockets. See {@link RestartingResolver}. */
   readonly crashes = new Events<WeftError>();
-  /** Called for restricted sandboxes' lookups. Allowed answers wait for it. Must not reject. */
+  /**
+   * Called when a sandbox with a DNS allowlist looks up a name. If the name is allowed, the reply is held
+   * until this resolves. Must not reject.
+   */
   onLookup: (lookup: NameLookup) => Promise<void> = async () => {};
   readonly #thread: WorkerThread<DnsRequest, DnsStats | undefined, DnsChange, LookupEvent>;
 
@@ -72,7 +75,7 @@ export class DnsService {
     }
   }
 
-  /** Stops serving `sandbox` and drops its view and upstreams. Resolves once its sockets are closed. */
+  /** Stops serving `sandbox` and drops its settings. Resolves once its sockets are closed. */
   async stop(sandbox: Id): Promise<void> {
     await this.#thread.call({ kind: "stop", sandbox });
   }
@@ -121,7 +124,6 @@ export class DnsService {
     await this.#thread.call({ kind: "flush" });
   }
 
-  /** Returns the current state and the counters. */
   async stats(): Promise<DnsStats> {
     const stats = await this.#thread.call({ kind: "stats" });
     if (stats === undefined) throw new WeftError("INTERNAL", "the DNS worker did not return its counters");

@@ -7,7 +7,7 @@ import type { DnsChange, DnsRequest, LookupEvent, ToDnsWorker } from "./worker-m
 
 const port = parentPort;
 if (port === null) throw new WeftError("INTERNAL", "dns-worker must run in a worker thread");
-/** Callbacks that resume each reported lookup once the main thread acknowledges its event ID. */
+/** Lookups that are waiting for an acknowledgment from the main thread, keyed by event ID. */
 const reported = new Map<number, () => void>();
 let lastEventId = 0;
 const host = new DnsHost(

@@ -14,17 +14,14 @@ export class FairShare<Client> {
     this.#slots = slots;
   }
 
-  /** The number of slots in use. */
   get taken(): number {
     return this.#total;
   }
 
-  /** The number of free slots. */
   get free(): number {
     return this.#slots - this.#total;
   }
 
-  /** Returns the number of slots that `client` holds. */
   takenBy(client: Client): number {
     return this.#taken.get(client) ?? 0;
   }

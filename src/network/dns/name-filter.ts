@@ -13,7 +13,7 @@ import { encodeErrorReply } from "./response.ts";
 export interface NameRules {
   /** Allowed names; see matchesName(). The firewall is opened for their IPs before the reply is sent. */
   readonly patterns: readonly string[];
-  /** How to handle names that match no pattern. "wait" applies until the sandbox's labels are known. */
+  /** How to handle names that match no pattern. "wait" holds all queries until the rules change. */
   readonly others: "forward" | "forward and report" | "refuse" | "wait";
   /** Overrides the sandbox's upstream servers. */
   readonly servers?: readonly UpstreamServer[] | undefined;
@@ -37,7 +37,7 @@ export interface NameFilterInit {
   readonly now: () => number;
 }
 
-/** Reports load the daemon's main thread, so they are deduplicated and rate-limited per sandbox. */
+/** Per-sandbox rate limit for reporting lookups to the main thread, to keep from overloading it. */
 const reportLimit = { max: 500, periodMs: 5000 } as const;
 /** Max addresses allowed per answer, and max queries queued until a sandbox's labels are known. */
 const limits = { addresses: 64, waiting: 32 } as const;
@@ -102,7 +102,7 @@ export class NameFilter {
       this.#periodEnd = now() + reportLimit.periodMs;
     }
     const key = `${name} ${addresses}`;
-    // Denials may use only half the quota, so a flood of denied names can't block allowed lookups.
+    // Denied lookups may use only half the rate limit, so a flood of them can't block allowed lookups.
     const limit = addresses === undefined ? reportLimit.max / 2 : reportLimit.max;
     if (!this.#reported.has(key) && this.#reported.size < limit) {
       this.#reported.set(key, report({ sandbox, name, addresses, lost: this.#lost }));

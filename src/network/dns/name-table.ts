@@ -11,11 +11,10 @@ export interface Publication {
   readonly addresses: readonly IpAddress[];
   /** Service names shadow container names, even when the service has no address. */
   readonly isService?: boolean | undefined;
-  /** The stack that the service belongs to. */
   readonly stack?: string | undefined;
 }
 
-/** Pseudo-stack that indexes every service by its primary name. Real stack names are never empty. */
+/** Reserved stack name under which every service's primary name is indexed. No real stack uses it. */
 export const primaryNames = "";
 
 /** The distinct addresses of one name, 4 or 16 bytes each. */

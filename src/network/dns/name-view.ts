@@ -50,7 +50,6 @@ export interface NameView {
   isNetwork(name: NameKey): boolean;
 }
 
-/** A link's target: a network and a name key within it. */
 interface LinkTarget {
   readonly network: Id;
   readonly key: NameKey;

@@ -19,11 +19,10 @@ export interface ServerQuery {
   readonly timeoutMs: number;
 }
 
-/** The socket polling interval and the query retransmission interval. */
 const pollMs = 3;
 const retransmitMs = 700;
 
-/** Queries a DNS server for a name's addresses, like a stub resolver. Unreachable means `silent`. */
+/** Looks up a name's addresses on one DNS server. Returns `silent` if it doesn't respond. */
 export async function queryServer(
   { netns, server, name, family, timeoutMs }: ServerQuery,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
@@ -78,7 +77,7 @@ function questionFor(name: string, type: number): UpstreamQuestion | undefined {
   );
 }
 
-/** Returns undefined if the message doesn't match the query. Truncated answers suffice for a trace. */
+/** Returns undefined if the message doesn't match the query. Truncated answers are used as is. */
 function parseReply(message: Buffer, question: UpstreamQuestion, id: number): ServerReply | undefined {
   const reply = readUpstreamReply(message, question, id);
   if (reply.kind === "stray") return undefined;

@@ -39,9 +39,9 @@ const noSuchName: Answer = { kind: "answer", rcode: rcode.NXDOMAIN, authoritativ
 const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authoritative: false, records: [] };
 
 /**
- * Resolves a question against the sandbox's view. A and AAAA answers list all addresses in random order, and
- * PTR answers have one name. Returns NODATA if the name exists but has no record of the queried type, and for
- * SRV queries under an existing name.
+ * Resolves a question against the names visible to a sandbox. A and AAAA answers list all addresses in random
+ * order, and PTR answers have one name. Returns NODATA if the name exists but has no record of the queried
+ * type, and for SRV queries under an existing name.
  *
  * Names in weft's domain are never forwarded, because the host's name server could leak names from networks
  * that the sandbox isn't attached to.

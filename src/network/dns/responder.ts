@@ -24,7 +24,7 @@ export interface ForwardRequest {
 export type Forward = (request: ForwardRequest) => Reply | Promise<Reply>;
 
 export interface ResponderInit {
-  /** Returns the sandbox's current view. */
+  /** Returns the names that the sandbox can currently resolve. */
   readonly view: () => NameView;
   readonly random: RandomBelow;
   readonly counters: DnsCounters;

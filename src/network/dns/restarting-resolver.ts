@@ -241,7 +241,6 @@ export class RestartingResolver {
     });
   }
 
-  /** Handles a failure to create a worker thread. */
   #handleFailedStart(cause: unknown): void {
     const error = weftError(cause);
     for (const { reject } of this.#waiters.splice(0)) reject(error);

@@ -23,7 +23,6 @@ export interface ServerInit extends ServerFds {
   readonly startTimer?: StartTimer;
 }
 
-/** A sandbox's running DNS server. */
 export interface DnsServer {
   /** Stops the server and resolves once its file descriptors are closed. Idempotent. */
   close(): Promise<void>;

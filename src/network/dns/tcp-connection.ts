@@ -47,7 +47,7 @@ export interface TcpInit {
 }
 
 export interface TcpConnectionInit extends TcpInit {
-  /** Work budget shared by all of the sandbox's connections. */
+  /** Limits the work done per event loop iteration, across all of the sandbox's connections. */
   readonly budget: WorkBudget;
   /** Called for each complete query. */
   readonly onQuery: () => void;

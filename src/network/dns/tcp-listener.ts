@@ -63,7 +63,6 @@ class TcpConnections {
     this.#init = init;
   }
 
-  /** All open sockets. */
   get sockets(): ReadonlySet<Socket> {
     return this.#sockets;
   }

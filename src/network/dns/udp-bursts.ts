@@ -7,10 +7,7 @@ import { costOf, WorkBudget } from "./work-budget.ts";
 const maxQueryBytes = 4096;
 /** Maximum number of datagrams to receive per system call. */
 const maxPerCall = 64;
-/**
- * Maximum number of deferred datagrams: several times what one system call, or Node itself, reads per event
- * loop iteration.
- */
+/** Maximum number of datagrams queued for later processing. Large enough for several batches. */
 const maxDeferred = 256;
 
 /** A query deferred to a later event loop iteration. */
@@ -28,7 +25,7 @@ export interface UdpBurstsInit {
 
 let batch: DatagramBatch | undefined;
 
-/** Returns the batch buffer shared by this thread's sockets. Each user must leave it empty. */
+/** Returns the batch buffer shared by this thread's sockets. Callers must flush it after use. */
 function sharedBatch(): DatagramBatch {
   batch ??= new DatagramBatch({ slots: maxPerCall, maxBytes: maxQueryBytes, replyBytes: 1 << 17 });
   return batch;

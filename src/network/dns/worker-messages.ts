@@ -41,5 +41,4 @@ export interface LookupEvent {
   readonly lookup: NameLookup;
 }
 
-/** A message to the DNS worker; see WorkerThread. */
 export type ToDnsWorker = DnsChange | WorkerCall<DnsRequest>;

@@ -27,12 +27,12 @@ export interface Announcement {
 /** The `type` of a {@link HeldObject} whose `spec` is an {@link Announcement}. */
 export const announcementType = "announcement";
 
-/** Returns the plan object that announces an endpoint to other hosts. */
+/** Returns the desired-state object that announces an endpoint to other hosts. */
 export function announced(spec: Announcement): HeldObject {
   return { kind: "held", type: announcementType, id: spec.id, spec, within: [] };
 }
 
-/** Returns the plan object that announces a driver table entry to other hosts. */
+/** Returns the desired-state object that announces a driver table entry to other hosts. */
 export function announcedEntry(network: Id, entry: TableEntry): Wanted {
   const name = JSON.stringify([network, entry.table, entry.key]);
   const id = createHash("sha256").update(name).digest("hex") as Id; // 64 hexadecimal digits

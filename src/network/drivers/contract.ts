@@ -80,7 +80,6 @@ export interface EndpointResult {
   readonly macAddress?: MacAddress;
 }
 
-/** A host in the cluster. */
 export interface ClusterHost {
   /** The host's data path address for multi-host networks. */
   readonly address: IpAddress;
@@ -98,7 +97,7 @@ export interface DriverJoin {
   readonly publishes: boolean;
 }
 
-/** A published port on the sandbox's own address. The network determines who can reach it directly. */
+/** A published port as seen at the sandbox's own IP address, without NAT. */
 export interface OpenPort {
   readonly address: IpAddress;
   readonly protocol: PortProtocol;
@@ -291,7 +290,6 @@ export interface DriverUnderlay {
 
 /** Implemented by drivers that let weft handle port publishing. All methods are pure. */
 export interface DriverPorts {
-  /** Returns how ports are published through the network. */
   publishing(network: DriverNetwork): Publishing;
   /** Plans the objects for an endpoint's published ports. */
   plan(network: DriverNetwork, publication: EndpointPorts): readonly Wanted[];
@@ -315,8 +313,8 @@ export interface DriverCluster {
   /** Whether the network's sandboxes are isolated from each other, including name resolution. */
   isClosed(network: Pick<DriverNetwork, "options">): boolean;
   /**
-   * Makes this host a routing mesh entry point for a multi-host network, and returns its addresses on that
-   * network. Undo with {@link leaveMesh}, even if this call fails.
+   * Attaches this host to a multi-host network so that it can forward routing mesh traffic. Returns the
+   * host's addresses on the network. Undo with {@link leaveMesh}, even if this call fails.
    */
   enterMesh(network: DriverNetwork): Promise<readonly InterfaceAddress[]>;
   leaveMesh(network: DriverNetwork): void;

@@ -3,7 +3,7 @@ import { floodMac, hostNetns } from "../../linux/kernel/index.ts";
 import { ImperativeDriver } from "./imperative-driver.ts";
 import { NativeDriver } from "./native-driver.ts";
 
-/** The API passed to driver modules. They can't import weft, as its native code can only load once. */
+/** The API passed to custom drivers. They can't import weft, whose native code loads only once. */
 export const driverKit = {
   NativeDriver,
   ImperativeDriver,

@@ -11,8 +11,8 @@ import type {
 import type { DriverState, JoinResult } from "./results.ts";
 
 /**
- * Base class for in-process drivers, which never modify the host directly. Their methods only validate and
- * return results, and their plans are pure functions of the records that the reconciler applies.
+ * Base class for in-process drivers, which never modify the host directly. They compute the desired kernel
+ * objects from stored records, and the reconciler applies them.
  */
 export abstract class NativeDriver implements Driver {
   abstract readonly name: string;

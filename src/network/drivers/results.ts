@@ -13,7 +13,7 @@ import {
   recordOf,
 } from "../../core/store/index.ts";
 
-/** The result of createNetwork: driver-specific JSON with the host facts that planning depends on. */
+/** Driver-specific JSON returned by createNetwork, typically a snapshot of host settings. */
 export const DriverState = mapOf(z.unknown());
 export type DriverState = z.infer<typeof DriverState>;
 
@@ -40,7 +40,6 @@ const StaticRoute = recordOf({
 });
 export type StaticRoute = z.infer<typeof StaticRoute>;
 
-/** The result of a driver's join call. */
 export const JoinResult = recordOf({
   /** Host link for weft to move into the sandbox. Unset if the plan creates the link in the sandbox. */
   link: z.string().optional(),
@@ -67,14 +66,14 @@ export const RemoteEndpoint = recordOf({
   macAddress: MacText,
   /** The remote host's tunnel endpoint (VTEP) address. */
   vtep: AddressText,
-  /** See EncryptingHost. Unset if the remote host doesn't support encryption. */
+  /** Changes when the remote host loses its IPsec state. Unset if it doesn't support encryption. */
   epoch: z.string().optional(),
   /** The `announced` data from the remote driver's join result. */
   announced: mapOf(z.string()).optional(),
 });
 export type RemoteEndpoint = z.infer<typeof RemoteEndpoint>;
 
-/** A driver table entry. Entries are scoped per host, so two hosts can use the same key. */
+/** A key-value entry that a driver shares over gossip. Keys are scoped per host. */
 export const TableEntry = recordOf({
   table: z.string().max(255),
   key: z.string().max(255),

@@ -32,7 +32,7 @@ export interface PoolRequest {
   readonly options: IpamOptions;
   /** Prefixes that a driver-chosen pool must not overlap. Those of the other address family are ignored. */
   readonly exclude: readonly Prefix[];
-  /** A soft `exclude`: as a last resort, the pool may be carved out of these prefixes, broadest first. */
+  /** Prefixes to avoid if possible. As a last resort, part of one is used, broadest first. */
   readonly avoid?: readonly Prefix[];
   readonly family: Family;
 }

@@ -22,7 +22,6 @@ import {
 import type { BuiltinAllocator } from "./builtin/builtin-allocator.ts";
 import type { IpamDriver, PoolId } from "./ipam-driver.ts";
 
-/** The stored record of an address lease. */
 const LeaseRecord = recordOf({
   /** ID of the endpoint or network that owns the address. */
   owner: z.string(),
@@ -38,10 +37,9 @@ export interface LeaseName {
   readonly address: IpAddress;
 }
 
-/** A leased address with its owner and purpose. */
 export interface Lease extends LeaseName, LeaseRecord {}
 
-/** An address owned by the network itself. It is recorded in the ledger and released with the pool. */
+/** A gateway or auxiliary address leased by the network itself. It is released with the pool. */
 const NetworkLease = recordOf({
   address: AddressText,
   kind: z.enum(["gateway", "aux"]),
@@ -117,7 +115,6 @@ export function leasePrefix(driver: string, poolId: PoolId): string {
   return `ipam/${keyPart(driver)}/${keyPart(poolId)}/`;
 }
 
-/** Returns the store key of a lease. */
 export function leaseKey({ driver, poolId, address }: LeaseName): StoreKey {
   return leasePrefix(driver, poolId) + address;
 }

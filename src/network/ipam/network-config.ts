@@ -162,7 +162,7 @@ function parseAuxAddresses(
   return Object.fromEntries(addresses);
 }
 
-/** Like {@link parseInSubnet}, but allows IPv6 link-local addresses, often all that a router advertises. */
+/** Parses a gateway address. IPv6 link-local is allowed, since many routers advertise nothing else. */
 function parseRouter(text: string, subnet: Prefix, what: string, problems: string[]): IpAddress | undefined {
   const address = readAddress(text);
   const isRouter = address !== undefined && familyOf(address) === 6 && isLinkLocal(address);

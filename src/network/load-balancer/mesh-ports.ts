@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { addressFromBytes, type IpAddress, isIpv4 } from "../../core/index.ts";
 import type { MeshPort, VirtualService } from "./virtual-service.ts";
 
-/** Returns all of a service's routing mesh ports. Those without `on` listen on every address. */
+/** Returns all of a service's routing mesh ports. If `on` is unset, a port uses every host address. */
 export function meshPortsOf({
   ports,
   boundPorts = [],

@@ -14,7 +14,7 @@ const source = { prefix: 6, number: 10 } as const;
  * workloads such as VPNs set their own marks, and the `egress` hook can't use conntrack to identify replies.
  */
 const replyTag = { bits: 0x7765_0000, mask: 0xffff_0000 } as const;
-/** Just before NF_IP_PRI_CONNTRACK_CONFIRM, so the task's routes and rules see its original mark. */
+/** Runs just before NF_IP_PRI_CONNTRACK_CONFIRM, so our mark can't affect the task's own rules. */
 const afterAllRules = 2 ** 31 - 2;
 
 const isHost = ({ prefix }: { readonly prefix: number }) =>
@@ -59,8 +59,8 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
       hook: { ...filter, hook: "postrouting", priority: afterAllRules },
       rules: rules("inet", [mark]),
     },
-    // A client may reuse a source port via two ingress nodes. An empty NAT chain makes the kernel remap the
-    // second one.
+    // Connections via two ingress nodes can share a client port. An empty NAT chain makes the kernel remap
+    // one of them.
     ports: { hook: { type: "nat", hook: "input", priority: priorities.srcnat, policy: "accept" }, rules: [] },
   } as const;
   const egress = {
@@ -71,7 +71,7 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
   return [
     { kind: "nft-table", netns, definition: { ...table, family: "inet", chains } },
     { kind: "nft-table", netns, definition: { ...table, family: "netdev", chains: { egress } } },
-    // With early demux, Linux 6.1 would pick the socket before remapping the port.
+    // Disable early demux, or Linux 6.1 would look up the socket before NAT remaps the client port.
     { kind: "sysctl", netns, key: "net/ipv4/ip_early_demux", value: "0" },
   ];
 }

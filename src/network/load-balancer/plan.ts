@@ -26,7 +26,7 @@ export function planVip(
 ): readonly KernelObject[] {
   const family = familyOf(vip);
   const sameFamily = targets.filter(({ address }) => familyOf(address) === family);
-  // A sandbox counts as one client even if it forwards traffic, so a single slot provides session affinity.
+  // For session affinity, treat the whole sandbox as one client and pin it to a single backend.
   const slots = balance === "client" ? slotsByKey([client], sameFamily) : roundRobinSlots(sameFamily);
   return serviceObjects(
     netns,

@@ -5,8 +5,9 @@ import type { BalancerTarget } from "./virtual-service.ts";
 const maxSlots = 10_080;
 
 /**
- * Supported slot counts. An nftables modulus must be a constant, so each count needs its own chain. Most
- * services are small and get one slot per task. The larger counts are chosen to have many divisors.
+ * Supported sizes for a service's backend table, in slots. An nftables modulus must be a constant, so each
+ * size needs its own chain. Most services are small and get one slot per task. The larger sizes have many
+ * divisors.
  */
 export const slotCounts = [1, 2, 3, 4, 5, 6, 60, 420, 2520, maxSlots] as const;
 
@@ -16,8 +17,8 @@ export function slotCountFor(filled: number): number {
 }
 
 /**
- * Builds a weighted round-robin schedule, repeating full rounds to fill more than half of one of
- * {@link slotCounts}. The result is independent of the order of `targets`.
+ * Builds a weighted round-robin list of backends. The list is repeated as many whole times as fit in the next
+ * size in {@link slotCounts}. The result doesn't depend on the order of `targets`.
  */
 export function roundRobinSlots(targets: readonly BalancerTarget[]): readonly IpAddress[] {
   const unit = targets.reduce((divisor, { weight }) => greatestCommonDivisor(divisor, weight), 0);

@@ -53,8 +53,8 @@ export const byClient = { chain: "by-client", slots: 420 } as const;
  */
 const shiftEvery = 17;
 /**
- * Random retries for large slot counts. Up to half the slots are empty, so at most 1 in 32 connections falls
- * through to the next chain.
+ * How many random slots to try after hitting an empty one. At most half the slots are empty, so at most 1 in
+ * 32 connections falls through to the next chain.
  */
 const randomTries = 4;
 /** All nodes share this seed, so a client reaches the same task through any of them. */
@@ -71,7 +71,7 @@ export const vipTables: Readonly<Record<Family, BalancerTable>> = {
   6: vipTable("ip6", { isHosts: false }),
 };
 
-/** Like {@link vipTables}, for host processes. Forwarded packets are skipped to keep other hosts out. */
+/** DNAT tables that let host processes reach VIPs. Packets from other hosts are not translated. */
 export const exposedTables: Readonly<Record<Family, BalancerTable>> = {
   4: vipTable("ip", { isHosts: true }),
   6: vipTable("ip6", { isHosts: true }),
@@ -83,7 +83,7 @@ export const meshTables: Readonly<Record<Family, BalancerTable>> = {
   6: meshTable("ip6", { isBound: false }),
 };
 
-/** Like {@link meshTables}, for ports bound to one address, which is the first field of each key. */
+/** DNAT tables for routing mesh ports that are published on a specific host address. */
 export const boundTables: Readonly<Record<Family, BalancerTable>> = {
   4: meshTable("ip", { isBound: true }),
   6: meshTable("ip6", { isBound: true }),

@@ -41,7 +41,7 @@ export const VirtualService = recordOf({
 });
 export type VirtualService = z.infer<typeof VirtualService>;
 
-/** An endpoint's service membership. Received via gossip, so it is bounded and drops unknown fields. */
+/** An endpoint's service membership. It arrives over gossip, so unknown fields are dropped. */
 export const Backend = z
   .object({
     /** ID of the {@link VirtualService}. */

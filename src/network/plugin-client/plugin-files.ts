@@ -17,7 +17,6 @@ export const dockerDirs: PluginDirs = {
   specs: ["/etc/docker/plugins", "/usr/lib/docker/plugins"],
 };
 
-/** Where a plugin listens. */
 export type PluginAddress =
   | { readonly socketPath: string }
   | { readonly host: string; readonly port: number; readonly tls?: ConnectionOptions };

@@ -38,7 +38,7 @@ function failureOf(
   const range = port === undefined ? undefined : parsePorts(port);
   const policies = all.map((policy) => filterByPort(range, policy));
   const clients = endsOf(policies, from, containers);
-  // A `*` DNS rule lets a container reach any address, since anyone can point a name at it.
+  // A `*` DNS rule can allow any IP address, since anyone can create a DNS record for one.
   const servers = endsOf(policies, to, containers).map((end) =>
     expect === "deny" && !end.container ? { names: ["*"], ...end } : end,
   );

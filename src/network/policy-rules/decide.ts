@@ -17,7 +17,7 @@ export interface PolicyEnd {
    * bridge. An `except` entry that covers any of them excludes the container.
    */
   readonly networkAddresses?: readonly IpAddress[] | undefined;
-  /** The DNS names that weft's resolver resolved to this address for the client. */
+  /** The DNS names that the client looked up to get this address. */
   readonly names?: readonly string[] | undefined;
 }
 
@@ -37,7 +37,7 @@ export function portOf(protocol: number, number: number): Port | undefined {
 export type DirectionDecision =
   | { readonly ruling: "open" }
   | { readonly ruling: "allowed"; readonly policy: string; readonly rule: number }
-  /** `policies` isolate the container and no rule matches. Empty if its labels are not yet known. */
+  /** No rule matched. `policies` lists those that apply, or is empty if the labels aren't known yet. */
   | { readonly ruling: "denied"; readonly policies: readonly string[] };
 
 /** A connection is allowed unless either side denies it. Reply traffic is allowed implicitly. */
@@ -61,7 +61,6 @@ export function decide(
   return { egress: ruling("egress", client, server), ingress: ruling("ingress", server, client) };
 }
 
-/** Whether a rule applies to a port. */
 export function hasPort({ ports }: PolicyRule, port: Port | undefined): boolean {
   const isIn = ({ protocol, from, to }: PortRange) =>
     protocol === port?.protocol && from <= port.number && port.number <= to;

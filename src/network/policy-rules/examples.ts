@@ -5,14 +5,13 @@ import { type Policy, type PolicyPeer, peersOf } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
 import { matchOf, memoize, patternsOf } from "./rules.ts";
 
-/** A container with its name and its addresses on one network. */
 export interface NamedContainer extends PolicyContainer {
   /** For a task, this is the service name. */
   readonly name: string;
   readonly addresses: readonly IpAddress[];
 }
 
-/** A representative of peers that the policies treat identically. `members` lists their names. */
+/** One peer that represents a group the policies treat identically. `members` lists the group. */
 export type Example = PolicyEnd & { readonly members: readonly string[] };
 
 /** Stands in for an arbitrary public IP, since a DNS name's addresses are unknown until lookup. */

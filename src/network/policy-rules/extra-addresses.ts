@@ -37,9 +37,9 @@ export interface UsableAddresses {
 }
 
 /**
- * Computes which of its extra addresses each container may actually use. Subnet entries never grant addresses
- * inside the container's own network, but single-address entries do if no endpoint holds the address. Each
- * such floating IP is attributed to the first container allowed to use it.
+ * Computes which addresses from its `weft.allowed-addresses` label each container may use. Inside the
+ * network's own subnets, only unassigned addresses that are listed individually (floating IPs) are allowed.
+ * If several containers list the same floating IP, it is attributed to the first.
  */
 export function usableAddresses({ endpoints, subnets }: PolicyInput): ReadonlyMap<Id, UsableAddresses> {
   const found = new Map<Id, UsableAddresses>();

@@ -1,5 +1,5 @@
-// The kernel does a single lookup per port, so a container's rules are compiled into grants with
-// non-overlapping ports.
+// Compiles a container's policy rules into non-overlapping port ranges, each with its allowed peers, so that
+// the kernel can check a port with a set lookup.
 
 import { createHash } from "node:crypto";
 import type { PrefixRange } from "../../core/index.ts";
@@ -26,11 +26,11 @@ export interface Grant {
   readonly group: PeerGroup;
 }
 
-/** The compiled rules for containers that share an {@link Isolation}. */
+/** The compiled rules for containers that are selected by the same policies. */
 export interface Grants {
-  /** Peers from rules with no port list. This group's number also identifies the {@link Isolation}. */
+  /** Peers allowed on every port. This group's number also identifies the whole rule set in nftables. */
   readonly onAllPorts: PeerGroup;
-  /** Single ports are looked up first, so their groups also include the peers of enclosing ranges. */
+  /** Peers allowed on specific ports. A single port also lists the peers of any range containing it. */
   readonly onSomePorts: readonly Grant[];
 }
 
@@ -57,7 +57,6 @@ export function groupOn({ rules }: Isolation, port: Port): PeerGroup {
 /** A port range and the peers that a single rule allows on it. */
 type Opening = PortRange & { readonly peers: readonly PeerMatch[] };
 
-/** Compiles the rules of an {@link Isolation} into grants. */
 export const grantsOf = memoize(({ key, rules }: Isolation): Grants => {
   const peers = rules.filter(({ ports }) => ports === undefined).flatMap((rule) => rule.peers);
   const openings = rules.flatMap((rule) =>
@@ -72,9 +71,9 @@ export const grantsOf = memoize(({ key, rules }: Isolation): Grants => {
       groups.set(keys, group);
       return { ports, group };
     });
-  // Keep the group number stable across rule changes, so that a change does not rewrite every container's
-  // entry. DNS patterns are the exception: learned addresses stay valid as long as the number does, so
-  // changing the patterns must change the number.
+  // The key determines the group number. Keep it stable across rule changes to avoid rewriting every
+  // container's entry. Include the DNS patterns, so that changing them invalidates the addresses learned from
+  // DNS.
   return { onAllPorts: groupOf(peers, `${key} ${patternsOf(peers)}`), onSomePorts };
 });
 

@@ -20,7 +20,7 @@ export type LabelDigests = z.infer<typeof LabelDigests>;
 
 /** The container attributes that policies match on. */
 export interface PolicyContainer {
-  /** Undefined until the engine reports them. Until then the container is isolated and never matches. */
+  /** Undefined until the container engine reports the labels. Until then, all traffic is denied. */
   readonly labels?: LabelDigests | undefined;
   /** Labels inherited from the image. They can isolate the container but never grant access. */
   readonly imageLabels?: LabelDigests | undefined;

@@ -1,7 +1,7 @@
 import type { PeerGroup } from "./grants.ts";
 import { type LabelDigests, selects, split } from "./labels.ts";
 
-/** Low bits of a group number that identify the group. The high bits identify the network. */
+/** How many low bits of a peer group number identify the group. The rest identify the network. */
 const numberBits = 22;
 /** Maximum number of networks with policies per host. */
 export const maxNetworks = 2 ** (32 - numberBits) - 1;

@@ -10,7 +10,7 @@ import type { GuardedPort } from "./source-guard.ts";
 export interface PolicyEndpoint extends PolicyContainer {
   readonly id: Id;
   readonly addresses: readonly IpAddress[];
-  /** Its port on the network's bridge, then any port on Docker's gateway bridge. Empty if remote. */
+  /** The container's ports on this network's bridge and Docker's gateway bridge. Empty if remote. */
   readonly ports: readonly GuardedPort[];
   /** Extra addresses that the operator allows the container to use. */
   readonly extra: readonly Prefix[];

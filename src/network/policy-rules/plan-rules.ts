@@ -1,5 +1,5 @@
-// The part of a policy plan that is derived from the rules. It is reused as containers start and stop, as
-// long as the same combinations of policies are in use.
+// Compiles policy rules into nftables elements. The result is cached, and is reused as containers start and
+// stop unless the combinations of policies in use change.
 
 import { addressFromBigInt, type PrefixRange } from "../../core/index.ts";
 import type { KernelObject } from "../../linux/kernel/index.ts";

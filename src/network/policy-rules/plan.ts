@@ -90,8 +90,8 @@ function memberElements(
 }
 
 /**
- * Returns the elements that exclude a container from groups whose CIDR covers its `address` on Docker's
- * gateway bridge, but whose `except` list covers its address on this network.
+ * Stops a container from evading an `except` entry by using its address on Docker's gateway bridge. Returns
+ * the elements that exclude that `address` from the affected peer groups.
  */
 function exceptedElements(
   groups: RulesPlan["groups"],
@@ -107,7 +107,7 @@ function exceptedElements(
 function guardElements({ ports }: PolicyEndpoint, extra: readonly PrefixRange[]): readonly KernelObject[] {
   return ports.flatMap((port, nth) => [
     ...guardPort(port, nth === 0 ? extra : []),
-    // Leave out containers that act as routers, since they send ICMP errors about other hosts' connections.
+    // Exempt router containers from the ICMP check, since they send errors about others' connections.
     ...(extra.length > 0 ? [] : port.addresses).map((address) =>
       element(`same${familyOf(address)}`, [address, address]),
     ),

@@ -84,7 +84,7 @@ function isOutside(part: string, block: string): boolean {
   return areValid && !containsPrefix(parseBlock(block), parseBlock(part));
 }
 
-/** DNS names cannot be clients, because their addresses are learned from a container's own lookups. */
+/** A traffic source. It can't be a DNS name, because names are matched only on outbound lookups. */
 const Client = PolicyPeer.superRefine(({ dns }, context) => {
   if (dns !== undefined)
     context.addIssue({

@@ -1,5 +1,3 @@
-// Port and address ranges used in policy rules.
-
 import {
   addressFromBigInt,
   addressToBigInt,
@@ -72,7 +70,6 @@ export function merged(ranges: readonly PrefixRange[]): readonly PrefixRange[] {
   return result;
 }
 
-/** An IP address in numeric form. */
 export interface Point {
   readonly family: Family;
   readonly value: bigint;
@@ -83,7 +80,6 @@ export function pointOf(address: IpAddress): Point {
   return { family: familyOf(address), value: addressToBigInt(address) };
 }
 
-/** Whether any of the ranges contains the address. */
 export function isWithin(ranges: readonly PrefixRange[], { family, value }: Point): boolean {
   return ranges.some((range) => range.family === family && range.first <= value && value <= range.last);
 }

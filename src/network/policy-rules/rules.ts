@@ -12,7 +12,7 @@ export type Direction = (typeof directions)[number];
 /** A rule's peer in compiled form. Peers with the same `key` match the same traffic. */
 export type PeerMatch = { readonly key: string } & (
   | { readonly kind: "containers"; readonly selector: LabelDigests }
-  /** `holes` have already been subtracted from `ranges`. */
+  /** `holes` holds the `except` entries, which have already been subtracted from `ranges`. */
   | {
       readonly kind: "addresses";
       readonly ranges: readonly PrefixRange[];
@@ -21,7 +21,6 @@ export type PeerMatch = { readonly key: string } & (
   | { readonly kind: "name"; readonly pattern: string }
 );
 
-/** A compiled policy rule. */
 export interface PolicyRule {
   readonly policy: string;
   /** The rule's 1-based position in the policy. */

@@ -27,8 +27,8 @@ const sets = {
   /** Bridge ports of containers on networks with policies. */
   ports: { key: ["ifname"] },
   /**
-   * Ports without ingress isolation. Only these receive broadcast and multicast traffic, which has no single
-   * destination to evaluate.
+   * Bridge ports of containers with no ingress policy. Only these receive broadcast and multicast traffic,
+   * which has no single destination to evaluate.
    */
   open: { key: ["ifname"] },
   /** The broadcast addresses of the networks' subnets. */
@@ -190,7 +190,10 @@ export interface GuardedPort {
   readonly addresses: readonly IpAddress[];
 }
 
-/** Returns the set elements that restrict a port to its addresses. `extra` must not overlap. */
+/**
+ * Returns the set elements that restrict a container to its own addresses and the `extra` ranges, which must
+ * not overlap each other.
+ */
 export function guardPort(
   { link, mac, addresses }: GuardedPort,
   extra: readonly PrefixRange[],

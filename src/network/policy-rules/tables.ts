@@ -46,7 +46,7 @@ const dynamicSet = { dynamic: true, size: 262_144, timeoutMs: denialSeconds * 10
 /** Defines one family's sets. A `classid` identifies a rule set or a peer group (see grants.ts). */
 function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
   return {
-    /** Maps each container isolated in this direction, on any host, to its rule set. */
+    /** Maps the IP of each container with an egress or ingress policy, on any host, to its rule set. */
     egress: { key: [address], data: ["classid"] },
     ingress: { key: [address], data: ["classid"] },
     /** Peer group members: single addresses, address ranges, and per-client addresses learned from DNS. */
@@ -55,7 +55,7 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     learnt: { key: ["classid", address, address], ...dynamicSet, timeoutMs: learnedSeconds * 1000 },
     /** Addresses on Docker's gateway bridge that are excluded from a group's ranges. */
     excepted: { key: ["classid", address] },
-    /** The peer group allowed on an isolated container's published port, for one host address or all. */
+    /** Maps a published port to the peer group allowed on it. `any` covers wildcard host addresses. */
     proxied: { key: [address, "inet_proto", "inet_service"], data: ["classid"] },
     any: { key: ["inet_proto", "inet_service"], data: ["classid"] },
     /** Each local container address paired with itself, since nftables cannot compare two fields directly. */
@@ -69,7 +69,7 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     subnets: { key: [address], interval: true },
     /** Recently denied connections (client, server, protocol, port), each with a counter. */
     refused: { key: [address, address, "inet_proto", "inet_service"], ...dynamicSet },
-    /** Per-source state for {@link denialLimit}, and the number of packets that exceeded it. */
+    /** `quota` rate-limits denial records per source. `lost` counts the packets over that limit. */
     quota: { key: [address], ...dynamicSet },
     lost: { key: [address], ...dynamicSet },
     /** Like `quota` and `lost`, but shared by all external clients of a server. */
@@ -92,7 +92,7 @@ const sets = {
   /** Maps a rule set and port to the peer group allowed on that port. */
   ports: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"] },
   ranges: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"], interval: true },
-  /** See zones.ts. */
+  /** Overlay bridges and this node's MAC address, used to assign conntrack zones (see zones.ts). */
   overlays: { key: ["ifname"] },
   macs: { key: ["ether_addr"] },
   ...numbered(4, setsOf("ipv4_addr")),
@@ -171,7 +171,6 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
 const synFlag = 0x02;
 const serverPorts = { from: 0, to: 32_767 } as const;
 
-/** The chains for one address family. */
 function familyChains(family: Family): Chains {
   const { client, server, source, destination } = endsIn(family);
   const of = (name: string) => `${name}${family}`;
@@ -219,7 +218,7 @@ function familyChains(family: Family): Chains {
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
       ...recordFor(client, "quota", "lost"),
     ],
-    // An external host can spoof any number of addresses, so a server's external clients share one limit.
+    // External source addresses can be spoofed, so rate-limit these denial records per server instead.
     [of("refuse-outsider")]: recordFor(server, "outerQuota", "outerLost"),
   };
 }

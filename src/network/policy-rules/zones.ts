@@ -27,8 +27,8 @@ const betweenContainers = (address: nftables.Term, nodes: string) => [
 
 /** Rules that assign the conntrack zone. This overrides any later `notrack` in weft's other tables. */
 export const zoneRules: readonly (readonly nftables.Clause[])[] = [
-  // A container with extra addresses uses source IPs that the host does not expect on this bridge. Track them
-  // only toward its own network, or it could inject packets into other networks' connections.
+  // Containers with `weft.allowed-addresses` use source IPs that fail the reverse path check. Track those
+  // packets only within their network, so that they can't match other networks' connections.
   [match(concat(meta("iifname"), payload("ip daddr")), "in", set("routers4")), setZone(0), accept],
   [match(concat(meta("iifname"), payload("ip6 daddr")), "in", set("routers6")), setZone(0), accept],
   [match(meta("iifname"), "!=", set("overlays")), accept],

@@ -65,7 +65,7 @@ export interface DatagramOrigin {
 
 /** A reusable recvmsg(2)/sendmsg(2) buffer for one datagram and its remote and local addresses. */
 export class Datagram {
-  /** The payload buffer. The length in use is passed to and returned from the methods. */
+  /** The payload buffer. Only the number of bytes returned by `receive` is valid. */
   readonly payload: Buffer;
   readonly #memory: Buffer;
   readonly #name: Buffer;

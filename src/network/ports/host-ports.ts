@@ -37,7 +37,7 @@ export interface HostPortsInit {
 export interface PortSocket {
   /** A listening TCP or bound UDP socket, open until the port is released. Undefined if none is needed. */
   readonly fd: number | undefined;
-  /** The socket's first reserved port, formatted by {@link formatHostPort}. */
+  /** The socket's host port, such as `0.0.0.0:80/tcp`. For a dual-stack socket, the IPv4 one. */
   readonly name: string;
 }
 
@@ -87,12 +87,10 @@ export class HostPorts {
     return this.#last;
   }
 
-  /** All reserved ports. */
   get bindings(): readonly PortBinding[] {
     return [...this.#table.values()].map(({ binding }) => binding);
   }
 
-  /** Number of reserved ports. */
   get size(): number {
     return this.#table.size;
   }
@@ -267,7 +265,7 @@ export class HostPorts {
     return bindings;
   }
 
-  /** Reserves the first free port in `ports`. Attempts are not capped, as a busy host may use many. */
+  /** Reserves the first free port in `ports`. Tries them all, since a busy host may have few left. */
   #allocateFirst(
     claimant: Claimant,
     request: PortRequest,

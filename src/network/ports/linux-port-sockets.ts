@@ -9,7 +9,7 @@ const backlog = 4096;
 
 const unspecified6 = "::" as IpAddress; // a valid literal
 
-/** Batch size at which to pre-grow the fd table. It starts at 64 entries, and each resize stalls. */
+/** Grow the fd table up front for batches of this size or more, because each resize is slow. */
 const manyPorts = 64;
 
 /** Reserves host ports by binding sockets in a network namespace. TCP sockets also listen. */

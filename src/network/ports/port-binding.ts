@@ -1,10 +1,8 @@
 import { familyOf, type IpAddress, isIpv6, WeftError } from "../../core/index.ts";
 import type { PortBinding } from "./port-records.ts";
 
-/** The highest port number. The lowest is 1. */
 export const maxPort = 65_535;
 
-/** Whether `address` is 0.0.0.0 or ::, the unspecified address of its family. */
 export function isUnspecified(address: IpAddress): boolean {
   return address === "0.0.0.0" || address === "::";
 }

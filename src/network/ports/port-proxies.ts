@@ -20,7 +20,6 @@ export interface PortProxy {
   readonly keepsConnections?: true;
 }
 
-/** Proxy gauges and counters. */
 export interface ProxyStats {
   /** Number of ports currently served. */
   readonly ports: number;

@@ -16,7 +16,6 @@ export class PortTable<T> {
   readonly #entries = new Map<PortKey, Entry<T>[]>();
   #size = 0;
 
-  /** Number of reserved host ports. */
   get size(): number {
     return this.#size;
   }

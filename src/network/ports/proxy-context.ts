@@ -2,7 +2,6 @@ import type { DescriptorLedger } from "./descriptor-ledger.ts";
 import type { Poller } from "./poller.ts";
 import type { ProxyCounters } from "./port-proxies.ts";
 
-/** Proxy limits and timeouts. */
 export interface ProxyLimits {
   /** Limit on TCP connections across all ports. Beyond it, new clients wait in the listen backlog. */
   readonly maxConnections: number;
@@ -40,7 +39,7 @@ export function proxyLimits(maxDescriptors: number): ProxyLimits {
   };
 }
 
-/** Dependencies shared by all proxies in an engine. */
+/** Dependencies shared by all proxies on the worker thread. */
 export interface ProxyContext {
   readonly poller: Poller;
   readonly descriptors: DescriptorLedger;

@@ -9,7 +9,6 @@ export type ProxyRequest =
   | { readonly kind: "stats" }
   | { readonly kind: "close" };
 
-/** A message to the proxy worker. See `WorkerThread`. */
 export type ToProxyWorker = WorkerCall<ProxyRequest>;
 
 /** The `workerData` passed to the proxy thread. */

@@ -25,7 +25,7 @@ export class RestartingProxies implements PortProxies {
     this.#start = start;
   }
 
-  /** If the service crashes before responding, retries once with its replacement. */
+  /** Starts the proxies. Retries once if the proxy service crashes before responding. */
   async serve(proxies: readonly PortProxy[]): Promise<void> {
     const { service, response } = await this.#send(proxies);
     try {
@@ -94,7 +94,7 @@ export class RestartingProxies implements PortProxies {
     });
   }
 
-  /** Rolls back the entry for a proxy that the service rejected, unless it has changed again since. */
+  /** Restores the `previous` config after a proxy fails to start, unless a later call replaced it. */
   #restoreEntry(rejected: PortProxy, previous: PortProxy | undefined): void {
     if (this.#served.get(rejected.id) !== rejected) return;
     if (previous === undefined) this.#served.delete(rejected.id);

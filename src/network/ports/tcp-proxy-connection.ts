@@ -69,7 +69,7 @@ export class TcpProxyConnection {
     }
   }
 
-  /** Whether the connection to the target is still in progress. */
+  /** Whether the connection to the target is still being established. */
   get connecting(): boolean {
     return this.#connecting && !this.#closed;
   }

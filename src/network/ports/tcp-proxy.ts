@@ -14,7 +14,7 @@ import { prepareTcp } from "./tcp-socket.ts";
 /** Maximum connections to accept before yielding to other sockets. */
 const maxAccepts = 64;
 
-/** State shared by all TCP ports in an engine. */
+/** State shared by all TCP proxies. */
 export interface TcpProxyShared {
   readonly context: ProxyContext;
   readonly connections: Set<TcpProxyConnection>;
@@ -63,7 +63,7 @@ export class TcpProxy {
   }
 
   #accept(): void {
-    // Deferred until the first connection, because most ports never receive one through the proxy.
+    // Set socket options lazily, because most ports never receive a connection through the proxy.
     if (!this.#prepared) prepareTcp(this.#fd);
     for (let accepted = 0; accepted < maxAccepts; accepted++) {
       if (!this.#canAccept()) {

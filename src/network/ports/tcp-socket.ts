@@ -36,7 +36,7 @@ export class TcpSocket {
     this.#onReady = onReady;
   }
 
-  /** Sets the epoll events to wait for. 0 reports only errors, and leaves a parked socket parked. */
+  /** Sets the epoll events to wait for. With 0, an unregistered socket stays unregistered. */
   waitFor(events: number): void {
     if (this.#parked) {
       if (events !== 0) this.watch(events);
@@ -44,7 +44,6 @@ export class TcpSocket {
     this.#waitsFor = events;
   }
 
-  /** Registers the socket with the poller for `events`. */
   watch(events: number): void {
     this.#poller.add(this.fd, events, this.#onReady);
     this.#waitsFor = events;

@@ -7,7 +7,7 @@ import type { ProxyContext } from "./proxy-context.ts";
 /** Maximum datagrams to forward before yielding to other sockets. */
 const maxDatagrams = 32;
 
-/** Minimum interval between LRU updates for a session, so its position can be stale by this much. */
+/** A session's position in the LRU list is updated at most this often. */
 const reorderMs = 1000;
 
 /** One client of a UDP port, with a dedicated socket to the target. */
@@ -23,7 +23,7 @@ export interface UdpSession {
   answered: boolean;
 }
 
-/** State shared by all UDP ports in an engine. */
+/** State shared by all UDP proxies. */
 export interface UdpProxyShared {
   readonly context: ProxyContext;
   /** All sessions, least recently used first. See {@link UdpSession.orderedAt}. */

@@ -25,7 +25,7 @@ function endFilter(wanted: string | undefined): (end: FlowEnd) => boolean {
     const block = parsed(wanted, parseBlock);
     return ({ Address }) => Address !== "" && contains(block, parseAddress(Address));
   }
-  // A prefix such as `web.2` matches every task in that slot.
+  // Also match task name prefixes, so that `web.2` finds every task of replica 2.
   return ({ Kind, Name, Service }) =>
     Service === wanted ||
     (Service !== undefined && Name.startsWith(`${wanted}.`)) ||

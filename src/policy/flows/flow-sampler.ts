@@ -34,7 +34,10 @@ export class FlowSampler {
   #now = new Map<string, number>();
   #wasPartial = false;
 
-  /** Unless `isAlone` is set, cross-node connections are reported only by the server's node. */
+  /**
+   * Set `isAlone` if no other node is sampling. Otherwise, to avoid duplicates, only the server's node
+   * reports a cross-node connection.
+   */
   constructor(deps: SamplerDeps, { isAlone }: { readonly isAlone: boolean }) {
     this.#deps = deps;
     this.#isAlone = isAlone;
@@ -80,7 +83,7 @@ export class FlowSampler {
     ];
   }
 
-  /** Returns the open, currently allowed connections that `proposed` would deny. Throws KernelError. */
+  /** Returns the open connections that the `proposed` policies would newly deny. Throws KernelError. */
   async deniedBy(proposed: ScopedPolicies): Promise<readonly Flow[]> {
     const { policies } = this.#deps.controller;
     const { connections } = await policies.connections(Number.POSITIVE_INFINITY); // a sample could miss one

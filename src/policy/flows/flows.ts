@@ -8,7 +8,6 @@ import type { Controller } from "../../network/cnm/index.ts";
 import { flowFilter } from "./flow-filter.ts";
 import { FlowSampler, type SamplerDeps } from "./flow-sampler.ts";
 
-/** Daemon dependencies of the policy and flow operations. */
 export interface PolicyDeps {
   readonly controller: Controller;
   readonly node: ClusterNode;
@@ -19,7 +18,10 @@ const FilterValue = z.string().max(300).optional();
 const FlowsBody = z.object({
   follow: z.boolean(),
   isAlone: z.boolean(),
-  /** The requesting node. Its own stream sends `complete` after each sample, which acts as a timer tick. */
+  /**
+   * ID of the requesting node. That node alone sends `complete` after every sample, which triggers a check
+   * for nodes that have gone down.
+   */
   reader: z.string(),
   denied: z.boolean(),
   network: FilterValue,
@@ -125,7 +127,7 @@ async function* readFlows(
     signal,
   } as const;
   for await (const { node: id, items, failure } of questions.ask(flowsRpc, body, options)) {
-    const Node = questions.hostnameOf(id); // don't trust a node's own name or its filtering
+    const Node = questions.hostnameOf(id); // don't trust the remote node's hostname or filter
     for (const item of items)
       if (item.Type === "complete" && complete.has(id))
         yield* id === questions.own ? newlyDown() : [missing(Node, "the daemon restarted")];

@@ -5,8 +5,8 @@ import type { Backend } from "../../network/load-balancer/index.ts";
 import { backendKey, backendTable, type TaskCounts, virtualIdOf } from "../model/records.ts";
 
 /**
- * Validates a remote node's backend claims against the managers' records. An endpoint that falsely claims to
- * be a service backend is kept as a plain endpoint.
+ * Checks the service backends that a remote node advertises against the tasks assigned to it. An endpoint
+ * with no matching task is kept, but not as a backend.
  */
 export function checkBackends(claims: EndpointClaims): readonly RemoteRecord[] {
   const { endpoints, reject } = claims;
@@ -25,9 +25,9 @@ export function checkBackends(claims: EndpointClaims): readonly RemoteRecord[] {
 }
 
 /**
- * Sorts endpoints by how recently they served traffic. Gossip lags behind the records, so even an honest node
- * briefly advertises more backends than it has tasks. The stale ones must be the ones rejected, because a
- * rejected backend loses its open connections.
+ * Sorts endpoints by how recently they served traffic, most recent first. Gossip lags, so a healthy node can
+ * briefly advertise more backends than it has tasks. This order rejects the stale ones, which matters because
+ * a rejected backend loses its open connections.
  */
 function latestFirst({ endpoints, previous }: EndpointClaims): readonly RemoteRecord[] {
   const previousWeights = new Map(previous.map(({ id, backend }) => [id, backend?.weight]));
@@ -40,7 +40,7 @@ function latestFirst({ endpoints, previous }: EndpointClaims): readonly RemoteRe
   return endpoints.toSorted((one, other) => age(one) - age(other));
 }
 
-/** Limits the backends that a node advertises to its recorded task counts. */
+/** Stops a node from advertising more backends than it has tasks. */
 class BackendCount {
   readonly #claims: EndpointClaims;
   readonly #counted = new Map<Id, TaskCounts>();
@@ -49,7 +49,7 @@ class BackendCount {
     this.#claims = claims;
   }
 
-  /** Counts a backend and returns its weight, or undefined if it exceeds the node's allowance. */
+  /** Counts a backend and returns its weight, or undefined if the node has advertised too many. */
   weightOf({ service, weight }: Backend): number | undefined {
     const { records, node, network } = this.#claims;
     const tasks = records.get(backendTable, backendKey(network, service, node.id));
@@ -60,9 +60,8 @@ class BackendCount {
       this.#counted.set(service, { serving: serving + 1, stopping });
       return weightOf(node);
     }
-    // Extra backends get weight 0: they keep their connections but receive no new ones while others are
-    // serving. Allow one per task, since the records can lag. Any more would add rules to every sandbox when
-    // no backend is ready.
+    // Accept surplus backends with weight 0, which keeps their connections open while the task counts catch
+    // up. Allow only one per task, because they add rules to every sandbox when no backend is ready.
     this.#counted.set(service, { serving, stopping: stopping + 1 });
     return stopping < tasks.serving + tasks.stopping ? 0 : undefined;
   }

@@ -55,8 +55,8 @@ class EngineExec implements ExecProcess {
     const { connection, hasTerminal } = deps;
     this.#deps = deps;
     this.input = new Writable({
-      // The process may exit before its input ends. Bypass write(), whose failure would make Node discard the
-      // remaining output.
+      // The process may exit before reading all input. Bypass write(), because a write error would make Node
+      // discard the remaining output.
       write: (chunk, encoding, done) => connection._write(chunk, encoding, done),
       final: (done) => {
         if (!hasTerminal) connection.end(); // closing a TTY's input would also close its output

@@ -200,7 +200,7 @@ export class EngineExecutor implements Executor {
     );
   }
 
-  /** Whether any engine container is a service backend. They keep running even if the engine API is down. */
+  /** Whether any Docker or Podman container is a service backend. Works while the engine API is down. */
   #hasBackends(): boolean {
     return this.#controller
       .sandboxes()

@@ -7,7 +7,7 @@ import type { OutputChunk } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
-/** Builds the POST /containers/create body. Sets only the first network, a limit up to Docker 24. */
+/** Builds the POST /containers/create body. Docker 24 and earlier accept only one network here. */
 export function containerConfig({ container, ports }: FilledTask) {
   const {
     Command,

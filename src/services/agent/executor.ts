@@ -31,7 +31,6 @@ export interface Executor {
   prepareVolume(volume: VolumeCreate): Promise<void>;
 }
 
-/** A named volume managed by an executor. */
 export interface StoredVolume extends VolumeCreate {
   readonly Engine: NodeVolume["Engine"];
   readonly Driver: string;
@@ -59,7 +58,6 @@ export interface TaskContainer extends CheckTarget {
   remove(): Promise<void>;
 }
 
-/** A line of a container's output. */
 export type OutputLine = Omit<LogLine, "Task">;
 
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
@@ -68,7 +66,7 @@ export interface Executors {
   readonly engine: Executor & { readonly isAdded: boolean };
 }
 
-/** Picks a task's executor. Image-based tasks use the engine, unless they started before it was added. */
+/** Picks Docker or Podman for tasks with an image, unless the built-in runtime already runs them. */
 export function executorFor({ runtime, engine }: Executors, { id, container }: FilledTask): Executor {
   return container.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }

@@ -7,7 +7,7 @@ type Records = Pick<NodeRecords, "all" | "get" | "own" | "member" | "isClone">;
 /** Cached because every task runner rereads its task whenever the node's records change. */
 const filled = new WeakMap<TaskRecord, FilledTask>();
 
-/** Looks up a task assigned to this node. A cloned node has no tasks. */
+/** Looks up a task assigned to this node. Finds none if this host is a clone of another node. */
 export function localTask(records: Records, id: string): FilledTask | undefined {
   const task = records.isClone
     ? undefined

@@ -59,7 +59,7 @@ export class RuntimeExecutor implements Executor {
     return this.#containers().find(({ config }) => config.Labels[taskLabel] === task);
   }
 
-  /** Excludes the sandboxes of engine-run tasks, which have the task label but no command. */
+  /** Lists the built-in runtime's containers. Docker and Podman tasks have records but no `Command`. */
   #containers(): readonly ContainerRecord[] {
     return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }

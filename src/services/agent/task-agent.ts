@@ -48,7 +48,7 @@ export interface TaskAgentInit {
 const backoff = { delayMs: 500, maxDelayMs: 1500 };
 /** Consecutive errors (e.g. a dead engine) before a task is marked failed. Cleanup keeps retrying. */
 const maxFailures = 20;
-/** Tasks are long-running, so an attempt that lasts this long counts as a success. */
+/** A task's error count resets once its runner has gone this long without an error. */
 const recoveredMs = 20_000;
 /** Host shutdown timeouts: for stateful tasks to stop, then for a manager to receive their status. */
 const shutdownMs = { stop: 60_000, report: 3000 } as const;
@@ -105,9 +105,8 @@ export class TaskAgent {
   }
 
   /**
-   * Stops the tasks that write persistent data and reports their status. Call this before announcing a host
-   * shutdown. After that, the node cannot confirm that they stopped, so their replacements would have to wait
-   * for it to return.
+   * Stops the tasks that write persistent data and reports that they stopped. Call this before announcing a
+   * host shutdown, or their replacements can't start until this node is back.
    */
   async stopWriters(): Promise<void> {
     const { node, clock } = this.#init;
@@ -181,7 +180,7 @@ export class TaskAgent {
     void job.retry(backoff, attempt).then(() => this.#tasks.delete(Task));
   }
 
-  /** Reports a task's status if it is new to the managers. Reports made during an RPC are batched. */
+  /** Sends a task's status unless the managers already have it. Pending reports are batched. */
   #report(report: TaskReport): void {
     const known = localTask(this.#init.node.records, report.Task);
     if (known === undefined) return;

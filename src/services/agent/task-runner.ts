@@ -36,7 +36,6 @@ import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
 
 type Status = Omit<TaskReport, "Task">;
 
-/** Dependencies for running one task. */
 export interface TaskContext {
   readonly node: Pick<ClusterNode, "records" | "managers"> & {
     readonly networks: Pick<ClusterNode["networks"], "catchUp">;
@@ -66,7 +65,7 @@ const drainMs = 2000;
 /** Polling interval and timeout for a starting task's networks and ports to become ready. */
 const startPollMs = 100;
 const readyTimeoutMs = 30_000;
-/** How often to recheck a task's listening ports, depending on whether any is missing. */
+/** How often to check a task's ports: frequently while one has no listener, otherwise rarely. */
 const listenerPollMs = { missing: 2000, present: 60_000 } as const;
 
 /**
@@ -136,7 +135,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
   return Promise.race([exited, broken]);
 }
 
-/** Does all slow or fallible setup first, waits for any predecessor to stop, then starts the container. */
+/** Pulls the image, prepares mounts, waits for any task being replaced to stop, and starts the container. */
 async function prepareAndStart(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<void> {
   const { node, executor, starts, report } = context;
   if (task.status.state !== "ready") report({ State: "preparing", Message: "" });
@@ -215,8 +214,9 @@ async function whileHealthy(
 }
 
 /**
- * Waits until the task listens on its published ports. After a timeout it counts as running anyway, unless it
- * is replacing a task that does listen. In that case it receives no traffic and the update fails.
+ * Waits until the task listens on its published ports. Gives up after a timeout, unless the task being
+ * replaced listened on those ports. In that case the new task is reported unreachable, which fails the
+ * update.
  */
 async function untilListening(
   context: TaskContext,
@@ -265,7 +265,7 @@ async function joinPeers(task: FilledTask, container: TaskContainer): Promise<vo
   }
 }
 
-/** Registers a container as a service backend and tracks the node's weight. Rejects on abort. */
+/** Registers a container as a service backend and keeps its weight up to date. Rejects on abort. */
 async function serveTraffic(
   context: TaskContext,
   task: FilledTask,

@@ -41,7 +41,7 @@ export async function prepareMounts(
     if (isFile || !mayPersistWrites(mount)) return "disposable";
     if (mount.Type === "bind") return "directory";
     const volume = existing.get(mount.Source);
-    // A volume keeps the labels that it was created with, so a service's own labels take precedence.
+    // Prefer the labels in the service spec, because an existing volume's labels can't be updated.
     return volume === undefined
       ? volumeKind(mount.Volume)
       : kindOfVolume({ ...volume, Labels: mount.Volume?.Labels ?? volume.Labels });

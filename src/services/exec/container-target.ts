@@ -19,7 +19,7 @@ export interface ContainerParts {
   readonly clock: Clock;
 }
 
-/** Wraps a container as a channel target. Throws CONTAINER_NOT_RUNNING if it has no network namespace. */
+/** Returns a container's exec, attach and port-forward handlers. Throws CONTAINER_NOT_RUNNING. */
 export function containerTarget(deps: ContainerParts, { id, name }: ContainerRecord): ChannelTarget {
   netnsOf(deps, id);
   return {

@@ -10,10 +10,10 @@ import { type TaskTargetDeps, taskTarget } from "./task-target.ts";
 
 export type HostChannelsInit = ContainerParts & TaskTargetDeps & { readonly node: ClusterNode };
 
-/** RPC that opens a channel to a task on another node. The session is not recorded in the store. */
+/** RPC that opens an exec or port-forward stream to a task on another node. It bypasses the store. */
 const channelRpc = streamQuestion("channel", z.object({ task: z.string() }));
 
-/** Opens channels for local clients, and serves those requested by managers. */
+/** Serves exec, attach and port-forward connections from local clients and from managers. */
 export class HostChannels implements ChannelOperations {
   readonly #init: HostChannelsInit;
   readonly #served = new Set<Duplex>();
@@ -51,7 +51,7 @@ export class HostChannels implements ChannelOperations {
     return { peer, take };
   }
 
-  /** Closes all channels to local containers, which terminates their exec processes. */
+  /** Closes all connections to local containers, which terminates their exec processes. */
   close(): void {
     this.#isClosed = true;
     for (const connection of this.#served) connection.destroy();

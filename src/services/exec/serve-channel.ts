@@ -26,7 +26,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 
-/** The container that a channel operates on. */
+/** The exec, attach and port-forward operations on one container. */
 export interface ChannelTarget {
   /** Runs an additional process, with a TTY if `terminal` is given. */
   exec(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
@@ -44,9 +44,9 @@ const pingIntervalMs = 15_000;
 /** Total size limit for a process's control messages. Linux limits arguments to 2 MiB by default. */
 const maxControlBytes = 4 * 1024 * 1024;
 
-/** Serves a channel's requests until its connection closes; see docs/internals/channels.md. */
+/** Serves exec, attach and port-forward requests over HTTP/2. See docs/internals/channels.md. */
 export function serveChannel(connection: Duplex, target: ChannelTarget, clock: Clock): void {
-  // Loaded lazily, because most daemons never serve a channel.
+  // Load node:http2 lazily, because most daemons never need it.
   const session = process.getBuiltinModule("node:http2").performServerHandshake(connection, channelOptions);
   const closed = new AbortController();
   const streams: ProcessStreams = new Map();

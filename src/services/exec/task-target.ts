@@ -10,13 +10,13 @@ export interface TaskTargetDeps {
   readonly executors: Executors;
 }
 
-/** Wraps a local task as a channel target. Any call may throw TASK_NOT_RUNNING or an executor error. */
+/** Returns a local task's exec and port-forward handlers. Throws TASK_NOT_RUNNING or executor errors. */
 export async function taskTarget({ node, executors }: TaskTargetDeps, id: string): Promise<ChannelTarget> {
   const task = localTask(node.records, id);
   const container = task && (await executorFor(executors, task).find(id));
   const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
   if (task === undefined || container?.pid === undefined) throw notRunning();
-  // Guard against PID reuse, since a channel can outlive its task.
+  // Guard against PID reuse, since the client's connection can outlive the task.
   let identity: ReturnType<typeof identityOf>;
   try {
     identity = identityOf(container.pid);

@@ -1,16 +1,16 @@
 import { type ManagerDeps, nodeTable, statusTables } from "../../cluster/index.ts";
 import { closedPortTable, serviceTable, taskTable, virtualTable } from "../model/records.ts";
 
-/** The pause between iterations is `pauseFactor` times the last one's duration, or at least this. */
+/** The minimum pause between updates. Slow updates pause for `pauseFactor` times their duration. */
 const minPauseMs = 20;
 const pauseFactor = 10;
-/** Yield this often even when idle, in case a monitor period ended or this host was demoted. */
+/** Yield at least this often, so callers notice an expired update monitor period or a demotion. */
 const idleMs = 500;
 const maxPauseMs = 5000;
 
 /**
  * Yields immediately and then whenever services, tasks or nodes change, until `signal` aborts. Changes are
- * coalesced and throttled, so a waiting command uses little of a busy manager's time.
+ * coalesced and throttled to limit the load that waiting clients put on the manager.
  */
 export async function* followChanges(
   { store, clock }: ManagerDeps,

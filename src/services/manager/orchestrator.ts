@@ -34,7 +34,7 @@ export class Orchestrator {
     this.#workQueue.close();
   }
 
-  /** Drains the work queue. Returns when the next pass is due, in Unix ms. Propagates store errors. */
+  /** Drains the work queue and returns the time of the next pass, in Unix ms. Propagates store errors. */
   reconcile(): Promise<number> {
     return this.#lock.run("decisions", async () => {
       let sinceYield = 0;

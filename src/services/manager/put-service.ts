@@ -29,10 +29,9 @@ import { assignServiceAddresses, checkVips, releaseStaticIps } from "./service-a
 import { withSecretVersions } from "./service-secrets.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
-/** Dependencies for creating or updating a service. */
 export interface ServiceDeps extends SecretDeps {
   readonly clock: Clock;
-  /** Must be consistent with the transaction. */
+  /** An in-memory index of all tasks. It must reflect the same state as the transaction. */
   readonly index: TaskIndex;
   /** Container specs of tasks this transaction may add. The index only sees them after commit. */
   readonly unindexedContainers?: readonly TaskContainer[];
@@ -42,8 +41,8 @@ export interface ServiceDeps extends SecretDeps {
 }
 
 /**
- * The default network for services that specify none, created on first use unless the user already has. Its
- * services did not opt in to sharing a network, so they can only reach each other's published ports.
+ * The default network for services that don't specify one, created on first use. Unrelated services share it,
+ * so they can reach each other only through published ports.
  */
 const ingress: ClusterNetworkRequest = {
   name: "ingress",
@@ -203,7 +202,7 @@ function networksOf(
         "NETWORK_NOT_FOUND",
         `network ${Network} not found. Services require a cluster-wide network, created with weft network create -d overlay or --scope swarm`,
       );
-    // IPv6 was not requested, so skip it if the MTU is too low, as it can be over a VPN.
+    // The user didn't ask for IPv6, so leave it off if the MTU is too low, as it can be over a VPN.
     const network =
       found ??
       deps.createNetwork(transaction, {
@@ -234,7 +233,7 @@ function networksOf(
   return networks;
 }
 
-/** Writes a service's per-network records for nodes. VIPs are stable while the network is in use. */
+/** Writes a service's DNS and load-balancing record for each network, keeping existing VIPs. */
 function putVirtuals(
   transaction: Transaction,
   { id, spec }: ServiceRecord,

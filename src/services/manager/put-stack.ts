@@ -31,8 +31,8 @@ export interface StackRequest {
 
 /**
  * Creates or updates a stack's resources. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS,
- * POLICY_REJECTED, or any error from createNetwork(), putSecret() or {@link putService}, in which case nothing
- * is written.
+ * POLICY_REJECTED, or any error from createNetwork(), putSecret() or {@link putService}, in which case
+ * nothing is written.
  */
 export function putStack(
   transaction: Transaction,
@@ -75,7 +75,7 @@ export function putStack(
       stack.services.find(({ Name }) => Name === service.spec.Name),
       deps.chosenAddresses,
     );
-  // Ports can move too, so remove their current owners from the store until they are processed.
+  // A published port may move between services. Temporarily delete its current owner to avoid a conflict.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
   for (const { id } of holders) serviceTable.delete(transaction, id);
   const services = stack.services.map((spec) =>

@@ -25,7 +25,7 @@ export const reportTasks = nodeRoute({
   },
 });
 
-/** Serves a task's secret or config. Uses a transaction so that a just-committed drain is seen. */
+/** Serves a task's secret or config. Reads in a transaction so that a just-drained node is denied. */
 export const fetchSecret = nodeRoute({
   method: "POST",
   path: "/v1/task-secrets",
@@ -45,10 +45,7 @@ export const fetchLogin = nodeRoute({
     manager.store.transact((transaction) => ({ AuthConfig: loginOfTask(transaction, node, Task) })),
 });
 
-/**
- * Tells a node whether any service's current or previous spec uses an image, given its canonical name. It
- * reveals nothing else.
- */
+/** Reports whether any service's current or previous spec uses an image, given its canonical name. */
 export const isImageRetained = nodeRoute({
   method: "POST",
   path: "/v1/task-images",

@@ -18,7 +18,7 @@ function supportsVips({ driver }: ClusterNetwork): boolean {
   return driver !== "macvlan" && driver !== "ipvlan";
 }
 
-/** Throws INVALID_REQUEST unless each fixed VIP is in a distinct subnet that the service is on. */
+/** Throws INVALID_REQUEST if a static VIP is outside the service's subnets, or two share a subnet. */
 export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]): void {
   const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
   const subnets = networks.flatMap((network) => network.subnets.map(({ subnet }) => ({ network, subnet })));
@@ -44,8 +44,8 @@ export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]
 }
 
 /**
- * Releases the static addresses that `desired` no longer specifies. A VIP that is no longer fixed is kept,
- * unless this change has `chosen` it for something else.
+ * Releases the static addresses that `desired` no longer specifies. A formerly static VIP stays allocated to
+ * the service, unless `chosen` shows that it is needed elsewhere.
  */
 export function releaseStaticIps(
   transaction: Transaction,
@@ -88,7 +88,7 @@ export function assignServiceAddresses(
   }
   return network.subnets.flatMap(({ subnet }) => {
     const chosen = fixedVips(spec).filter((vip) => contains(subnet, vip));
-    // Claiming the latest revision makes the allocator free the old VIP, which is not in `kept`.
+    // Pass the highest possible revision so that the allocator frees the old VIP.
     const request =
       chosen.length > 0 ? { count: 0, revision: Number.MAX_SAFE_INTEGER } : { count: 1, revision: 0 };
     return assignAddresses(transaction, network, id, {

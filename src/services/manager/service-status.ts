@@ -34,12 +34,12 @@ export interface ServiceStatus extends ServiceRecord {
   readonly desired: number;
   /** Whether all tasks have converged on the latest spec. */
   readonly isSettled: boolean;
-  /** Whether every running task has outlasted the monitor period. */
+  /** Whether every running task has been up for longer than the update monitor period. */
   readonly isStable: boolean;
-  /** The task whose logs may explain the first problem or, failing that, the failed update. */
+  /** The name of a failed task whose logs may explain a problem or a failed update. */
   readonly failedTask: string | undefined;
   readonly warnings: readonly string[];
-  /** The hostname of the node that runs all replicas, if other nodes could run some. */
+  /** Set to a node's hostname if all replicas run on it even though other nodes have capacity. */
   readonly crowdedNode: string | undefined;
   /** Reasons why tasks are not running. */
   readonly problems: readonly string[];
@@ -74,7 +74,7 @@ export function statusOfServices(
   );
 }
 
-/** Collects port errors from nodes. A missing bind address only counts if no node has it. */
+/** Collects nodes' port errors. A missing bind address is an error only if no node has the address. */
 function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): NodesView["closedPorts"] {
   const reports = nodes.map(({ id, hostname }) => ({
     hostname,
@@ -132,7 +132,8 @@ function statusOfService(
       (known ? `node ${known.node.hostname} is ${known.status.state}: ${known.status.reason}` : status.state)
     );
   };
-  // Operators scale to zero before touching volume data, so every writer must be confirmed stopped.
+  // Operators scale to zero before touching volume data, so wait until all tasks that write to it have
+  // stopped.
   const writers =
     spec.Replicas > 0 ? [] : index.tasksOf(service.id).filter((task) => isWriter(task) && mayBeRunning(task));
   const problems = [
@@ -182,7 +183,7 @@ function crowdedNode(
   return nodes.all.some(hasCapacity) ? nodes.all.find(({ id }) => id === used)?.hostname : undefined;
 }
 
-/** Summarizes a service's tasks. Those in scaled-down slots already count as stopping. */
+/** Summarizes a service's task states. Tasks beyond the desired replica count are treated as stopping. */
 function surveyTasks(
   service: ServiceRecord,
   virtuals: readonly VirtualService[],
@@ -216,7 +217,7 @@ function surveyTasks(
   return { running, served, culprits, isMoving: isConverging };
 }
 
-/** Returns the task that explains why a slot isn't running, unless it is just starting normally. */
+/** Returns the task whose status explains why a replica is down. Ignores tasks starting normally. */
 function culpritOf(
   slot: readonly TaskRecord[],
   service: ServiceRecord,

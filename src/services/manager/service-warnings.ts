@@ -33,7 +33,7 @@ function overlappingWriters({ Name, Container, Update }: ServiceSpec): readonly 
   ];
 }
 
-/** Warns about mounted sockets that can't list services: Docker's own, or weft's on a worker. */
+/** Warns if a service mounts the Docker socket, or may mount weft's substitute on a worker node. */
 function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Container } = service.spec;
   const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
@@ -96,7 +96,7 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
   });
 }
 
-/** Warns when an alias resolves to another stack, as the intended service shares no network. */
+/** Warns if an alias resolves to another stack's service because the intended one is unreachable. */
 function crossStackNames(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   const stack = spec.Labels[stackLabel];
   if (stack === undefined) return [];

@@ -63,7 +63,6 @@ export class Services {
     this.#deps = { ...deps, index: new TaskIndex(manager.store) };
   }
 
-  /** Returns the shared instance for a manager. */
   static of(manager: ManagerDeps): Services {
     const services =
       instances.get(manager) ??
@@ -195,7 +194,10 @@ export class Services {
     };
   }
 
-  /** Reschedules a stopping leader's tasks, and waits while replacements may need its addresses. */
+  /**
+   * Reschedules tasks before the leader stops. On host shutdown, also waits briefly for the replacement
+   * tasks, which may need the leader to allocate their addresses.
+   */
   async handOver(reason: "restart" | "shutdown"): Promise<void> {
     await this.#orchestrator?.reconcile();
     const isPreparing = (task: TaskRecord) => task.spec.desiredState === "running" && isBeingPrepared(task);
@@ -205,8 +207,8 @@ export class Services {
   }
 
   /**
-   * Returns dependencies that keep new subnets from shadowing external hosts named in `specs`. Nodes only
-   * report those hosts once the tasks are running.
+   * Returns dependencies whose subnet allocation avoids the DNS server and extra host IPs in `specs`. Nodes
+   * don't report those IPs until the tasks are running.
    */
   #depsFor(specs: readonly ServiceSpec[]): ServiceDeps {
     const machines = specs.flatMap(({ Container }) => configuredIps(Container));

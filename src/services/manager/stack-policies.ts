@@ -12,7 +12,7 @@ import {
   writePolicies,
 } from "../../policy/index.ts";
 
-/** A stack's desired policies, and the node survey to validate them against. */
+/** A stack's desired policies, and the nodes' pre-flight check results used to validate them. */
 export interface StackPolicies {
   readonly put: readonly Policy[];
   readonly survey: PolicySurvey;
@@ -89,7 +89,7 @@ export function putStackPolicies(
   ];
 }
 
-/** Replaces the services' current tasks in a survey with the ones this deployment will create. */
+/** Replaces the services' current tasks in the pre-flight results with those about to be deployed. */
 function withTasks(survey: PolicySurvey, stack: string, services: readonly ServiceSpec[]): PolicySurvey {
   const selectors = services.map(({ Name }) => digestsOf({ service: Name }));
   const others = survey.containers.filter(

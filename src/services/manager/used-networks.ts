@@ -10,7 +10,7 @@ import type { TaskIndex } from "../scheduler/task-index.ts";
 /** A network on which a service has DNS names and VIPs. */
 export interface UsedNetwork {
   readonly network: ClusterNetwork;
-  /** Whether the routing mesh uses this network, because it is some task's default route. */
+  /** Whether the routing mesh uses this network. True if it provides any task's default route. */
   readonly hasMesh: boolean;
 }
 
@@ -37,7 +37,7 @@ export function usedNetworks(
   }));
 }
 
-/** Releases the networks and mesh ports that only a service's finished tasks were using. */
+/** Releases a service's VIPs and mesh ports on networks that its tasks no longer need. */
 export function leaveUnusedNetworks(transaction: Transaction, index: TaskIndex, id: Id): void {
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;

@@ -22,7 +22,7 @@ import {
   type VolumeLocation,
 } from "../scheduler/volume-placement.ts";
 
-/** Throws VOLUME_CONFLICT if a slot cannot run where its data is, or the right copy is ambiguous. */
+/** Throws VOLUME_CONFLICT if a replica can't run where its data is, or several copies could apply. */
 export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord): void {
   const { Name, Constraints, Replicas } = service.spec;
   const where = (location: VolumeLocation) => `volume ${location.name} is on ${nodeNames(reader, location)}`;
@@ -70,8 +70,8 @@ export function assertNodesChecked(reader: StoreReader, service: ServiceRecord, 
 }
 
 /**
- * Throws VOLUME_CONFLICT if a new stack service looks like a rename that would leave two writers on the same
- * data. `leftovers` are running services that are no longer in the Compose files.
+ * Throws VOLUME_CONFLICT if a new service would write to the same data as one in `leftovers`, which usually
+ * means it was renamed. `leftovers` are running services that are no longer in the Compose files.
  */
 export function checkRenamedWriter(
   { Name, Container }: ServiceSpec,
@@ -86,7 +86,7 @@ export function checkRenamedWriter(
         );
 }
 
-/** Describes how volumes affect a service's placement. Commands print only the new notices. */
+/** Returns user-facing notices about how volumes affect a service's placement. */
 export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Mode, Constraints } = service.spec;
   if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
@@ -131,7 +131,7 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
   return [...new Set(notices)];
 }
 
-/** Whether constraints force a service onto different nodes than another user of the volume. */
+/** Whether another service uses the volume on nodes that this service's constraints exclude. */
 function isUsedElsewhere(reader: StoreReader, { spec }: ServiceRecord, volume: string): boolean {
   const nodes = nodeTable.list(reader).filter((node) => matches(node, spec.Constraints));
   const sharers = serviceTable

@@ -17,8 +17,8 @@ import { rollbackService, type ServiceDeps } from "./put-service.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
 
 /**
- * Commits an orchestration pass and cleans up templates and networks that earlier passes left unused. Every
- * task change triggers another pass, so nothing lingers.
+ * Writes the results of an orchestration pass to the store. Also releases the templates and networks that
+ * earlier passes left unused. Every task change triggers another pass, so cleanup is never missed.
  */
 export function writeBoard(transaction: Transaction, board: TaskBoard, deps: ServiceDeps): void {
   for (const service of board.services) {
@@ -66,7 +66,7 @@ function writeTasks(transaction: Transaction, { cluster, stored, tasks }: Slot):
   }
 }
 
-/** Updates backend counts. Runs for unchanged slots too, since node reports also affect them. */
+/** Updates per-node backend counts. Always runs, because task status reports change them too. */
 function writeBackends(transaction: Transaction, { cluster, stored, tasks }: Slot): void {
   for (const task of new Set([...stored, ...tasks])) {
     const { service, node } = task;

@@ -1,7 +1,7 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { type IpAddress, parseAddress } from "../../core/index.ts";
 
-/** Returns a single-task service's static IPs on `network`, or on all. Throws INVALID_ADDRESS. */
+/** Returns a container spec's static IPs, optionally for one network. Throws INVALID_ADDRESS. */
 export function taskAddresses(
   { Networks }: Pick<ServiceSpec["Container"], "Networks">,
   network?: string,

@@ -59,7 +59,7 @@ function valueFor(expression: string, placed: PlacedTask): string | undefined {
 }
 
 /**
- * Expands the container spec for a service's highest slot on a node named `hostname`. Throws INVALID_REQUEST
+ * Expands a sample container spec for validation, using the highest replica number. Throws INVALID_REQUEST
  * for an unknown placeholder. Environment variables may hold the application's own templates, so only
  * .Service, .Node and .Task placeholders are checked there.
  */
@@ -93,7 +93,7 @@ export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRe
   checkHostname("hostname", exampleContainer(spec, shortest).Hostname);
 }
 
-/** Returns the service labels that placeholders reference, the only ones nodes need. */
+/** Returns the service labels that template placeholders use. Nodes don't need the others. */
 export function referencedLabels({
   Labels,
   Container: { Hostname, Command },

@@ -5,7 +5,7 @@ import { AuthConfig, TaskOutput, TaskState } from "../../api/index.ts";
 import { listOf, question, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
 
-/** Maximum closed ports listed in one task report. */
+/** Maximum number of ports without a listener that one task report can list. */
 export const maxClosed = 32;
 
 /** What backs a mount: a local or network volume, a bind-mounted directory, or disposable data. */
@@ -15,13 +15,11 @@ export type StorageKind = z.infer<typeof StorageKind>;
 /** Maximum mounts per service. */
 export const maxMounts = 256;
 
-/** A node's status report for one task. */
 export const TaskReport = z.object({
-  /** The task ID. */
   Task: IdText,
   State: TaskState,
   Message: StatusMessage.default(""),
-  /** A digest of the published ports checked, and those with no listener, such as `80/tcp`. */
+  /** `checked` is a hash of the ports checked. `closed` lists those with no listener, like `80/tcp`. */
   Listeners: z
     .object({ checked: z.string().max(16), closed: listOf(z.string().max(16), maxClosed) })
     .optional(),
@@ -40,7 +38,7 @@ export type TaskReport = z.infer<typeof TaskReport>;
 export const ClosedPort = z.object({
   Service: IdText,
   Message: StatusMessage,
-  /** The `HostAddress` that matched no local address. Only a problem if it matches on no node. */
+  /** The port's `HostAddress`, if this node has no such address. An error only if no node has one. */
   Lacks: z.string().max(64).optional(),
 });
 export type ClosedPort = z.infer<typeof ClosedPort>;
@@ -94,7 +92,7 @@ const NodeVolume = z.object({
   Name: StatusMessage,
   Labels: z.record(z.string(), z.string()),
   Engine: z.enum(["weft", "docker", "podman"]),
-  /** Whether this is the engine that runs image-based tasks on the node. */
+  /** Whether the volume belongs to the container engine that runs this node's image-based tasks. */
   RunsImages: z.boolean(),
   Kind: StorageKind,
   IsEmpty: z.boolean(),

@@ -21,7 +21,7 @@ const UpdateProgress = recordOf({
   message: z.string(),
   /** The service version that started the update. Not a timestamp, since manager clocks differ. */
   since: z.number(),
-  /** The new task that failed, and the service version then. Survives an automatic rollback. */
+  /** The task that failed the update, and the service version at that time. Kept after a rollback. */
   failure: recordOf({ task: z.string(), version: z.number() }).optional(),
   /** When this state was entered, in Unix ms. */
   changed: z.number(),
@@ -61,7 +61,7 @@ const TaskTemplate = recordOf({
   /** The {@link shortServiceId} plus a digest of the other fields, so templates are immutable. */
   id: IdText,
   service: IdText,
-  /** The container spec, with placeholders unexpanded. Aliases are omitted, being per service. */
+  /** The container spec, with placeholders unexpanded. Omits aliases, which belong to the service. */
   container: TaskContainer,
   /** IDs of the container's networks. */
   networks: arrayOf(IdText),
@@ -79,7 +79,6 @@ const TaskTemplate = recordOf({
 });
 export type TaskTemplate = z.infer<typeof TaskTemplate>;
 
-/** Returns all of a template's host-mode ports. */
 export function hostPortsOf({
   ports,
   boundPorts,
@@ -132,25 +131,28 @@ const TaskStatus = recordOf({
   message: z.string(),
   /** When the task entered its current state. */
   changed: z.number(),
-  /** The service version at which the task was blocked. Any later version invalidates the message. */
+  /** The service version when the task became blocked. If the service is newer, `message` is stale. */
   blockedVersion: z.number().optional(),
   /** When the start and stop timeouts began. They run only while the node is ready. */
   startRequested: z.number().optional(),
   stopRequested: z.number().optional(),
   /** The result of the node's last check of the published ports. */
   listeners: recordOf({ checked: z.string(), closed: arrayOf(z.string()) }).optional(),
-  /** Set while a task with `mustListen` is late opening its ports. */
+  /** Set if a task in a rolling update has not started listening on its published ports in time. */
   isUnreachable: z.literal(true).optional(),
   /** The number of reports that changed the message but not the state. */
   remarks: z.number().optional(),
   /** When the task entered the `running` state. */
   runningSince: z.number().optional(),
-  /** As in {@link TaskReport}. */
+  /** The kind of storage behind each mount, as reported by the node. */
   storage: arrayOf(StorageKind).optional(),
   unmountedVolumes: z.string().optional(),
   /** Set if the task is treated as finished without confirmation that its container stopped. */
   presumedEnd: recordOf({
-    /** `manager-isolated`: the manager lost all nodes, so a returning task beats its replacement. */
+    /**
+     * `manager-isolated` means the manager lost contact with all nodes. If the task turns out to be running,
+     * it is kept and its replacement is stopped.
+     */
     cause: z.enum(["node-down", "manager-isolated", "timeout"]),
     /** Set once the node has reported that the task is still running. */
     isRefuted: z.literal(true).optional(),
@@ -171,7 +173,6 @@ const TaskRecord = recordOf({
   slot: z.number(),
   /** The only node that may run the task. Set for global services. */
   onlyNode: IdText.optional(),
-  /** The node that the task is assigned to. */
   node: IdText.optional(),
   /** In Unix ms. */
   created: z.number(),
@@ -229,7 +230,7 @@ export const closedPortTable = new ClusterTable({
 const TaskCounts = recordOf({ serving: z.number(), stopping: z.number() });
 export type TaskCounts = z.infer<typeof TaskCounts>;
 
-/** Task counts by {@link backendKey}. A network's nodes use them to cap each other's backends. */
+/** Task counts per network, service and node. They limit how many backends a node may advertise. */
 export const backendTable = new ClusterTable({
   name: "backends",
   schema: TaskCounts,
@@ -259,7 +260,6 @@ export function virtualIdOf(service: Id, network: Id): Id {
   return `${shortServiceId(service)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
 }
 
-/** Whether a task is in a terminal state. */
 export function hasEnded({ status }: TaskRecord): boolean {
   return isTerminal(status.state);
 }
@@ -284,7 +284,7 @@ export function mayBeRunning(task: TaskRecord): boolean {
   return !hasEnded(task) || task.status.presumedEnd !== undefined;
 }
 
-/** Whether a report confirms that a task presumed to have stopped really has. */
+/** Whether a report confirms the exit of a task that was so far only presumed to have stopped. */
 export function confirmsEnd({ status }: TaskRecord, { State, IsUnconfirmed }: TaskReport): boolean {
   return status.presumedEnd !== undefined && isTerminal(State) && !IsUnconfirmed;
 }
@@ -306,10 +306,10 @@ export function hasFailed({ status: { state } }: TaskRecord): boolean {
   return state === "failed" || state === "rejected";
 }
 
-/** Caps same-state status updates per task, since each one is a cluster write. */
+/** Maximum status updates per task that don't change its state. Each one costs a cluster write. */
 const maxRemarks = 20;
 
-/** Whether a same-state report should be stored. Clearing the message is always allowed. */
+/** Whether a report that doesn't change the task's state has new details worth storing. */
 export function isNewRemark(
   task: TaskRecord,
   { State, Message, IsUnreachable, Listeners }: TaskReport,
@@ -324,7 +324,7 @@ export function isNewRemark(
 
 const unchecked = { checked: "", closed: [] };
 
-/** Returns the container ports behind a task's published ports. `virtuals` can be unfiltered. */
+/** Returns the container ports behind a task's published ports. Ignores other services' `virtuals`. */
 export function publishedPorts(
   virtuals: Iterable<VirtualService>,
   template: Pick<TaskTemplate, "service" | "ports" | "boundPorts">,

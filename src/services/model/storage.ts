@@ -58,7 +58,7 @@ export const claimTable = new ClusterTable({
   audience: "managers",
 });
 
-/** Returns the nodes whose claim on a volume matches one of `contents`. */
+/** Returns the nodes whose copy of a volume is in one of the states in `contents`. */
 export function claimants(
   reader: StoreReader,
   volume: string,
@@ -68,10 +68,9 @@ export function claimants(
   return claims.flatMap(({ node }) => nodeTable.get(reader, node) ?? []);
 }
 
-/** Claims collected from the nodes, by volume name. */
+/** Each node's report about its copy of a volume, keyed by volume name. */
 export type Claims = ReadonlyMap<string, readonly Claim[]>;
 
-/** Replaces the stored claims for the given volumes. */
 export function putClaims(transaction: Transaction, claims: Claims): void {
   for (const [volume, list] of claims)
     if (list.length === 0) claimTable.delete(transaction, volume);
@@ -97,7 +96,7 @@ export function mayPersistWrites({ Type, Source, ReadOnly, Volume }: Mount): boo
 export interface LocalVolume {
   readonly name: string;
   readonly isWritable: boolean;
-  /** Whether several replicas write to this name, so that each node gets its own copy. */
+  /** Whether several replicas write to this volume, in which case each node has its own copy. */
   readonly isPerNode: boolean;
 }
 
@@ -119,7 +118,7 @@ export function localVolumes(
     }));
 }
 
-/** Returns the slots that local volumes can pin to a node. */
+/** Returns the replica numbers of a replicated service with local volumes, or an empty list. */
 export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): readonly number[] {
   const { Mode, Replicas } = service.spec;
   if (Mode === "global" || localVolumes(service, 1).length === 0) return [];

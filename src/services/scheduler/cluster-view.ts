@@ -29,7 +29,7 @@ export interface OrchestratorInput {
   readonly newId: () => Id;
   /** When this manager became leader, in Unix ms. Earlier task reports may have been missed. */
   readonly leadsSince: number;
-  /** Maximum number of slots in which one pass starts a rolling update step. */
+  /** Maximum number of replicas that a rolling update may start replacing in one pass. */
   readonly maxSlots: number;
 }
 

@@ -1,9 +1,9 @@
-// Prepare, then stop, then start.
+// Orders task replacement: prepare the new task, stop the old one, then start the new one.
 //
-// A task that may write persistent data, or that must not overlap with its predecessor, is assigned *held*.
-// Its node pulls the image, checks mounts and secrets, and reports `ready`. Only then are the predecessors
-// stopped, and only when they are gone is the hold lifted. Every replacement passes through here, whatever
-// caused it, so this is the one place that keeps two writers apart.
+// A task that may write persistent data, or must not overlap with the old task, is assigned with `isHeld`
+// set. Its node pulls the image, checks mounts and secrets, and reports `ready`. The old task is then
+// stopped, and `isHeld` is cleared once it has exited. All replacements go through this module, which is what
+// prevents two tasks from writing to the same data.
 
 import type { NodeRecord } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
@@ -24,12 +24,12 @@ import { isUnacked } from "./unresponsive-nodes.ts";
 import { isUpdating } from "./update.ts";
 import { newBindings } from "./volume-placement.ts";
 
-/** How a predecessor affects a held task. Unlike `stopping`, `blocked` may need an operator. */
+/** Whether an old task lets its replacement start. `blocked` may need operator intervention. */
 type Verdict =
   | { readonly kind: "clear" | "stopping" }
   | { readonly kind: "blocked"; readonly message: string };
 
-/** Stops the predecessors of a slot's prepared task, and lets that task start once they are gone. */
+/** Stops a replica's old tasks once the new one is prepared, and starts it after they exit. */
 export function handOver(board: TaskBoard, slot: ServiceSlot): void {
   const { service } = slot;
   const task = slot.wanted.at(-1);
@@ -62,7 +62,7 @@ function isPrepared(slot: ServiceSlot, { node, spec, status }: TaskRecord): bool
   return !isSuperseded && !awaitsOrphan(slot);
 }
 
-/** Whether a node has just reconnected and has yet to report on its orphaned task in this slot. */
+/** Whether the replica has an orphaned task whose node is back but hasn't reported its status yet. */
 export function awaitsOrphan({ cluster, tasks }: Slot): boolean {
   return tasks.some((task) => mayReturn(task) && cluster.isReady(task.node));
 }
@@ -90,8 +90,8 @@ export function predecessorsOf(slot: ServiceSlot, task: TaskRecord): readonly Ta
 }
 
 /**
- * A service that is removed and created again has a new ID, but its old tasks may still be writing to the
- * same data.
+ * Finds tasks of removed services that may still be writing to this task's data, such as when a service is
+ * deleted and recreated.
  */
 function writersOfRemovedServices(board: TaskBoard, task: TaskRecord): readonly TaskRecord[] {
   const mounts = board.writtenMounts(task);
@@ -138,8 +138,8 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
 }
 
 /**
- * Throws NODE_IN_USE if removing a node would let a second writer start. A removed node's containers keep
- * running.
+ * Throws NODE_IN_USE if a task on the node may be writing to shared storage. Removing the node would start a
+ * replacement without stopping that task.
  */
 export function assertNoWriters(
   reader: StoreReader,

@@ -14,7 +14,7 @@ export interface Demand {
   readonly recoveryShare?: number | undefined;
 }
 
-/** Returns undefined if the node passes, or the unmet requirement, worded to follow "no node". */
+/** Returns undefined if the node qualifies, or else a phrase that completes "no eligible node …". */
 type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
 
 const hasFreePorts: Filter = ({ id }, { template, load }) =>
@@ -42,7 +42,7 @@ const hasCpus: Filter = ({ id, machine }, { template: { reserved }, load }) =>
     ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve`
     : undefined;
 
-/** Returns the first requirement a node fails. Adding load never makes a failing node pass. */
+/** Returns the first placement requirement that a node fails. More load can never make it pass. */
 export function unmetRequirement(node: NodeRecord, demand: Demand): string | undefined {
   return (
     hasFreePorts(node, demand) ??

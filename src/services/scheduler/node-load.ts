@@ -15,10 +15,10 @@ export class NodeLoad {
   readonly #base: NodeLoad | undefined;
   /** Usage by resource, then by node. */
   readonly #amounts = new Map<string, Map<Id, number>>();
-  /** Every `HostAddress` seen on a counted port. There are only a few per cluster. */
+  /** The distinct `HostAddress` values of all host-mode ports. A cluster has only a few. */
   readonly #selectors: Set<string | undefined>;
 
-  /** With `base`, layers the counts on top of it without modifying it. */
+  /** If `base` is given, this instance tracks changes on top of it and leaves it unmodified. */
   constructor(base?: NodeLoad) {
     this.#base = base;
     this.#selectors = base === undefined ? new Set() : base.#selectors; // shared; stale entries are harmless

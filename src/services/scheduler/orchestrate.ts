@@ -22,8 +22,8 @@ const maxDelay = 300_000;
 const selfStopDelay = 1000;
 
 /**
- * Creates, stops and schedules tasks to bring each slot on the board to its desired state. It keeps no state
- * of its own, so a manager can resume after a crash at any point. `WorkQueue` selects the slots.
+ * Creates, stops and schedules tasks to bring a batch of replicas (slots) to their desired state. It is
+ * stateless, so a manager can resume after a crash at any point. `WorkQueue` selects the batch.
  */
 export function orchestrate(board: TaskBoard): void {
   for (const slot of board.slots) markOrphans(slot);
@@ -51,7 +51,7 @@ export function orchestrate(board: TaskBoard): void {
   }
 }
 
-/** Moves tasks off drained or ineligible nodes. A slot's oldest task serves until it is replaced. */
+/** Moves tasks off drained or ineligible nodes. The old task keeps serving until it is replaced. */
 function moveFromDrained(slot: ServiceSlot): void {
   const { cluster, service, wanted } = slot;
   const isMisplaced = (task: TaskRecord) => {
@@ -136,7 +136,10 @@ function pruneHistory(slot: ServiceSlot): void {
   for (const task of exists ? ended.slice(0, -historyLimit) : ended) slot.remove(task);
 }
 
-/** Keeps the record of a writer that may still be running, since it blocks a second writer. */
+/**
+ * Whether a task's record can be deleted. A task that may still be writing data must stay on record, so that
+ * its replacement doesn't start too early.
+ */
 function isPrunable(slot: Slot, task: TaskRecord): boolean {
   const isGuarding =
     isExclusive(slot, task) && mayBeRunning(task) && slot.cluster.node(task.node) !== undefined;

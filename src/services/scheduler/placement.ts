@@ -14,7 +14,7 @@ import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
-/** Assigns each pending task to the node with the fewest tasks of its service, then overall. */
+/** Assigns each pending task to the node with the fewest replicas. Total task count breaks ties. */
 export function place(board: TaskBoard): void {
   const waiting = board.serviceSlots.flatMap((slot) =>
     slot.tasks.filter((task) => mayStart(slot, task)).map((task) => ({ slot, task })),
@@ -60,7 +60,6 @@ export function place(board: TaskBoard): void {
   }
 }
 
-/** Whether a task is ready to be scheduled. */
 function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
@@ -69,15 +68,15 @@ function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
   return task.spec.notBefore <= cluster.now;
 }
 
-/** The node of the task that is being replaced, and the load without that task. */
+/** The node of the task being replaced, and what the node load will be once that task stops. */
 interface Vacancy {
   readonly node: Id;
   readonly load: NodeLoad;
 }
 
 /**
- * A new task can reuse the ports and reservations of tasks that stop before it starts, or that will never
- * start.
+ * Computes the capacity freed by the tasks being replaced, so that the new task can reuse their host ports
+ * and resource reservations.
  */
 function vacancyOf(
   { cluster, tasks }: ServiceSlot,
@@ -141,8 +140,8 @@ class Ranking {
   }
 
   /**
-   * Returns the best node that passes all filters. A task is replaced in place unless another node spreads
-   * the service better.
+   * Returns the best node that passes all filters. Prefers the node of the task being replaced, unless
+   * another node spreads the replicas more evenly.
    */
   best(vacancy: Vacancy | undefined): NodeRecord | undefined {
     const best = this.#bestInHeap();

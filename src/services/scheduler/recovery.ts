@@ -3,7 +3,7 @@ import { acceptsTasks } from "./constraints.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUpdating } from "./update.ts";
 
-/** How long after a leader starts that other hosts may still be booting. */
+/** How long a new leader assumes that unavailable nodes may still be booting. */
 export const recoveryMs = 120_000;
 
 /**
@@ -13,7 +13,7 @@ export const recoveryMs = 120_000;
 export function recoveryShare(board: TaskBoard, service: ServiceRecord): number | undefined {
   const { leadsSince } = board.facts;
   if (board.now >= leadsSince + recoveryMs || isUpdating(service)) return undefined;
-  // After an ordinary leader change, older tasks are still running and none was reported dead.
+  // Tell an outage from an ordinary leader change, after which the existing tasks are still running.
   const earlier = board
     .tasksBySlot(service.id)
     .flat()

@@ -57,15 +57,14 @@ export class ServiceSpread {
     return this.#counts.get(node) ?? 0;
   }
 
-  /** Returns when a node last rejected this version (say, for a missing binary), in Unix ms, or 0. */
+  /** Returns when a node last rejected a task of this service version, in Unix ms, or 0 if never. */
   rejectedAt(node: Id, version: number): number {
     return this.#attempts.get(version)?.rejections.get(node) ?? 0;
   }
 
   /**
-   * Whether a node is deprioritized for this version. Once there have been rejections, so is a node still
-   * starting its first task. Otherwise it would receive every task, even if the problem had been fixed
-   * everywhere.
+   * Whether to avoid a node for this service version because it rejected a task. After any rejection, nodes
+   * still starting their first task are avoided too, so that one untested node doesn't receive every task.
    */
   isAvoided(node: Id, version: number): boolean {
     const attempts = this.#attempts.get(version);
@@ -86,8 +85,8 @@ export class ServiceSpread {
 }
 
 /**
- * Clears all rejections that predate a recovery. If a node runs a task after rejecting one, the problem may
- * be fixed on the other nodes too.
+ * Forgets earlier rejections once a node that rejected a task runs one successfully, since the problem may be
+ * fixed on the other nodes too.
  */
 function clearOutdated(rejections: Map<Id, number>, running: readonly TaskRecord[]): void {
   const recoveries = new Map<Id, number>();

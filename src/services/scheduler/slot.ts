@@ -18,7 +18,7 @@ export class Slot {
   readonly stored: readonly TaskRecord[];
   #tasks: readonly TaskRecord[];
   #due = Number.POSITIVE_INFINITY;
-  /** The template and reason for each unschedulable task. Used to group slots for retries. */
+  /** Why this slot's task is blocked, or empty. Slots with the same reason are retried together. */
   waitsFor = "";
 
   constructor(cluster: ClusterView, serviceId: Id, key: SlotKey, stored: readonly TaskRecord[]) {
@@ -34,7 +34,7 @@ export class Slot {
     return this.#tasks;
   }
 
-  /** Tasks that should be running, oldest first. Includes exited ones until replaced; no orphans. */
+  /** Non-orphaned tasks whose desired state is `running`, oldest first. Some may have exited. */
   get wanted(): readonly TaskRecord[] {
     return this.#tasks.filter(isWanted);
   }
@@ -49,7 +49,6 @@ export class Slot {
     if (time > this.cluster.now) this.#due = Math.min(this.#due, time);
   }
 
-  /** Patches a task's spec. */
   setSpec({ id }: TaskRecord, fields: Partial<TaskSpec>): void {
     const task = this.#tasks.find((one) => one.id === id);
     if (task === undefined || hasFields(task.spec, fields)) return;
@@ -142,12 +141,12 @@ function hasFields<T extends object>(record: T, fields: Partial<T>): boolean {
   return names.every((name) => deepEqual(fields[name], record[name]));
 }
 
-/** Whether a task belongs in {@link Slot.wanted}. */
+/** Whether a task's desired state is `running` and it is not orphaned. */
 export function isWanted({ spec: { desiredState }, status: { state } }: TaskRecord): boolean {
   return desiredState === "running" && state !== "orphaned";
 }
 
-/** In an update, but not a rollback, a new task must listen on every port the old one did. */
+/** During a rolling update, requires a new task to listen on every port that the old task did. */
 function mustListen(
   { spec, update, taskVersion }: ServiceRecord,
   previous: TaskRecord,

@@ -20,13 +20,13 @@ export interface DueSlots {
   readonly isComplete: boolean;
 }
 
-/** The working set of one orchestration pass. Buffers changes, leaving store and index untouched. */
+/** The working set of one orchestration pass. Changes are buffered here until the pass commits. */
 export class TaskBoard extends ClusterView {
   /** Rolling updates that end in this pass, by service ID. */
   readonly endedUpdates = new Map<Id, UpdateProgress>();
   /** Volume bindings created in this pass. */
   readonly bindings: Binding[] = [];
-  /** Services whose queued slots are all included in this pass. */
+  /** Services with no work left in the queue after this pass, so their rolling updates can advance. */
   readonly completeServices: ServiceRecord[] = [];
   readonly #slots = new Map<Id, Map<SlotKey, Slot>>();
   readonly #all: Slot[] = [];
@@ -46,7 +46,6 @@ export class TaskBoard extends ClusterView {
     }
   }
 
-  /** IDs of the services in this pass. */
   get services(): readonly Id[] {
     return [...this.#slots.keys()];
   }

@@ -13,13 +13,12 @@ import {
 import { NodeIndex } from "./node-index.ts";
 import { NodeLoad } from "./node-load.ts";
 
-/** A task before and after a commit. Assignment changes its key, so it shows as delete plus add. */
+/** A task before and after a commit. Assigning a task to a node appears as a delete and an add. */
 export interface TaskChange {
   readonly before: TaskRecord | undefined;
   readonly after: TaskRecord | undefined;
 }
 
-/** The tasks of one service. */
 interface ServiceEntry {
   /** Tasks by slot, oldest first. */
   readonly slots: Map<SlotKey, readonly TaskRecord[]>;

@@ -14,12 +14,12 @@ import type { ServiceSlot, Slot } from "./slot.ts";
 
 /** Task start timeout, excluding the health check. Pulling a large image can take minutes. */
 const startTimeoutMs = 1_800_000;
-/** Upper bound for an image-defined health check. Only the node knows and enforces the real one. */
+/** Time allowed for a health check defined by the image, whose real timeout only the node knows. */
 const imageCheckMs = 86_400_000;
 /** Extra time to stop beyond the grace period, since connections drain before the stop signal. */
 const stopMarginMs = 30_000;
 
-/** Orphans tasks on down or removed nodes so they get replaced. Running ones may still recover. */
+/** Marks tasks on down or removed nodes as orphaned, so that they are replaced. */
 export function markOrphans(slot: Slot): void {
   for (const task of slot.tasks) {
     if (task.node === undefined || hasEnded(task)) continue;
@@ -35,7 +35,7 @@ export function markOrphans(slot: Slot): void {
   }
 }
 
-/** Reinstates an orphaned task if its node returns before a replacement runs, or else stops it. */
+/** Restores an orphaned task if its node comes back before a replacement runs. Otherwise stops it. */
 export function settleOrphans(slot: ServiceSlot): void {
   const { cluster, service } = slot;
   for (const orphan of slot.tasks.filter(mayReturn)) {
@@ -49,7 +49,7 @@ export function settleOrphans(slot: ServiceSlot): void {
     if (!isEligible || isReplaced) slot.stop(orphan);
     else if (presumedEnd?.isRefuted && cluster.statusOf(node.id).state !== "down") {
       slot.setStatus(orphan, { state: "running", message: "", presumedEnd: undefined });
-      // An orphan that has missed an update keeps serving until its replacement is prepared.
+      // If the restored task has an outdated spec, it keeps serving but is still replaced.
       if (!isOutdated) for (const successor of successors) slot.stop(successor);
       else if (successors.length === 0) slot.add(orphan);
     }
@@ -114,7 +114,7 @@ function healthCheckMs({ status: { state } }: TaskRecord, { health, container }:
   return state === "starting" ? imageCheckMs : 0; // the image supplies any timings the service omits
 }
 
-/** Orphans tasks that don't stop in time, so a worker can't keep its backends or stall an update. */
+/** Gives up on tasks that don't stop in time, so a worker can't keep traffic or stall an update. */
 export function orphanUnstopped(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {
@@ -134,7 +134,7 @@ export function orphanUnstopped(slot: Slot): void {
   }
 }
 
-/** Whether a task is being stopped and its node failed to acknowledge it within the timeout. */
+/** Whether a task was canceled and its node didn't acknowledge the assignment in time. */
 export function isUnacked(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
   const { state, changed } = task.status;
   const { desiredState } = task.spec;

@@ -53,7 +53,7 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   }
 
   const newest = slots.flatMap((tasks) => tasks.findLast(isWanted) ?? []);
-  // When a paused update resumes, slots that failed earlier are either retried or monitored.
+  // When a paused update resumes, replace tasks that have failed or are waiting to restart.
   const isBetweenAttempts = (task: TaskRecord) =>
     isFailure(task) || (task.status.state === "pending" && task.spec.notBefore > 0);
   const isOutdated = (task: TaskRecord) =>
@@ -109,7 +109,7 @@ function dueFirst(board: TaskBoard, outdated: readonly TaskRecord[], isBusy: boo
   );
 }
 
-/** When an update pauses, cancels the new tasks that have not taken over from the old ones. */
+/** When an update pauses, cancels new tasks that haven't started or have exited, keeping the old. */
 export function cancelPausedStep(slot: ServiceSlot): void {
   const { update, taskVersion } = slot.service;
   if (update?.state !== "paused") return;

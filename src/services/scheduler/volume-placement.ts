@@ -1,4 +1,4 @@
-// Volume-aware scheduling. See ../model/storage.ts for bindings and claims.
+// Places tasks on the nodes that have their volumes. See ../model/storage.ts for the data model.
 
 import { nodeTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
@@ -20,7 +20,7 @@ import type { TaskBoard } from "./task-board.ts";
 
 /** The nodes that have one of a slot's volumes. */
 export interface VolumeLocation extends LocalVolume {
-  /** How the location is known: this slot's binding, another slot's binding, or a claim. */
+  /** `bound`: pinned by this replica. `shared`: pinned by another. Other values are node reports. */
   readonly evidence: "bound" | "shared" | Claim["content"];
   /** Never empty. */
   readonly nodes: readonly Binding["node"][];
@@ -91,7 +91,7 @@ export function boundNodes(reader: StoreReader, service: ServiceRecord): Record<
   return bound;
 }
 
-/** Returns the nodes a task's volumes allow, even unavailable ones. Undefined if it has no local volumes. */
+/** Returns the nodes that suit a task's local volumes, ready or not. Undefined if it has none. */
 export function nodesForVolumes(
   board: TaskBoard,
   slot: ServiceSlot,
@@ -115,8 +115,8 @@ export function nodesForVolumes(
       .flat();
     return new Set(others.filter((other) => isWanted(other) && !hasEnded(other)).map(({ node }) => node));
   };
-  // Colocate services that share volumes: prefer nodes where any has data or a task, then nodes that satisfy
-  // all their constraints.
+  // Colocate services that share volumes. Prefer nodes that already have their data or tasks, then nodes that
+  // satisfy all their constraints.
   const group = sharingGroup(board.reader, service);
   for (const location of group.flatMap((member) => locateVolumes(board.reader, member, 1)).filter(isRequired))
     prefer(({ id }) => isOn(location, id));
@@ -124,7 +124,7 @@ export function nodesForVolumes(
   for (const { spec } of group) prefer((node) => matches(node, spec.Constraints));
   for (const { name } of [service, ...group].flatMap((member) => localVolumes(member, task.slot)))
     prefer(({ id }) => !claimants(board.reader, name, "released").some((node) => node.id === id));
-  // Each existing copy gets a replica before a new copy is created.
+  // Prefer nodes with an existing copy of the volume over creating a new copy.
   for (const location of locations.filter((one) => !isRequired(one))) {
     const used = location.isPerNode ? nodesOf(service) : undefined;
     prefer(({ id }) => isOn(location, id) && !used?.has(id));
@@ -133,8 +133,8 @@ export function nodesForVolumes(
 }
 
 /**
- * Returns the services to colocate with `service`, including itself: single-replica writers and their
- * readers, linked directly or indirectly by local volumes.
+ * Returns the services that should run on the same node because they share local volumes, directly or
+ * indirectly. Includes `service`, and excludes services with several replicas that write.
  */
 function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly ServiceRecord[] {
   const volumesOf = (member: ServiceRecord) =>
@@ -153,7 +153,7 @@ function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly Ser
   return group.size > 1 ? [...group] : [];
 }
 
-/** Returns a status message if the task is blocked on the node that has its data. */
+/** Returns a status message if the task can't run because the node with its data is unavailable. */
 export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
   const { cluster, service } = slot;
   const obstacleOf = ({ id }: Binding["node"]) => {
@@ -191,7 +191,7 @@ export function requiredVolumes(
     .filter(isBoundHere);
 }
 
-/** Returns the bindings to record before a task starts, as its next report may never arrive. */
+/** Returns a task's new volume-to-node bindings. They're saved before it starts, in case its node dies. */
 export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Binding[] {
   const { cluster } = slot;
   const [node, service] = [cluster.node(task.node), slot.service.spec.Name];

@@ -24,7 +24,7 @@ export interface BatchLimits {
   readonly slots: number;
   /** Maximum node evaluations per pass. Placing a service evaluates every node. */
   readonly nodeVisits: number;
-  /** How many tasks blocked for the same reason to retry per batch. More follow if any progresses. */
+  /** How many tasks with the same blocking reason to retry at a time. If one succeeds, more follow. */
   readonly retries: number;
 }
 
@@ -60,7 +60,7 @@ export class WorkQueue {
   /** Each slot's current timer. The heap also contains superseded timers. */
   readonly #timers = new SlotMap<Timer>();
   readonly #byTime = new Heap<Timer>((a, b) => a.time - b.time);
-  /** Slots with an unschedulable task; see Slot.waitsFor. A global slot waits for its own node. */
+  /** Slots whose task can't be scheduled, with the reason. */
   readonly #unplaced = new SlotMap<string>();
   /** Nodes whose load or records have changed since the last pass. */
   readonly #changedNodes = new Set<Id>();
@@ -181,7 +181,7 @@ export class WorkQueue {
     if (task === undefined) return;
     this.#due.set(task.service, slotKey(task), true);
     if (loadOf(before) === loadOf(after)) return;
-    // A new task also stops its predecessors from being counted; see ServiceSpread.
+    // Adding a task removes the tasks it replaces from their nodes' replica counts; see ServiceSpread.
     for (const { node } of [task, ...(this.#index.slotsOf(task.service).get(slotKey(task)) ?? [])])
       if (node !== undefined) this.#changedNodes.add(node);
   }

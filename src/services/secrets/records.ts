@@ -36,5 +36,5 @@ export const loginTable = new ClusterTable({
   audience: "managers",
 });
 
-/** Registers the secret tables. The fetch RPC lives in services, since access is granted per task. */
+/** Registers the secret tables with the cluster. Nodes fetch secrets via manager/routes.ts. */
 export const secretFeature: ClusterFeature = { tables: [secretTable, dataTable, loginTable] };

@@ -5,7 +5,6 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 import { dataTable, type SecretKind, type SecretRecord, secretTable } from "./records.ts";
 
-/** Dependencies for creating a secret version. */
 export interface SecretDeps {
   readonly clock: Pick<Clock, "now">;
   readonly newId: () => Id;

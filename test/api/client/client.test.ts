@@ -47,7 +47,7 @@ describe("WeftClient when the daemon is unreachable", () => {
     }));
 });
 
-it("throws MANAGER_UNREACHABLE whether the manager resolves to one address or several", async () => {
+it("throws MANAGER_UNREACHABLE when none of the manager's addresses accepts a connection", async () => {
   const both = [
     { address: "127.0.0.1", family: 4 },
     { address: "::1", family: 6 },
@@ -180,7 +180,7 @@ describe("WeftClient given a bad response", () => {
 });
 
 describe("WeftClient", () => {
-  it("rejects an empty, . or .. name that would alter the URL path", async () => {
+  it("rejects empty, '.' and '..' names, which would change the URL path", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ client }) => {
       for (const reference of ["", ".", ".."])

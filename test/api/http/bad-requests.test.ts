@@ -8,7 +8,7 @@ interface BadRequest {
   readonly headers?: Readonly<Record<string, string>>;
   readonly status: number;
   readonly code: string;
-  /** The actual message may continue with a JSON parser error, which varies between Node versions. */
+  /** The expected message, excluding any JSON parser error, which varies between Node versions. */
   readonly message: string;
 }
 

@@ -188,7 +188,7 @@ describe("HTTP connection handling", () => {
 });
 
 describe("client disconnects", () => {
-  it("completes a write after the client disconnects", async () => {
+  it("finishes creating a network even if the client disconnects", async () => {
     let release = () => {};
     const gate = new Promise<void>((resolve) => {
       release = resolve;

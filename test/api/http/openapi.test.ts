@@ -54,7 +54,7 @@ describe("the OpenAPI description", () => {
     }
   });
 
-  it("forbids unknown fields only in requests, and marks defaulted fields required only in responses", () => {
+  it("generates separate request and response schemas for the same type", () => {
     const { schemas } = document.components as {
       schemas: Readonly<Record<string, { required?: string[]; additionalProperties?: boolean }>>;
     };

@@ -19,7 +19,7 @@ function read(remoteAddress: string, bytes: number): Promise<unknown> {
   });
 }
 
-test("parses one large body per event loop iteration, round-robin across client addresses", async () => {
+test("parses large request bodies one at a time, alternating between clients", async () => {
   const events: string[] = [];
   const countRound = () => {
     events.push("round");

@@ -661,7 +661,7 @@ describe("API routes", () => {
     assert.deepEqual(untested, []);
   });
 
-  it("records outcome and duration metrics, except for lists, streams, waits and trivial reads", async () => {
+  it("records the outcome and duration of instrumented operations only", async () => {
     const { service } = fakeService({
       removeNetwork: () => Promise.reject(new WeftError("NETWORK_NOT_FOUND", "network web not found")),
       repair: () => Promise.reject(new TypeError("x is not a function")),

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { weft } from "../cli-fixture.ts";
 
-/** Two full age chunks and a final one of 100 bytes. */
+/** Backup contents, sized to span two full 64 KiB age encryption chunks and a partial one. */
 export const data = randomBytes(2 * 65_536 + 100);
 async function* backup() {
   yield data;
@@ -30,7 +30,7 @@ export function setUp(t: TestContext) {
   return { directory, write, file: join(directory, "backup"), alice: keyPair("alice"), bob: keyPair("bob") };
 }
 
-/** Asserts that `cluster restore` sends {@link data}, and no key, to the daemon. */
+/** Asserts that `cluster restore` sends the daemon only the decrypted {@link data}. */
 export async function assertRestores(...args: string[]) {
   const { stderr, calls } = await weft(["cluster", "restore", ...args], { service });
   assert.equal(stderr, "");

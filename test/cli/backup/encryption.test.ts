@@ -10,7 +10,7 @@ import { weft } from "../cli-fixture.ts";
 import { assertRejected, assertRestores, data, service, setUp } from "./backup-fixture.ts";
 
 for (const kind of ["store", "cluster"]) {
-  test(`age decrypts a ${kind} backup with each recipient's key`, async (t) => {
+  test(`each recipient can decrypt a ${kind} backup with the age CLI`, async (t) => {
     const { file, alice, bob } = setUp(t);
     await weft([kind, "backup", "-r", alice.recipient, "-r", bob.recipient, file], { service });
     for (const { identity } of [alice, bob])
@@ -52,7 +52,7 @@ test("an interrupted backup keeps the previous file", async (t) => {
   assert.deepEqual(readdirSync(directory), ["alice", "backup", "bob"]);
 });
 
-test("cluster restore reads age's output, and sends nothing for a wrong key or a damaged file", async (t) => {
+test("cluster restore accepts an age-encrypted backup only if it is intact and the key matches", async (t) => {
   const { write, alice, bob } = setUp(t);
   const encrypted = execFileSync("age", ["-r", alice.recipient], { input: data });
   const file = write("backup", encrypted);

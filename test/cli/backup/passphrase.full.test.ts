@@ -20,7 +20,7 @@ async function atTerminal(command: string, answers: string[]) {
   return { status, output };
 }
 
-test("a typed passphrase is hidden, must be confirmed, and works with age", async (t) => {
+test("prompts twice for the backup passphrase without echoing it", async (t) => {
   const { file } = setUp(t);
   await withServer(fakeService(service).service, async ({ socketPath }) => {
     const command = `WEFT_HOST=${socketPath} ${weftProgram} cluster backup ${file}`;
@@ -34,7 +34,7 @@ test("a typed passphrase is hidden, must be confirmed, and works with age", asyn
   assert.deepEqual(readFileSync(`${file}.plain`), data);
 });
 
-test("a passphrase file decrypts age's output", async (t) => {
+test("--passphrase-file decrypts a backup encrypted with the age CLI", async (t) => {
   const { file, write } = setUp(t);
   await atTerminal(`age -p -o ${file} ${write("plain", data)}`, ["sesame", "sesame"]);
   await assertRejected(["cluster", "restore", file], /use --passphrase-file/);

@@ -5,7 +5,7 @@ import { type CliTestOptions, weftAt } from "../cli-fixture.ts";
 
 type Run = (line: string, env?: CliTestOptions["env"]) => ReturnType<typeof weftAt>;
 
-/** Runs `work` with contexts east (current) and west. `context` runs a `weft context` subcommand. */
+/** Runs `work` with two CLI contexts, "east" and "west", with "east" selected. */
 function withContexts(work: (context: Run) => Promise<void>): Promise<void> {
   return withDir(async (HOME) => {
     const context: Run = (line, env) =>

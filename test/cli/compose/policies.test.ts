@@ -95,7 +95,7 @@ const stack = (text: string) =>
     },
   );
 
-test("prefixes stack-local names in policies with the stack name", async () => {
+test("prefixes the stack name to a policy's name, network and services", async () => {
   const { spec, errors, locations } = await stack(`x-weft-policies:
   - name: db
     network: back

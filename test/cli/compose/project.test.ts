@@ -9,7 +9,7 @@ import { StackSpec } from "../../../src/api/index.ts";
 import { parseDotenv } from "../../../src/cli/compose/dotenv.ts";
 import { type ProjectOptions, readComposeFiles } from "../../../src/cli/compose/index.ts";
 
-/** Writes `files` to a temp directory (shown as `/srv`) and loads the .yml ones, in order, as a stack. */
+/** Loads a stack from the .yml entries of `files`. Paths in the result are rebased onto `/srv`. */
 async function read(files: Readonly<Record<string, string>>, options: ProjectOptions = {}) {
   const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
   try {
@@ -290,7 +290,7 @@ test("applies the same merge rules to override files and extends", async () => {
     }
 });
 
-test("an override file replaces secrets, configs and subnets, and !reset works alongside extends", async () => {
+test("lets an override file replace secrets, configs and subnets, and clear ports with !reset", async () => {
   const top = "secrets: { s: { file: data }, t: { file: data } }\nconfigs: { s: { file: data } }\n";
   const network = (subnet: string) =>
     `networks: { default: { ipam: { config: [{ subnet: ${subnet} }] } } }\n`;
@@ -313,7 +313,7 @@ test("an override file replaces secrets, configs and subnets, and !reset works a
   );
 });
 
-test("resolves paths and error locations against the file that a value is inherited from", async () => {
+test("uses the base file for relative paths and error locations when a service extends it", async () => {
   const files = (line: string) => ({
     "a.yml": "services:\n  web:\n    extends: { file: lib/b.yaml, service: middle }\n",
     "lib/b.yaml": `${web(line)}  middle:\n    extends: web\n`,
@@ -323,7 +323,7 @@ test("resolves paths and error locations against the file that a value is inheri
   assert.match((await read(files("tty: perhaps"))).remarks, /^lib\/b.yaml:4: services.web.tty: /);
 });
 
-test("resolves variables, including COMPOSE_PROFILES, from the shell and then --env-file or .env", async () => {
+test("takes variables from the shell first, then from --env-file or .env", async () => {
   const files = {
     "a.yml": `${web("user: $A $SHELL_VALUE\n    environment: [A]")}  debug: { image: box, profiles: [tools, debug] }\n`,
     ".env": "A=usual\nSHELL_VALUE=file",

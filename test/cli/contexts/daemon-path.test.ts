@@ -27,7 +27,7 @@ test("warns about an absolute path only if it is under the user's directory", ()
   assert.equal(checkRemotePath("/srv", "/"), undefined);
 });
 
-test("rejects client-relative bind mounts in a stack for a remote daemon", async () => {
+test("rejects relative bind mount paths in a stack when the daemon is remote", async () => {
   const input = `services:
   web:
     image: nginx

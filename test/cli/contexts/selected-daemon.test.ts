@@ -10,7 +10,7 @@ import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
 
 type Weft = (line: string, options?: CliTestOptions) => ReturnType<typeof weftAt>;
 
-/** Runs `work` with contexts east (current) and west. SSH always fails, so errors reveal the host. */
+/** Runs `work` with two CLI contexts. SSH always fails, so the error shows which one was used. */
 function withContexts(work: (weft: Weft, ssh: FakeSsh) => Promise<void>): Promise<void> {
   return withFakeSsh("exit 255", async (ssh) => {
     const weft: Weft = (line, options) =>
@@ -122,7 +122,7 @@ test("writes the contexts file with mode 0600", () =>
     assert.equal(statSync(path.join(dir, ".config/weft/contexts.json")).mode & 0o777, 0o600);
   }));
 
-test("a running command keeps its daemon when the current context changes", () =>
+test("a running command keeps using the same daemon after weft context use", () =>
   withContexts(async (weft, { env }) => {
     const daemon = new SelectedDaemon(Object.create(processEnvironment, { env: { value: env } }));
     const before = daemon.address;

@@ -66,7 +66,7 @@ test("retries a missing service instead of falling back to a container with the 
   });
 });
 
-test("replaces the session after many resets, and prints a notice only if the task changes", async () => {
+test("opens a new session after 500 connection resets, and reports it only if the task changed", async () => {
   const first = watched(channelTo({}, "task 1"));
   const channels = [first];
   const connect = async () => throwing("CONNECTION_FAILED")();

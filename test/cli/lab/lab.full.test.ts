@@ -29,7 +29,7 @@ test("lab nodes run containers and recover from partitions, daemon crashes and r
       "node1 manager\nnode2 worker",
     );
 
-    // The VM's root is already an overlayfs, and the nodes use up the only other stacking level allowed.
+    // Use a plain rootfs: overlayfs nests only two deep, and the test VM and lab node each use one level.
     for (const name of ["node1", "node2"]) makeBusyboxRoot(join(lab.dir, "nodes", name));
     const weftRun = (...options: readonly string[]) => [
       ..."weft run --rootfs /var/lib/rootfs".split(" "),

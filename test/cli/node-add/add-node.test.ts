@@ -14,9 +14,9 @@ import { weft } from "../cli-fixture.ts";
 import { withFakeSsh } from "../ssh/fake-ssh.ts";
 
 interface Fixture {
-  /** Overrides for the inspection results, which default to a fresh Debian host. */
+  /** Overrides for what weft detects on the host. The defaults describe a fresh Debian install. */
   readonly found?: Readonly<Record<string, string>>;
-  /** Canned output for the other scripts, keyed by description. */
+  /** Canned output for the setup scripts, keyed by step name, such as "check for systemd". */
   readonly answers?: Readonly<Record<string, string>>;
   readonly finding?: Finding;
   readonly daemon?: Partial<AllOperations>;
@@ -188,7 +188,7 @@ test("--ignore-problems installs anyway and prints doctor findings as warnings",
   assert.match(stderr, /^weft: warning: east: cgroups: read-only/m);
 });
 
-test("doesn't rejoin an existing member or update a node based on its self-reported ID", async (t) => {
+test("leaves an existing cluster member unchanged, since its self-reported node ID isn't trusted", async (t) => {
   const { Id } = sampleNode;
   const fixture = {
     found: member(Id),
@@ -207,7 +207,7 @@ test("doesn't rejoin an existing member or update a node based on its self-repor
   }
 });
 
-test("requires WireGuard support in a WireGuard cluster, and advertises the SSH address only for managers", async (t) => {
+test("in a WireGuard cluster, checks kernel support and advertises a new manager's SSH address", async (t) => {
   const Wireguard = { PublicKey: "", Endpoint: "", Relay: true, Path: "" };
   const inspect = async () => ({
     ...(await fakeService().service.cluster.inspect()),

@@ -87,7 +87,7 @@ test("installs a .deb, allowing downgrades, even if dpkg recovery or apt-get upd
   );
 });
 
-test("installs a tarball's /usr/lib/weft last and tolerates a failed daemon restart", async () => {
+test("moves /usr/lib/weft into place last when installing a tarball, and tolerates a failed restart", async () => {
   const commands = await install("tar.xz", { failing: "*try-restart*" });
   assert.deepEqual(
     commands.filter((line) => !line.endsWith("/staging/old")), // only if weft is installed here

@@ -21,7 +21,7 @@ function withShell(work: (shell: RootShell, ssh: FakeSsh) => Promise<void>): Pro
   });
 }
 
-test("stops a script at its first error, isolates its stdin, and keeps the shell usable", () =>
+test("stops a script at the first error and can still run the next script", () =>
   withShell(async (shell) => {
     await assert.rejects(shell.run("try", "echo one; echo two >&2; false; echo three"), {
       code: "HOST_SETUP",

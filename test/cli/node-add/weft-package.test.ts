@@ -28,7 +28,7 @@ test("parses the version and architecture from a package filename when present",
     assert.throws(() => packageFile("/no/weft.deb"), /file \/no\/weft\.deb not found/);
   }));
 
-test("repackages itself only when installed from a package, and includes only weft's files", () =>
+test("builds a tarball of the local weft installation only if it came from a package", () =>
   withDir(async (dir) => {
     assert.equal(localPackage(weftProgram), undefined);
     mkdirSync(path.dirname(dir + entryPoint), { recursive: true });

@@ -15,7 +15,7 @@ export interface FakeSsh {
   readonly addProgram: (name: string, script: string) => void;
 }
 
-/** Runs `work` with a fake ssh. `before` is a shell snippet that the fake runs first; it may exit. */
+/** Runs `work` with a fake ssh binary, which runs the shell snippet `before` on each invocation. */
 export function withFakeSsh(before: string, work: (ssh: FakeSsh) => Promise<void>): Promise<void> {
   return withDir(async (dir) => {
     const [bin, log] = [path.join(dir, "bin"), path.join(dir, "logins")];

@@ -15,7 +15,7 @@ import { fakeService, sampleNetwork } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { withFakeSsh } from "./fake-ssh.ts";
 
-/** Runs `work` with an SSH connection to a socket on a host whose shell profile prints a banner. */
+/** Runs `work` with a fake SSH connection to `socket`. The remote shell prints a login banner. */
 function withConnection(
   socket: string | undefined,
   work: (connection: SshConnection, socket: string, ssh: SshProcess) => Promise<void>,

@@ -22,7 +22,7 @@ function hasExited(pid: number | undefined): boolean {
   }
 }
 
-test("passes the host after --, keeps the user's host key settings, and uses BatchMode for completion", () =>
+test("runs ssh with forwarding disabled and leaves the user's host key settings alone", () =>
   withFakeSsh("echo 'Host key verification failed.' >&2; exit 255", async ({ env, logins }) => {
     const { status, stderr } = await weftAt("ssh://me@east:23?sudo", ["rm", "a", "b"], { env });
     assert.equal(status, 1);
@@ -82,7 +82,7 @@ for (const [what, configuration, errors, attempts] of [
   ["an unreachable host", "", "No route to host", ["detached batch"]],
   ["a jump host", "proxyjump gate", "me@east: Permission denied (password).", ["foreground"]],
 ] as const)
-  test(`with ${what}, ssh ${attempts.at(-1) === "foreground" ? "gets" : "does not get"} the terminal`, () => {
+  test(`ssh ${attempts.at(-1) === "foreground" ? "gets" : "does not get"} the terminal for prompts when connecting involves ${what}`, () => {
     const script = `[ "$1" = -G ] && echo ${configuration} && exit
       read -r _ _ _ _ _ session _ < /proc/$$/stat
       { [ $session = $$ ] && printf detached || printf foreground; case "$*" in *BatchMode=yes*) printf ' batch';; esac; echo; } >> $HOME/attempts
@@ -121,7 +121,7 @@ test("disables ControlMaster unless ControlPersist is set", async () => {
     );
 });
 
-test("sends credentials over SSH only for an explicit image, and drops shell-unsafe completions", (t) => {
+test("doesn't trust a remote daemon to pick registry credentials or supply shell-safe completions", (t) => {
   const { service, calls } = fakeService({
     networks: () => ["app", "a$(id)"].map((Name) => ({ ...sampleNetwork, Name })),
   });

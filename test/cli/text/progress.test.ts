@@ -16,7 +16,7 @@ const steps = [
   [previous, task(1, {}), task(2, { Node: "west" })],
 ];
 
-/** Runs a command whose service converges on the second task poll. Returns stderr. */
+/** Runs a CLI command and returns its progress output. The fake service converges after two polls. */
 async function progressOf(line: string, use: CliTestOptions = {}): Promise<string> {
   let polls = 0;
   const { status, stderr } = await weft(line.split(" "), {

@@ -45,7 +45,7 @@ const stackNames = [
 ];
 /** The services of each stack, with their networks. */
 const roles = { proxy: ["front"], app: ["front", "back"], db: ["back"], cache: ["back"], report: ["back"] };
-/** Each row is [client, server, port, bytes]. The last one is denied by a policy. */
+/** Each row is [client, server, port, bytes]. A policy denies the report-to-db connection. */
 const connections = [
   ["proxy", "app", 8000, 4e6],
   ["app", "db", 5432, 1e5],
@@ -53,7 +53,7 @@ const connections = [
   ["report", "db", 5432, 0],
 ] as const;
 
-/** Returns a cluster with five services per stack. Task placement and node engines are round-robin. */
+/** Returns a sample cluster with five services per stack and tasks spread evenly across nodes. */
 export function sampleCluster({
   nodes: nodeCount = 3,
   stacks: stackCount = 1,

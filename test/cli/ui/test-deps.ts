@@ -5,8 +5,8 @@ import { withServer } from "../../api/http-fixture.ts";
 import { until } from "../../e2e/until.ts";
 
 /**
- * A clock whose sleeps resolve only when the test selects them by duration. This lets a test distinguish
- * event-driven updates from periodic polling.
+ * A fake clock that lets a test wake short sleeps while leaving long ones pending. This shows whether an
+ * update was triggered by an event or by periodic polling.
  */
 class SelectiveClock implements Clock {
   #time = 0;
@@ -23,7 +23,7 @@ class SelectiveClock implements Clock {
     return [...this.#sleepers.values()].includes(ms);
   }
 
-  /** Resolves sleeps of up to 2 s, and those with a duration in `longer`, until `isDone` returns true. */
+  /** Wakes sleeps of 2 s or less until `isDone` returns true. `longer` lists more durations to wake. */
   until(what: string, isDone: () => boolean, ...longer: readonly number[]): Promise<void> {
     return until(what, () => {
       if (isDone()) return true;

@@ -37,7 +37,7 @@ test("rotating one role's join token leaves the other valid", async () => {
   assert.equal(authority.roleOfToken(managerToken), "manager");
 });
 
-test("a manager certificate can only be renewed locally, not by a remote caller with its key", async () => {
+test("rejects remote renewal of a manager's certificate, even if the caller has the manager's key", async () => {
   const { authority, first } = await newCluster();
   const holder = { id: first.Node, key: keyFingerprint(first.Certificate) };
   await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REJECTED" });

@@ -75,7 +75,7 @@ const waits = [
 ] as const;
 
 for (const [situation, prepare, waitMs, isAlive] of waits)
-  test(`key rotation advances after ${waitMs} ms when ${situation}, even if the clock goes backward`, async () => {
+  test(`waits ${waitMs} ms before the next key rotation step when ${situation}`, async () => {
     for (const direction of [1, -1]) {
       const cluster = await newCluster();
       await prepare(cluster);
@@ -97,7 +97,7 @@ test("removing a node during key rotation triggers exactly one more rotation", a
   assert.equal(cluster.rotation.keys().keyring.revision, 6);
 });
 
-test("applies concurrent rotation steps once and rejects overlapping rotations", async () => {
+test("starts only one rotation when several are requested concurrently", async () => {
   const cluster = await newCluster();
   const { store, rotation } = cluster;
   const seen = new Set<unknown>();
@@ -111,7 +111,7 @@ test("applies concurrent rotation steps once and rejects overlapping rotations",
   });
 });
 
-test("CA rotation waits for all nodes at each step, replaces join tokens, then triggers key rotation", async () => {
+test("CA rotation advances only after every node has acknowledged the current step", async () => {
   const { store, manager, rotation, one, two, sync } = await newCluster();
   const tokens = new Set([manager.authority.joinToken("worker")]);
   const state = () => {
@@ -144,7 +144,7 @@ test("CA rotation waits for all nodes at each step, replaces join tokens, then t
   );
 });
 
-test("CA rotation preserves the key rotation pending from a node removal", async () => {
+test("starting a CA rotation doesn't cancel the key rotation scheduled after a node is removed", async () => {
   const cluster = await newCluster();
   await removeOne(cluster);
   await cluster.rotation.advanceCa(true);
@@ -155,7 +155,7 @@ for (const [step, revision] of [
   ["activates the new CA", 1],
   ["drops the old CA", 2],
 ] as const)
-  test(`a renewal from a new address needs operator confirmation before rotation ${step}`, async () => {
+  test(`CA rotation ${step} only after an operator confirms a node's changed address`, async () => {
     const { time, store, manager, rotation, one, two, renew, report, sync } = await newCluster();
     const advance = async () => {
       await Promise.all([report(one), sync(two)]);
@@ -171,7 +171,7 @@ for (const [step, revision] of [
     assert.equal(await advance(), revision + 1);
   });
 
-test("keeps the old CA until every node has a certificate from the new one, regardless of heartbeats", async () => {
+test("keeps the old CA until every node has a certificate from the new CA", async () => {
   const { store, rotation, one, two, renew, report } = await newCluster();
   await rotation.advanceCa(true);
   const step = async () => {
@@ -186,7 +186,7 @@ test("keeps the old CA until every node has a certificate from the new one, rega
   assert.equal(await step(), 3);
 });
 
-test("keeps the old CA when a renewal from a new address races with the final rotation step", async () => {
+test("keeps the old CA if a node renews from an unconfirmed address during the last rotation step", async () => {
   const cluster = await newCluster();
   const { time, store, rotation, one } = cluster;
   await rotation.advanceCa(true);

@@ -51,7 +51,7 @@ test("a rejected join does not consume the token, and the token cannot be made r
     await joinCluster(address, token, nodeInfo(1));
   }));
 
-test("rotation revokes the tokens of that role only", () =>
+test("rotating the worker token revokes single-use worker tokens but not manager tokens", () =>
   withManager(async ({ manager: { authority } }) => {
     const worker = await authority.issueToken("worker", hour);
     const manager = await authority.issueToken("manager", hour);
@@ -60,7 +60,7 @@ test("rotation revokes the tokens of that role only", () =>
     assert.equal(authority.roleOfToken(manager), "manager");
   }));
 
-test("concurrent joins at three managers admit exactly one node", async (t) => {
+test("admits only one node when a single-use token is sent to three managers concurrently", async (t) => {
   const { cluster, first, newHost, issue, join } = await setUp(t);
   const managers = [first, await cluster.add("manager"), await cluster.add("manager")];
   const hosts = [await newHost(), await newHost(), await newHost(), await newHost()];

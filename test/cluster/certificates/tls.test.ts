@@ -50,8 +50,8 @@ async function listen(server: Server): Promise<number> {
 }
 
 /**
- * Starts a manager server that responds with the peer's ID or the error. `/join` instead takes a token and a
- * CSR and returns the certificate.
+ * Starts a fake manager and returns its port. It replies with the caller's node ID or an authentication
+ * error, except on `/join`, where it exchanges a join token and CSR for a certificate.
  */
 function startManager(credentials: NodeCredentials): Promise<number> {
   const answer = async (request: IncomingMessage): Promise<string> => {
@@ -105,7 +105,7 @@ test("a manager rejects missing, untrusted, expired and not-yet-valid certificat
   for (const [client, answer] of cases) assert.match(await send(port, { ...client, ...trusting }), answer);
 });
 
-test("rejects a node on an open connection once its certificate expires or its CA is rotated", async (t) => {
+test("rejects an already connected node after its certificate expires or the CA is rotated", async (t) => {
   const server = createTlsServer(serverTls(manager));
   const node = connect({ ...clientTls(worker, isRemoved), host, port: await listen(server) });
   t.after(() => node.destroy());

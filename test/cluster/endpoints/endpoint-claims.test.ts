@@ -49,7 +49,7 @@ function validate(endpoints: readonly RemoteRecord[], by = claimant) {
 const at = (...texts: readonly string[]) => ({ addresses: texts.map(parseAddress) });
 const mac = (text: string) => ({ macAddress: parseMac(text) });
 
-test("accepts an endpoint only with its node's VTEP and addresses that no other node owns", () => {
+test("rejects an endpoint that claims another node's tunnel, IP or MAC address", () => {
   const cases: readonly (readonly [Partial<RemoteRecord>, RegExp?])[] = [
     [{}],
     [at("10.0.0.9", "fd00::9")],
@@ -89,7 +89,7 @@ test("limits a node to 16,384 names per network", () => {
   assert.deepEqual([kept.length, reasons], [65, ["node has more than 16384 DNS names"]]);
 });
 
-test("only overlay endpoints need a MAC address, and driver table entries cannot have endpoint fields", () => {
+test("requires a MAC address only on overlay networks, and rejects mixed endpoint and driver entries", () => {
   const withPlugin = { ...claimant, network: { ...claimant.network, driver: "plugin" } };
   const entry = { entry: { table: "hosts", key: "here", value: "" }, addresses: [], macAddress: undefined };
   const plain = [

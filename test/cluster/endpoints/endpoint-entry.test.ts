@@ -48,7 +48,7 @@ test("rejects malformed entries with a reason", () => {
   );
 });
 
-test("rejects an endpoint locally if peers would drop it", () => {
+test("rejects a local endpoint that has too many aliases to gossip", () => {
   checkAnnouncement(endpoint);
   const names = Array.from({ length: 300 }, (_, i) => `alias${i}`);
   assert.throws(() => checkAnnouncement({ ...endpoint, names }), /Use fewer or shorter aliases/);

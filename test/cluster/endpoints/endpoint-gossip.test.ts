@@ -31,7 +31,7 @@ class Nodes {
   readonly unrecorded = new Set<string>();
   /** Logged reasons for rejected messages. */
   readonly warnings: string[] = [];
-  /** Whether nodes read their endpoints after each change. */
+  /** Whether endpoint changes are recorded in `events`. */
   listens = true;
 
   async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
@@ -67,7 +67,7 @@ class Nodes {
     return gossip;
   }
 
-  /** Starts a member with valid keys on another port. Returns a getter for its received packet count. */
+  /** Starts a gossip member on a custom port. Returns a function that counts its received packets. */
   async startAtPort(node: number, port: number): Promise<() => number> {
     const transport = this.network.transport({ ...socket(node), port });
     const environment = { timers: this.time, random: this.#random, log: { warn: () => {}, info: () => {} } };
@@ -156,7 +156,7 @@ test("ignores a member on a different port, so gossip cannot be redirected to an
   assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3)), received()], ["192.0.2.2", undefined, 0]);
 });
 
-test("caps the networks tracked per peer, but always tracks shared networks", async () => {
+test("limits the networks tracked per peer, except for networks that the local node has joined", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   for (let i = 0; i < 600; i++) void two.joinNetwork(id(0x100 + i));

@@ -9,7 +9,7 @@ import { seededRandom } from "../gossip/simulation/seeded-random.ts";
 
 const at = (host: number) => parseAddress(`192.0.2.${host}`);
 
-test("limits each node to 25% of gossip processing time, and all unknown senders to a shared 25%", () => {
+test("limits each peer to 25% of the CPU time, counting all unknown senders as one peer", () => {
   let now = 0;
   const { hasTimeFor, spent } = gossipQuotas({ monotonic: () => now }, (address) =>
     new Map([
@@ -20,7 +20,7 @@ test("limits each node to 25% of gossip processing time, and all unknown senders
   );
   const served = () => [1, 2, 3, 4].filter((host) => hasTimeFor(at(host)));
   for (const host of [1, 3]) spent(at(host), 60_000);
-  assert.deepEqual(served(), [1, 2, 3, 4], "one long measurement may be a process stall");
+  assert.deepEqual(served(), [1, 2, 3, 4], "a single slow message must not exhaust the quota");
   for (const host of [1, 3]) spent(at(host), 1000);
   now += 1999;
   assert.deepEqual(served(), [2]);
@@ -29,7 +29,7 @@ test("limits each node to 25% of gossip processing time, and all unknown senders
   assert.deepEqual(served(), [1, 2, 3, 4]);
 });
 
-test("charges only authenticated gossip traffic, and drops traffic once the budget is spent", async () => {
+test("counts only authenticated gossip toward a sender's quota, and drops traffic over the quota", async () => {
   const time = new VirtualTime();
   const random = seededRandom(1);
   const network = new MemoryNetwork(time, random, { delay: [1, 5] });

@@ -11,7 +11,7 @@ import { DaemonLife } from "../simulation/daemon-life.ts";
 
 const [network, node] = [newId(systemRandom), newId(systemRandom)];
 
-test("throttles gossip-triggered endpoint syncs to 20% of the time", async () => {
+test("spends at most 20% of the time applying endpoint changes from gossip", async () => {
   for (const [costMs, expected] of [
     [0, [0, 100, 200, 300, 400]],
     [60, [0, 300, 600]],
@@ -76,7 +76,7 @@ test("reports a failed endpoint sync without crashing the daemon", async () => {
   assert.match(String(jobs.failing()[0]?.error), /a defect/);
 });
 
-test("limits a sync batch to 50 ms or 1024 changes and waits for it to be applied", async () => {
+test("applies endpoint updates sequentially, in batches of at most 50 ms or 1024 changes", async () => {
   for (const [costMs, changes, expected] of [
     [0, 1, [5]],
     [30, 1, [2, 2, 1]],
@@ -113,7 +113,7 @@ test("limits a sync batch to 50 ms or 1024 changes and waits for it to be applie
   }
 });
 
-test("syncs a network's nodes round-robin, even when all of them keep changing", async () => {
+test("applies endpoint updates from each node in round-robin order", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
   const applied: string[] = [];

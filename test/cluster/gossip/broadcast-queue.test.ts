@@ -31,7 +31,7 @@ test("a new message replaces an older one with the same subject, even mid-round"
   assert.equal(queue.size, 0);
 });
 
-test("each message is taken once per round, and newOnly selects messages that were never sent", () => {
+test("returns a message at most once per gossip round, and skips retransmissions with newOnly", () => {
   const queue = new BroadcastQueue();
   queue.add("k", message(1));
   assert.equal(queue.take(all).length, 1);

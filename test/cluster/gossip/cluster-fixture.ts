@@ -23,7 +23,7 @@ export class TestCluster {
     this.network = new MemoryNetwork(this.timers, this.random, conditions);
   }
 
-  /** Starts a node, replacing any node with that name. `address` defaults to the replaced node's. */
+  /** Starts a node. Reusing a name replaces that node and, by default, keeps its address. */
   start(
     name: string,
     init: Partial<MembershipInit> = {},
@@ -93,7 +93,7 @@ export class TestCluster {
   }
 }
 
-/** A node with a delegate that records its calls. */
+/** A gossip node that records the membership events and messages it receives. */
 export class TestNode {
   readonly membership: Membership;
   readonly socketAddress: SocketAddress;

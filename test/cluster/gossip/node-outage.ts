@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import fc from "fast-check";
 import type { TestCluster, TestNode } from "./cluster-fixture.ts";
 
-/** Cluster size for the node outage tests. */
 export const clusterSize = 6;
 
 /** A node leaves or crashes, possibly during a network partition, and later comes back. */

@@ -57,7 +57,7 @@ for (const pause of [0, 15])
     );
   });
 
-test("a rolled-back manager avoids addresses that an unreachable node probably holds", async () => {
+test("avoids reusing an unreachable node's addresses after the manager's store is rolled back", async () => {
   const { scene: fixture, run } = await withApp();
   const rollBack = snapshotOf(fixture, fixture.host(1));
   const taken = [...(await run(3)), ...(await run(3))];
@@ -94,7 +94,7 @@ for (const [field, address] of [
   });
 
 for (const pause of [0, 1])
-  test(`a worker does not use reassigned spare addresses ${pause} s after its store is rolled back`, async () => {
+  test(`a worker allocates no duplicate addresses ${pause} s after its store is rolled back`, async () => {
     const { scene: fixture, run } = await withApp();
     const [first = ""] = await run(2);
     await fixture.pass(1);
@@ -107,7 +107,7 @@ for (const pause of [0, 1])
     assert.equal(new Set(taken).size, 2 * 9);
   });
 
-test("a new network avoids the subnets of an in-use network that was lost in a store rollback", async () => {
+test("doesn't reuse the subnets of a running network whose record was lost in a store rollback", async () => {
   const fixture = await ServiceFixture.create();
   const create = async (name: string) => {
     const { node, controller } = fixture.host(1);

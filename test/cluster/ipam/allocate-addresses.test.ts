@@ -86,7 +86,7 @@ test("limits a node to 2048 addresses in a large subnet, even with a stale revis
   }
 });
 
-test("reclaims addresses from other nodes only if the requester is allowed to trigger that", async () => {
+test("asks other nodes to release their spare addresses only if mayRecall allows it", async () => {
   const { manager, leader, worker, assign } = await network();
   await assign(leader, { Kept: whole });
   for (const mayRecall of [false, true]) {

@@ -34,7 +34,7 @@ const create = (store: Store, number: number, more: Partial<ClusterNetworkReques
 const addresses = (...texts: readonly string[]) => texts.map(parseAddress);
 const nothing = { kept: [], chosen: [], count: 0 };
 
-test("derives the VNI from the network ID, skipping VNIs that an unreachable node may still use", async () => {
+test("derives the VNI from the network ID without reusing a recently deleted network's VNI", async () => {
   const store = new MemoryStore();
   const createWith = (start: string, last: string) =>
     store.transact((transaction) => {
@@ -144,8 +144,8 @@ test("a worker cannot block network creation by reporting bogus subnets or MTU",
 });
 
 /**
- * Prefixes in use on each node (manager first) and the expected allocation. A trailing `>` marks a routed
- * prefix. The pools are 10.0.0.0/20 and fd00::/60.
+ * Rows of [prefixes used by each node, subnets expected from the pools 10.0.0.0/20 and fd00::/60]. The first
+ * node is the manager. A trailing `>` marks a prefix that the node only has a route to.
  */
 const uses: readonly (readonly [nodes: readonly (readonly string[])[], subnets: string])[] = [
   [[["10.0.0.2/32"], ["10.0.1.2/32", "fd00::53/128"]], "10.0.2.0/24 fd00:0:0:1::/64"],

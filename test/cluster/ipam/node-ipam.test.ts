@@ -43,7 +43,6 @@ class TestManager {
     return this;
   }
 
-  /** Delivers the delayed requests. */
   async deliver(): Promise<void> {
     for (const request of this.#late.splice(0)) await request().catch(() => {}); // the response is dropped
   }
@@ -271,7 +270,7 @@ test("a delayed request does not free addresses allocated after it was sent", as
   assert.equal(new Set(taken).size, taken.length, taken.join(" "));
 });
 
-test("a reclaimed host address is replaced by one that no endpoint uses", async () => {
+test("allocates an unused address for the host after the manager reclaims the previous one", async () => {
   const ipam = (await new TestManager().start("10.1.0.0/24")).ipamOf(1, new Map(), fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await ipam.hostAddress(pool);

@@ -45,7 +45,7 @@ test("avoids each node's prefixes, routes, address and VTEP address", () => {
   assert.equal(choose([manager, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
 });
 
-test("when the pool is exhausted, ignores only the worker that blocks the most subnets", () => {
+test("ignores the prefixes reported by a worker if they cover the entire address pool", () => {
   const nodes = [node("honest", "worker", ["10.0.0.2/32"]), node("liar", "worker", ["10.0.0.0/22"])];
   assert.equal(choose(nodes), "10.0.1.0/24");
 });

@@ -55,7 +55,7 @@ function setUp() {
   };
 }
 
-test("sends six heartbeats per timeout regardless of latency, and retries a failure within a second", async () => {
+test("sends six heartbeats per timeout period, and retries a failed one within a second", async () => {
   for (const [change, expected] of [
     [{}, [0, 2000, 4000]],
     [{ answerMs: 1500 }, [0, 2000, 4000]],
@@ -70,7 +70,7 @@ test("sends six heartbeats per timeout regardless of latency, and retries a fail
   }
 });
 
-test("sends an early heartbeat only when the status or timeout changes, and none after stopping", async () => {
+test("sends an extra heartbeat only when the node's status or the heartbeat timeout changes", async () => {
   const { time, state, end, heartbeats, times } = setUp();
   heartbeats.run();
   for (const change of [{}, { NotReadyReason: "disk full" }, {}, { heartbeatTimeout: 6000 }, {}]) {
@@ -94,7 +94,7 @@ test("sends a status change right after the in-flight heartbeat completes", asyn
   assert.deepEqual(times(), [0, 300]);
 });
 
-test("a shutdown notice carries the heartbeat run ID and times out after 2.5 s", async () => {
+test("waits up to 2.5 s for the manager to acknowledge a shutdown notice", async () => {
   for (const [answerMs, expected] of [
     [2400, true],
     [2600, false],
@@ -125,7 +125,7 @@ test("truncates the endpoints in a shutdown notice to the manager's limits", asy
   }
 });
 
-test("the first successful heartbeat after an outage cancels the record stream's backoff", async () => {
+test("reconnects to the manager's update stream as soon as a heartbeat succeeds after an outage", async () => {
   const { time, state, stream, heartbeats } = setUp();
   const attempts: number[] = [];
   void stream.repeat({ delayMs: 60_000 }, () => {

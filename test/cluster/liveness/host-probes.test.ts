@@ -46,7 +46,7 @@ test("treats a host with a full accept queue as alive, and one that drops all pa
   });
 });
 
-test("resets the connection-refused timer on any other probe result", async () => {
+test("tracks how long a host has been continuously refusing connections", async () => {
   let now = 0;
   let result: ProbeResult = "refused";
   const probes = new HostProbes({ monotonic: () => now }, async () => result);

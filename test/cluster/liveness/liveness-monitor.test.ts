@@ -9,7 +9,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { heartbeat, nodeInfo } from "../manager/manager-fixture.ts";
 
-/** Simulated node behavior: where it sends heartbeats, or else how its host responds to probes. */
+/** A simulated node either sends heartbeats, or is silent and accepts, refuses or ignores probes. */
 type Behavior = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
 
 const { request: SigningRequest } = await createSigningRequest();
@@ -64,7 +64,7 @@ async function setUp() {
   };
 }
 
-test("the state of a node that misses heartbeats depends on its shutdown notice and probe results", async () => {
+test("uses probes and any shutdown notice to decide the state of a node that misses heartbeats", async () => {
   // Expected states after 8 s, 9 s, 300 s and 301 s.
   const cases = [
     [undefined, "beats elsewhere", "ready ready ready ready"],
@@ -88,7 +88,7 @@ test("the state of a node that misses heartbeats depends on its shutdown notice 
   }
 });
 
-test("a daemon that exits right after a partition still gets the full timeout", async () => {
+test("waits the full timeout before marking a node down if its daemon exits just after a partition", async () => {
   for (const cutSeconds of [1, 3, 5, 7]) {
     const { pass } = await setUp();
     await pass(cutSeconds, "nothing");
@@ -97,7 +97,7 @@ test("a daemon that exits right after a partition still gets the full timeout", 
   }
 });
 
-test("a shutdown notice is cleared by the restarted daemon's heartbeat, but not by a delayed one", async () => {
+test("clears a shutdown notice on a heartbeat from the restarted daemon, but not from the old process", async () => {
   const { pass, shutdownNotice, beat } = await setUp();
   await shutdownNotice("restart");
   await beat(true);
@@ -125,7 +125,7 @@ test("a manager that reaches no nodes waits for the grace period before marking 
   );
 });
 
-test("a manager marks no nodes down after a stall, without quorum, or as a follower", async () => {
+test("a manager marks no nodes down if it has just stalled, has no quorum or isn't the leader", async () => {
   const { pass, stall } = await setUp();
   stall(20);
   assert.equal(await pass(8, "nothing"), "ready");

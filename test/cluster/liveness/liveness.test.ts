@@ -38,7 +38,7 @@ test("keeps tasks, DNS names and backends while a daemon is stopped for a minute
 });
 
 for (const away of [2, 1])
-  test(`a host joining a network discovers containers on host${away} while that daemon is stopped`, async () => {
+  test(`a host joining a network discovers containers on host${away}, whose daemon is stopped`, async () => {
     const fixture = await ServiceFixture.create();
     await fixture.run(3, "first"); // prefetch spare addresses
     await fixture.cluster.during(fixture.host(3).controller.sandbox("first").delete());
@@ -180,7 +180,7 @@ test("a node that cannot reach the manager keeps its tasks and gets no new ones"
   );
 });
 
-test("a node with a full disk reports unready and gets no new tasks, but keeps its tasks and tracks backends", async () => {
+test("marks a node with a full disk unready but leaves its existing tasks running", async () => {
   const { scene: fixture, before } = await busyFixture();
   fixture.host(2).isDiskFull = true;
   await fixture.serve("more", { Replicas: 3 });
@@ -195,7 +195,7 @@ test("a node with a full disk reports unready and gets no new tasks, but keeps i
   assert.equal(fixture.statusOf(2), "ready");
 });
 
-test("a host with a stopped daemon can reach new remote containers, and its backends are deprioritized", async () => {
+test("a host whose daemon is stopped stays connected, but load balancers prefer other hosts", async () => {
   const { scene: fixture, cluster } = await busyFixture();
   const targets = () => targetsOf(fixture.remotes(3).filter(({ backend }) => backend)).length;
   const neighbors = () =>
@@ -226,7 +226,7 @@ test("a manager that can reach the leader only through another manager keeps its
   assert.deepEqual([fixture.statusOf(3), fixture.tasks()], ["ready", before]);
 });
 
-test("a node with a full disk creates a missed network once space is freed", async () => {
+test("a node catches up on a network that was created while its disk was full", async () => {
   const fixture = await ServiceFixture.create(2);
   fixture.host(2).isDiskFull = true;
   const { id } = await fixture.cluster.during(
@@ -253,7 +253,7 @@ test("keeps a task that started during a manager outage", async () => {
   assert.deepEqual([fixture.counts(), fixture.tasks()], [[0, 1], before]);
 });
 
-test("a node recovers after an address reclaim fails on its full disk", async () => {
+test("a node recovers after a full disk prevents it from releasing addresses", async () => {
   const fixture = await ServiceFixture.create(2);
   const { cluster } = fixture;
   await fixture.run(2, "box");
@@ -265,7 +265,7 @@ test("a node recovers after an address reclaim fails on its full disk", async ()
   assert.deepEqual(fixture.host(2).failingJobs(), []);
 });
 
-test("lowering the heartbeat timeout loses no tasks, and valid gossip entries are never dropped", async () => {
+test("lowering the heartbeat timeout doesn't mark healthy nodes down or reschedule their tasks", async () => {
   const { scene: fixture, cluster, before } = await busyFixture();
   await cluster.during(fixture.manager.update({ heartbeatTimeout: 3_600_000 }));
   await fixture.pass(20);

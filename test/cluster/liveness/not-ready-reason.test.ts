@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { notReadyReasonOf } from "../../../src/cluster/liveness/not-ready-reason.ts";
 import { WeftError } from "../../../src/core/index.ts";
 
-test("a node is not ready on disk errors, rejected node info or a prolonged record stream outage", () => {
+test("reports a node as not ready if it can't write to disk or stay in sync with the managers", () => {
   const healthy = {
     freeBytes: 2 ** 20,
     saveFailure: undefined,

@@ -37,9 +37,9 @@ function requestRecords(socket: Socket): Socket {
 }
 
 /**
- * Starts a request and never finishes it. The server closes idle connections after 5 s, and the handshakes
- * can take that long on a loaded machine. Avoids the heartbeat route, where a fast machine would hit the
- * quota before the connection limit.
+ * Keeps a connection open by starting a request and never finishing it. The server closes idle connections
+ * after 5 s, which a slow machine can spend on handshakes alone. The request isn't a heartbeat, because those
+ * could hit their rate limit before the connection limit is reached.
  */
 function stall(socket: Socket): Socket {
   socket.write("POST /v1/node HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
@@ -59,7 +59,7 @@ async function openUntilClosed(open: () => Socket, event: string, max: number): 
   return sockets;
 }
 
-test("evicts the oldest connections of a client over its limit without affecting other clients", () =>
+test("closes a client's oldest connections when it opens too many, without affecting other clients", () =>
   withManager(async (server) => {
     const { address } = server;
     const one = await join(server, 1);
@@ -299,7 +299,7 @@ test("unknown source addresses get a lower TLS handshake limit than node address
     { clock: { ...systemClock, monotonic: () => 0 } },
   ));
 
-test("hostname constraints match the older of two same-named nodes, and only an operator can rename a node", () =>
+test("a node cannot match a hostname constraint by claiming another node's hostname", () =>
   withManager(async (server) => {
     const { manager, address } = server;
     const first = await join(server, 1);
@@ -360,7 +360,7 @@ test("drops an oversized certificate chain before OpenSSL parses it", () =>
     assert.equal(await long.said, "end");
   }));
 
-test("a stolen key cannot exhaust the node's quota, and renewal from a new address blocks CA rotation until confirmed", () =>
+test("an attacker with a node's key can neither use up its quota nor complete a CA rotation", () =>
   withManager(async (server) => {
     const { manager, store } = server;
     const { node, credentials } = await join(server, 1);
@@ -482,7 +482,7 @@ test("logs each rejected host once, at most one line per second", () => {
   assert.deepEqual(lines, ["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
 });
 
-test("a node's keys share one quota, and address allocations are charged before they are stored", () =>
+test("charges address allocations to a single per-node quota, whichever key the node uses", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -534,7 +534,7 @@ test("drops requests with chunked encoding, which is expensive to parse", () =>
     assert.equal(await responseTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
   }));
 
-test("a node's fourth record stream closes its first, and a large shutdown notice costs extra quota", () =>
+test("limits a node to three record streams and rate limits large shutdown notices", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -578,7 +578,7 @@ test("limits how many pipelined requests are parsed from an unauthenticated clie
     assert.equal(parsed, 28);
   }));
 
-test("limits joins per source address and charges rejected joins to a quota", () =>
+test("limits joins per source address, and rate limits failed attempts too", () =>
   withManager(async ({ manager }) => {
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
     const deps = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);

@@ -57,7 +57,7 @@ test("the previous manager rejoins the restored cluster as a worker", async () =
   assert.throws(() => lost.node.manager, { code: "NOT_A_MANAGER" });
 });
 
-test("restoring on a new host with the lost manager's address and name replaces that node, and workers reconnect", async () => {
+test("workers reconnect when a backup is restored on a new host with the old manager's address", async () => {
   const { cluster, backup, target, worker } = await withoutManager(1, 0);
   const fresh = new MemoryHost(cluster, 1);
   cluster.hosts[0] = fresh;
@@ -90,7 +90,7 @@ test("marks dead hosts down within the heartbeat timeout after a restore, even i
   );
 });
 
-test("after a restore, a down node stays down and an unreachable node's status mentions the restore", async () => {
+test("a restore keeps down nodes marked down and reports nodes that haven't reconnected", async () => {
   const cluster = new MemoryCluster(1);
   const [manager, off, blocked] = [await cluster.add(), await cluster.add(), await cluster.add()];
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
@@ -130,7 +130,7 @@ async function withManyRecords() {
   return { cluster, manager, worker };
 }
 
-test("a backup is a point-in-time snapshot, and truncation at a chunk boundary is detected", async () => {
+test("a backup excludes concurrent writes and is rejected if its last chunk is missing", async () => {
   const { store } = (await withManyRecords()).manager.node.manager;
   const all = [...store.range("")];
   const [chunks] = await Promise.all([
@@ -143,7 +143,7 @@ test("a backup is a point-in-time snapshot, and truncation at a chunk boundary i
 });
 
 for (const role of ["manager", "worker"] as const)
-  test(`restore is atomic and leaves no stale records when a ${role} is killed after any commit`, async () => {
+  test(`restore is all-or-nothing when the ${role} running it is killed partway through`, async () => {
     const outcomes = new Set<string>();
     for (let commits = 1; commits <= 6; commits++) {
       const fixture = await withManyRecords();
@@ -194,7 +194,7 @@ test("limits chunks by byte size and fails a backup that would be too large to r
     await assert.rejects(createBackup(store, [], limits), /too large to back up/);
 });
 
-test("a manager with a corrupt task record starts, reports it, and can be restored only from a valid backup", async () => {
+test("a manager reports a corrupt task record and recovers when a valid backup is restored", async () => {
   const fixture = await ServiceFixture.create(1);
   const { cluster } = fixture;
   const host = fixture.host(1);
@@ -228,7 +228,7 @@ test("leader jobs recover once a corrupt task record is deleted", async () => {
   assert.deepEqual(host.failingJobs(), []);
 });
 
-test("discards leftovers of an interrupted restore on the next restore or standalone startup", async () => {
+test("cleans up the records left by an interrupted restore", async () => {
   const { cluster, backup, target } = await withoutManager(1, 0);
   const leftovers = [{ key: "manager-2/rest", value: "secret" }];
   await writeBatched(target.store, leftovers);

@@ -13,7 +13,7 @@ import { isRemoved, nodeInfo } from "./manager-fixture.ts";
 
 const nodes = 10;
 const addressesPerNode = 10;
-/** The response counts at which the manager is killed. */
+/** The manager is killed when the number of successful allocations reaches each of these values. */
 const kills = [20, 50, 80];
 
 test("no address is duplicated or leaked when the manager is killed three times during 100 allocations", {

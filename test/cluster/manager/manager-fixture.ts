@@ -26,7 +26,6 @@ export interface TestManager {
 
 export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 
-/** Returns the node info for the test node with this number. */
 export const nodeInfo = (number: number) => ({
   Hostname: `host${number}`,
   Version: "1",

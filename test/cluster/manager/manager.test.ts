@@ -101,7 +101,7 @@ test("disconnects a removed node, frees its addresses, and rejects it even after
     assert.equal(given.Addresses.length, 2);
   }));
 
-test("publishes removed managers so that nodes can reject them", () =>
+test("notifies nodes when a manager is removed so that they stop trusting it", () =>
   withManager(async (server) => {
     const { address, manager } = server;
     const previous = await joinCluster(address, manager.authority.joinToken("manager"), nodeInfo(1));

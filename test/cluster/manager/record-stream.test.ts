@@ -59,7 +59,7 @@ class Fixture {
     await this.time.run(0);
   }
 
-  /** Returns the records a node should have, according to each table's audience. */
+  /** Returns the records that should be replicated to the given node. */
   recordsOf(id: Id): Map<string, unknown> {
     const all = [...this.store.range("")];
     const own = all.filter(({ key }) => key.startsWith(`own/${id}/`));
@@ -127,7 +127,7 @@ test("sends one message per commit, only to affected nodes", async () => {
   assert.equal(first.messages.length, 3, "received an update after unsubscribing");
 });
 
-test("fans out to 1,000 nodes over several event-loop iterations and coalesces bursts of changes", async () => {
+test("broadcasts to 1,000 nodes without blocking the event loop, and coalesces bursts of changes", async () => {
   const fixture = new Fixture();
   const followers = Array.from({ length: 1000 }, (_, at) => fixture.follow(idOf(at)));
   const countWith = (n: number) =>

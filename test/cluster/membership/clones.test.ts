@@ -1,5 +1,5 @@
-// A node identity belongs to one host. The running host keeps it, and a clone gets an error explaining how to
-// rejoin as a new node.
+// Tests cloned hosts, which share a node ID. The original host keeps the ID, and the clone gets an error
+// explaining how to rejoin as a new node.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -79,7 +79,7 @@ test("rejects a clone behind the same NAT", async () => {
   assert.deepEqual([fixture.statusOf(3), fixture.host(3).failingJobs()], ["ready", []]);
 });
 
-test("a clone that leaves immediately does not remove the original from the cluster", async () => {
+test("running cluster leave on a new clone doesn't remove the original node", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.pass(2);
   const clone = await cloneOf(fixture, fixture.host(3));

@@ -9,8 +9,8 @@ import { natAt } from "../wireguard/memory-wireguard.ts";
 import { type Fixture, idOf, pathsOf, wgTest } from "../wireguard/wireguard-fixture.ts";
 
 /**
- * Returns why the first node is needed as a relay. Each node is `ROLE ADDRESS`, optionally followed by
- * `silent` (unreachable) or `seen` (observed at 203.0.113.1).
+ * Returns why the first node is needed as a relay, if it is. Each argument describes a node as `ROLE
+ * ADDRESS`, plus `silent` if it is unreachable or `seen` if peers see it at the NAT address 203.0.113.1.
  */
 function whyNeeded(...texts: readonly string[]): string | undefined {
   const nodes = texts.map((text, index) => {
@@ -31,7 +31,7 @@ function whyNeeded(...texts: readonly string[]): string | undefined {
   });
 }
 
-test("a relay is required unless another live relay is at least as reachable", () => {
+test("a relay is required unless another live relay has an equally reachable address", () => {
   const rows: readonly (readonly [leaving: string, staying: string, isNeeded: boolean])[] = [
     ["manager 192.0.2.1", "manager 192.0.2.2", false],
     ["manager 192.0.2.1", "relay 2001:db8::2", false],
@@ -57,7 +57,7 @@ test("a relay is required unless another live relay is at least as reachable", (
   }
 });
 
-test("an offline node still needs its relay, unless it can reach a manager to learn of another", () => {
+test("a relay is required while a node is offline, unless a manager has a public address", () => {
   const nodes = ["relay 192.0.2.1", "relay 192.0.2.2", "worker 10.0.0.3 silent"];
   assert.match(whyNeeded(...nodes, "manager 10.0.0.4") ?? "", /^node host3 is unreachable/);
   assert.equal(whyNeeded(...nodes, "manager 192.0.2.4"), undefined);
@@ -91,14 +91,14 @@ wgTest("removing the only public relay requires --force", async (s, cluster) => 
   await cluster.during(operations.removeNode("host1", { force: true }));
 });
 
-wgTest("keeps quorum when a manager needed as a relay force-leaves", async (s, cluster) => {
+wgTest("keeps quorum when the only public manager leaves with --force", async (s, cluster) => {
   const [open, manager] = await withOnePublicHost(s);
   await cluster.during(open.node.leave({ force: true }));
   await s.pass(15);
   assert.deepEqual([manager.node.hasQuorum, manager.node.records.nodes.length], [true, 2]);
 });
 
-wgTest("restore keeps an old manager as a relay only if needed, with a warning", async (s, cluster) => {
+wgTest("restore keeps a previous manager as a relay only if nodes depend on it", async (s, cluster) => {
   const [open, manager, worker] = await withOnePublicHost(s);
   const spare = await s.add(() => natAt(3), { role: "manager" });
   const lost = await s.add();
@@ -116,7 +116,7 @@ wgTest("restore keeps an old manager as a relay only if needed, with a warning",
   assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
 });
 
-wgTest("fails over to a relay with a stopped daemon, even after the relay set changes", async (s) => {
+wgTest("fails over to a relay whose daemon is stopped, even after another relay is added", async (s) => {
   const [manager, late, stopped] = [await s.add(), await s.add(() => natAt(3)), await s.add()];
   const [one, other] = [await s.add(() => natAt(1)), await s.add(() => natAt(2))];
   await s.setRelay(stopped);
@@ -156,7 +156,7 @@ wgTest("the last live relay cannot change its port, and disabling it requires fo
   await unmark(true);
 });
 
-wgTest("force demotes a manager that is needed as a relay", async (s, cluster) => {
+wgTest("--force demotes a manager that is needed as a relay", async (s, cluster) => {
   const [, manager] = await withOnePublicHost(s);
   await cluster.during(new HostCluster(manager.node).updateNode("host1", { Role: "worker", Force: true }));
   assert.deepEqual(manager.node.wireguard.relays, [2]);

@@ -16,7 +16,7 @@ const wireguardSubnet = parsePrefix("198.19.0.0/16");
 const fabric = { wireguardSubnet, dataPort: 4789, gossipPort: 7946 };
 const keyOf = (number: number) => Buffer.alloc(32, number).toString("base64");
 
-/** Builds node info for a node behind NAT. By default, all of them share one private address. */
+/** Builds node info for a node behind NAT. By default, every node has the same private address. */
 function behindNat(number: number, fields: Partial<NodeInfo> = {}, Addresses = ["192.168.1.2"]): NodeInfo {
   const Wireguard = { Key: keyOf(number), Port: 51820, Addresses };
   return {
@@ -55,7 +55,7 @@ async function withNodes(count: number, usesWireguard = true) {
   };
 }
 
-test("with WireGuard, derives tunnel addresses from the node number and allows duplicate host addresses", async () => {
+test("gives WireGuard nodes unique tunnel addresses even if their host addresses are the same", async () => {
   const { manager, add, node } = await withNodes(2);
   await add(behindNat(3, { Address: "2001:db8::3" }, ["2001:db8::3"]));
   assert.deepEqual(
@@ -141,7 +141,7 @@ test("allows up to 13 relays besides the manager, and only with WireGuard", asyn
   );
 });
 
-test("restoring on a new host removes the manager at that address, but not a NATed worker that shares it", async () => {
+test("restore removes the old manager but keeps a worker that has the same private address", async () => {
   const { manager } = await withNodes(2);
   await removeNodesAt(manager, ["192.168.1.2"]);
   assert.deepEqual(

@@ -36,7 +36,7 @@ async function run(
   return String(sandbox.endpoints()[0]?.record().addresses[0]?.address);
 }
 
-test("reclaims other nodes' spare addresses when the subnet is full or a user requests one", () =>
+test("reclaims unused addresses from other nodes when the subnet is full or a static IP is requested", () =>
   withCluster(async (cluster, hosts) => {
     const [one, two, three] = hosts;
     // Each host takes one address, leaving 11 of the 14 for sandboxes.
@@ -53,7 +53,7 @@ test("reclaims other nodes' spare addresses when the subnet is full or a user re
     assert.ok(taken.includes(await run(cluster, three, "c2")));
   }, "10.9.0.0/28"));
 
-test("a node keeps its spare addresses across a restart without a manager, even after an earlier reclaim", () =>
+test("a restarted node allocates from its spare addresses while the manager is unreachable", () =>
   withCluster(async (cluster, [one, two, three]) => {
     const first = await run(cluster, two, "b1");
     const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
@@ -123,7 +123,7 @@ test("remote endpoints stay reachable across a daemon restart", () =>
     }
   }));
 
-test("replacing a host's last container on a network keeps remote endpoints available", () =>
+test("a host keeps its remote endpoints while its only container on the network is replaced", () =>
   withCluster(async (cluster, [one, two]) => {
     await run(cluster, one, "db");
     await run(cluster, two, "old");
@@ -215,7 +215,7 @@ test("CA rotation waits for every node to renew its certificate, including offli
     assert.notEqual(manager.authority.joinToken("worker"), token);
   }));
 
-test("all hosts track the smallest path MTU and keep it across restarts and unanswered probes", () =>
+test("all hosts use the smallest path MTU in the cluster, even after restarts and failed probes", () =>
   withCluster(async (cluster, hosts) => {
     const [one, two, three] = hosts;
     for (const [i, host] of hosts.entries()) await run(cluster, host, `box${i}`);
@@ -268,7 +268,7 @@ test("a manager renews a certificate that expired while it was offline", () =>
     await settled(cluster, () => certificate() !== previous);
   }));
 
-test("a host with a full disk logs it once, keeps containers connected, and catches up when space is freed", () =>
+test("a host with a full disk keeps its containers connected and catches up once space is freed", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");

@@ -70,7 +70,7 @@ async function hostileGossip(fixture: ServiceFixture, end: "stop" | "kill" = "st
   return { write, entries: () => database.list(network, "endpoints") };
 }
 
-test("drops forged entries, logs each reason once, and keeps starting containers", async () => {
+test("ignores forged endpoint entries in gossip and logs each rejection reason once", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Constraints: ["node.hostname==host2"] });
   await fixture.run(1, "client");
@@ -100,8 +100,7 @@ test("drops forged entries, logs each reason once, and keeps starting containers
   );
   await fixture.run(1, "young");
 
-  // Control case: accepted, but only as a plain endpoint, even though it uses the service ID and claims to be
-  // a backend.
+  // Control case: this entry is valid, so it is accepted, but its claim to be a service backend is ignored.
   write(service.id, { backend: { service: service.id, weight: 100 } });
   await fixture.pass(1);
   assert.deepEqual([fixture.resolves(1, "evil"), fixture.backends(1)], [true, ["192.0.2.2 1"]]);
@@ -125,7 +124,7 @@ test("keeps the most recently active backend when a node has too many draining b
   assert.deepEqual(await publish(2, 0), ["10.0.0.202"]);
 });
 
-test("a node restores its entry after another node overwrites it", async () => {
+test("a node republishes its gossip entry after another node overwrites it", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.run(1, "client");
   await fixture.run(2, "box");
@@ -135,7 +134,7 @@ test("a node restores its entry after another node overwrites it", async () => {
   assert.ok(fixture.resolves(1, "box") && fixture.resolves(2, "client"));
 });
 
-test("a node that gossip considers dead keeps its tasks and DNS names while it sends heartbeats", async () => {
+test("a node cut off from gossip keeps its tasks and DNS names as long as it sends heartbeats", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 3 });
   await fixture.run(2, "box");
@@ -330,7 +329,7 @@ test("an attacker cannot take over a node whose address changed since its last r
 });
 
 for (const restarts of [false, true])
-  test(`a node corrects a forged address in its record, even if it owns that address${restarts ? " and restarts" : ""}`, async (t) => {
+  test(`corrects a node's record when the node has its address forged${restarts ? " and restarts" : ""}`, async (t) => {
     const fixture = await ServiceFixture.create();
     const { node, address, facts: host } = fixture.host(3);
     const bridge = parseAddress("172.17.0.1");
@@ -353,7 +352,7 @@ for (const restarts of [false, true])
     assert.deepEqual([record?.address, record?.vtep], [address, address]);
   });
 
-test("a node trusts the new CA before renewing, even if an attacker acknowledged the first rotation step", async () => {
+test("a node trusts the new CA even if it missed the first step of the rotation", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster, manager } = fixture;
   const { records } = fixture.host(3).node;
@@ -397,7 +396,7 @@ test("forged node addresses block CA rotation, and nodes report why they cannot 
   assert.deepEqual([manager.rotation.awaitedNodes(), fixture.statusOf(3)], [undefined, "ready"]);
 });
 
-test("nodes report their addresses again before the old CA is dropped, even if unchanged", async (t) => {
+test("nodes resend their addresses before a CA rotation completes", async (t) => {
   const fixture = await ServiceFixture.create(2);
   const { cluster, manager } = fixture;
   await fixture.pass(5);

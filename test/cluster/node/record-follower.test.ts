@@ -58,7 +58,7 @@ function follower() {
   return { subject, own, seen, send, time };
 }
 
-test("measures an outage from stream failure until the next records arrive", async () => {
+test("reports how long the record stream has been down, and resets when records arrive", async () => {
   const { subject, own, send, time } = follower();
   await send(own, 5000);
   assert.equal(subject.streamDownMs, 0);
@@ -80,14 +80,14 @@ test("reconnects immediately after switching managers, and calls onRemoved only 
   assert.equal(seen.removals, 1);
 });
 
-test("repairs the host when its VTEP address changes, but not on unrelated updates", async () => {
+test("reconciles kernel state when the node's VTEP address changes, but not its hostname", async () => {
   const { own, seen, send } = follower();
   await send({ ...own, hostname: "other" }, 1000);
   await send({ ...own, vtep: parseAddress("192.0.2.9") }, 1000);
   assert.deepEqual(seen.repairs, [1000]);
 });
 
-test("throttles repairs for a flapping MTU to 5% of the time and applies the last change", async () => {
+test("spends at most 5% of the time reconciling when the MTU keeps changing", async () => {
   const { own, seen, send, time } = follower();
   for (let mtu = 1400; mtu < 1410; mtu++) await send({ ...own, mtu }, 100);
   await time.run(10_000);

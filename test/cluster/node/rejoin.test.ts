@@ -54,7 +54,7 @@ test("rejects a rejoin to an unreachable or foreign manager and keeps the previo
   assert.deepEqual(fixture.host(2).node.records.joined.manager, manager);
 });
 
-test("a connected node cannot rejoin, and a standalone host needs a token", async () => {
+test("rejects a join without a token if the node is already connected or isn't in a cluster", async () => {
   const fixture = await ServiceFixture.create(2);
   const manager = { host: fixture.host(1).address, port: 2377 };
   for (const number of [1, 2])

@@ -169,7 +169,7 @@ test("promotes an etcd learner to voter only after it has caught up", async () =
   assert.deepEqual([voters(), await leaderships(cluster, [one, two])], [2, ["follower", "leader"]]);
 });
 
-test("a sole manager erases etcd data left by an interrupted migration", async () => {
+test("a single manager deletes the data left by an interrupted migration to etcd", async () => {
   const cluster = new MemoryCluster("killed move");
   const host = await cluster.add();
   const { node, credentials } = host.node.records.joined;

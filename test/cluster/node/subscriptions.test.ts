@@ -17,7 +17,7 @@ const tablesOn = (fixture: ServiceFixture, number: number) =>
 const taskTables = ["tasks", "task-templates"];
 const networkTables = ["assigned", "backends"];
 
-test("a node outside a network receives its addresses and backends only after inspecting it", async () => {
+test("a node doesn't receive the addresses and backends of an unused network until it inspects it", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
   const has = (number: number) =>
@@ -36,7 +36,7 @@ test("a node outside a network receives its addresses and backends only after in
   assert.deepEqual([has(2), has(3), subscriptionTable.list(fixture.manager.store)], [[], [], []]);
 });
 
-test("a node can subscribe only to networks", async () => {
+test("rejects a subscription to an ID that isn't a network", async () => {
   const fixture = await ServiceFixture.create(2);
   await fixture.serve("web", { Constraints: ["node.hostname==host1"] });
   const {

@@ -48,7 +48,7 @@ async function addConfigNetwork(
   });
 }
 
-test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and has no VIPs", async () => {
+test("a swarm-scoped macvlan network uses each node's parent interface and cluster-wide IPAM", async () => {
   const fixture = await ServiceFixture.create(2);
   await addConfigNetwork(fixture, 1, { IPAM: { Config: [wire] } });
   await addConfigNetwork(fixture, 2);
@@ -96,7 +96,7 @@ test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and
   });
 });
 
-test("a node reports a missing config-only network consistently and can still remove the network", async () => {
+test("reports a cluster network as unavailable on nodes that don't have its config-only network", async () => {
   const fixture = await ServiceFixture.create(2);
   const { networks, create } = networksOn(fixture, 1);
   const reason =

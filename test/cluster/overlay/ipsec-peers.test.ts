@@ -32,7 +32,7 @@ test("keeps the IPsec epoch and peers across a restart, and advances the epoch o
   assert.ok(epoch < renewed && renewed < again.epoch, "epochs increase even with a frozen clock");
 });
 
-test("recovers from a forged peer epoch by renewing, but rate limits renewals", () => {
+test("rekeys when a peer's IPsec epoch goes backward, at most once per minute", () => {
   assert.ok(one !== undefined);
   let now = 1_000_000;
   const peers = new IpsecPeers(new MemoryStore(), { now: () => now }, seededRandom("peers"));
@@ -49,7 +49,7 @@ test("recovers from a forged peer epoch by renewing, but rate limits renewals", 
   assert.ok(isRenewed());
 });
 
-test("renews the epoch once when a new peer cannot be persisted", async () => {
+test("rekeys once when a new IPsec peer can't be saved to the store", async () => {
   assert.ok(one !== undefined && two !== undefined);
   const store = new MemoryStore();
   let renewals = 0;

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { WeftError } from "../../../src/core/index.ts";
 import { create, FakePlugin, withDriver } from "../plugins/fake-plugin.ts";
 
-test("a hung driver does not block node updates and is not called again while pending", async () => {
+test("a node keeps applying cluster updates while a network driver call hangs", async () => {
   const company = new FakePlugin();
   const fixture = await company.scene(2);
   let [calls, release] = [0, () => {}];
@@ -24,7 +24,7 @@ test("a hung driver does not block node updates and is not called again while pe
   assert.deepEqual([calls, exists()], [2, true]);
 });
 
-test("reports a missing network prerequisite in node health, and a driver error as a failing job", async () => {
+test("distinguishes a network that needs host setup from one whose driver has failed", async () => {
   const company = new FakePlugin();
   const fixture = await company.scene(2);
   const { node } = fixture.host(2);

@@ -50,7 +50,7 @@ test("when a container start races with network removal, exactly one succeeds", 
 });
 
 for (const end of ["returns", "is removed"])
-  test(`force-removing a network used by an unreachable node reserves its subnet until the node ${end}`, async () => {
+  test(`keeps a force-removed network's subnet reserved until the unreachable node using it ${end}`, async () => {
     const fixture = await ServiceFixture.create();
     await fixture.run(2, "box");
     await fixture.host(2).kill();
@@ -85,7 +85,7 @@ test("a subnet used by two unreachable nodes stays reserved until both are remov
   assert.equal(await create(fixture, "second"), "10.0.0.0/24");
 });
 
-test("exposing a network does not block its removal, and host addresses survive a failed removal", async () => {
+test("removes a network that is exposed to hosts once no containers use it", async () => {
   const fixture = await ServiceFixture.create();
   const networkOn = (number: number) => fixture.host(number).controller.network("front");
   for (const number of [1, 2]) await fixture.cluster.during(networkOn(number).expose());

@@ -6,7 +6,7 @@ import { virtualTable } from "../../../src/services/model/records.ts";
 import type { ServiceFixture } from "../simulation/service-fixture.ts";
 import { create, FakePlugin, remove, unreachable, withDriver } from "./fake-plugin.ts";
 
-/** Returns the links that a host created for its peers' table entries. */
+/** Returns the links that the fake driver created on a host, one for each peer on the network. */
 function entriesOn(fixture: ServiceFixture, number: number): readonly string[] {
   return fixture
     .host(number)
@@ -17,7 +17,7 @@ function entriesOn(fixture: ServiceFixture, number: number): readonly string[] {
     .sort();
 }
 
-test("the leader allocates a plugin network once, and all nodes get its options, gateway and DNS names", async () => {
+test("allocates a plugin network once on the leader and replicates the result to all nodes", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(3, 2);
   const subnets = [{ subnet: "10.9.0.0/24", auxAddresses: { router: "10.9.0.1" } }];
@@ -53,7 +53,7 @@ test("the leader allocates a plugin network once, and all nodes get its options,
   assert.equal(virtualTable.list(fixture.manager.store)[0]?.vips.length, 1);
 });
 
-test("a new leader replays existing networks to the driver before allocating, and frees removed ones", async () => {
+test("a new leader registers existing networks with the driver before allocating new ones", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(1);
   const id = await create(fixture, withDriver);
@@ -116,7 +116,7 @@ test("driver table entries propagate, survive a restart, and are removed with th
   );
 });
 
-test("does not create a network twice when creation races with the next node update", async () => {
+test("creates a network only once if the node syncs its networks during creation", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(1);
   const { node } = fixture.host(1);
@@ -153,7 +153,7 @@ test("reallocates a network freed concurrently by another leader, and rejects ov
   await assert.rejects(create(fixture, huge), { message: /options are too long or are not strings/ });
 });
 
-test("after a driver crash, frees the network whose response was lost and replays the others", async () => {
+test("frees a network if the driver crashes before responding to the allocation request", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(1);
   const id = await create(fixture, withDriver);
@@ -168,7 +168,7 @@ test("after a driver crash, frees the network whose response was lost and replay
   assert.deepEqual(plugin.calls.slice(-2), ["host1 allocateNetwork wide", "host1 allocateNetwork next"]);
 });
 
-test("frees a network whose draft fails or is deleted during allocation", async () => {
+test("frees the driver's allocation if network creation fails or is canceled midway", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(1);
   const failure = { code: "INVALID_DRIVER_RESPONSE", message: "another leader was refused" } as const;

@@ -31,7 +31,7 @@ export class FakePlugin {
   /** The options of the most recent address request. */
   lastOptions: Readonly<Record<string, string>> = {};
 
-  /** Creates a cluster with the `plugin` drivers installed on every host. */
+  /** Creates a cluster with this plugin's drivers installed on every host. */
   scene(hosts: number, managers = 1): Promise<ServiceFixture> {
     return ServiceFixture.create(hosts, managers, ({ name }) => ({
       drivers: [new FakeDriver(this, name)],
@@ -89,7 +89,7 @@ export class FakePlugin {
   }
 }
 
-/** Each host with an endpoint publishes the table entry `hosts/here`. Peers create a link for it. */
+/** A network driver that creates one link for each other host with an endpoint on the network. */
 class FakeDriver extends NativeDriver {
   readonly name = "company";
   readonly capabilities: DriverCapabilities = {

@@ -58,7 +58,11 @@ test("allocates overlay subnets, addresses and VIPs from an IPAM plugin and rele
   assert.deepEqual(holds(), [true, true, true]);
   await fixture.cluster.during(Services.of(fixture.manager).remove("web"));
   await fixture.pass(8);
-  assert.deepEqual(holds(), [true, true, true], "release is delayed in case a manager just requested them");
+  assert.deepEqual(
+    holds(),
+    [true, true, true],
+    "addresses must be kept for a grace period before they are released",
+  );
   await fixture.pass(7);
   assert.deepEqual(holds(), [false, false, true]);
 
@@ -177,7 +181,7 @@ test("rejects and releases a plugin subnet that overlaps one in use", async () =
   assert.deepEqual([plugin.allocated.size, recordsOf(fixture), fixture.host(1).failingJobs()], [0, [], []]);
 });
 
-test("times out on a hung plugin and deletes orphaned failed requests", async () => {
+test("times out when the IPAM plugin hangs, and cleans up the failed requests", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(1);
   const network = await create(fixture, withIpam);
@@ -228,7 +232,7 @@ test("stops retrying a request that keeps crashing the plugin", async () => {
   assert.deepEqual([plugin.calls.length, recordsOf(fixture), fixture.host(1).failingJobs()], [4, [], []]);
 });
 
-test("replays pools to a stateless plugin before creating a network", async () => {
+test("registers existing pools again with a stateless IPAM plugin before creating a network", async () => {
   const plugin = new FakePlugin();
   plugin.needsReplay = true;
   const fixture = await plugin.scene(1);
@@ -289,7 +293,7 @@ test("a stack gets all its VIPs from a slow plugin", async () => {
   assert.equal(plugin.calls.length, 1 + services.length);
 });
 
-test("the leader discards responses already handled by another leader and skips canceled requests", async () => {
+test("ignores an IPAM plugin response if another leader has already handled the request", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.scene(1);
   const network = await create(fixture, withIpam);

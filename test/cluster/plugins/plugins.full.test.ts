@@ -225,35 +225,31 @@ clusterTest(
   },
 );
 
-clusterTest(
-  "the example driver gets VNIs from the leader and discovers peers through its table",
-  async (fixture) => {
-    const { lab, nodes } = fixture;
-    const config = JSON.stringify({ "weft-drivers": [resolve("dist/examples/flat-driver.js")] });
-    for (const { name } of nodes) {
-      await lab.ok(
-        "exec",
-        name,
-        "sh",
-        "-c",
-        `echo '${config}' > /run/flat.json && weft down && weft up --config /run/flat.json`,
-      );
-      await leaderFirst(nodes);
-    }
-    const [one, two, three] = nodes;
-    for (const name of ["plain", "other"]) await one.ok("network", "create", "-d", "flat", name);
-    const vniOf = async (name: string) => (await one.client.network(name)).Options.vni;
-    assert.deepEqual([await vniOf("plain"), await vniOf("other")], ["1", "2"]);
+clusterTest("the example VXLAN driver connects containers across nodes", async (fixture) => {
+  const { lab, nodes } = fixture;
+  const config = JSON.stringify({ "weft-drivers": [resolve("dist/examples/flat-driver.js")] });
+  for (const { name } of nodes) {
+    await lab.ok(
+      "exec",
+      name,
+      "sh",
+      "-c",
+      `echo '${config}' > /run/flat.json && weft down && weft up --config /run/flat.json`,
+    );
+    await leaderFirst(nodes);
+  }
+  const [one, two, three] = nodes;
+  for (const name of ["plain", "other"]) await one.ok("network", "create", "-d", "flat", name);
+  const vniOf = async (name: string) => (await one.client.network(name)).Options.vni;
+  assert.deepEqual([await vniOf("plain"), await vniOf("other")], ["1", "2"]);
 
-    const containers = await runOnAll(nodes, "plain", "c");
-    for (const from of containers) for (const to of containers) await untilPinged(fixture, from, to.name);
-    const forwardsTo = async ({ ipv4 }: TestNode) =>
-      (await one.exec("bridge", "fdb")).includes(`dst ${ipv4} `);
-    await three.remove();
-    await until("node1 removes its FDB entry for node3", async () => !(await forwardsTo(three)));
-    assert.ok(await forwardsTo(two));
-    assert.equal((await one.weft("drift")).status, 0);
-    for (const node of nodes) await node.remove();
-    await one.ok("network", "rm", "plain", "other");
-  },
-);
+  const containers = await runOnAll(nodes, "plain", "c");
+  for (const from of containers) for (const to of containers) await untilPinged(fixture, from, to.name);
+  const forwardsTo = async ({ ipv4 }: TestNode) => (await one.exec("bridge", "fdb")).includes(`dst ${ipv4} `);
+  await three.remove();
+  await until("node1 removes its FDB entry for node3", async () => !(await forwardsTo(three)));
+  assert.ok(await forwardsTo(two));
+  assert.equal((await one.weft("drift")).status, 0);
+  for (const node of nodes) await node.remove();
+  await one.ok("network", "rm", "plain", "other");
+});

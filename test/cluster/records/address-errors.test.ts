@@ -57,7 +57,7 @@ test("rejects an address outside the network and lists the valid subnets", () =>
   });
 });
 
-test("address conflict errors report the owner, and include the network ID only if reclaiming could help", () => {
+test("address conflict errors say who is using the address", () => {
   const [address, owner] = [parseAddress("10.0.0.5"), newId(systemRandom)];
   const recall = { network: network.id };
   const cases = [

@@ -38,7 +38,7 @@ async function storeWith(NotReadyReason: string, Reason = "", silence = ""): Pro
   return store;
 }
 
-test("derives node state from the heartbeat, shutdown notice and liveness records, most severe first", async () => {
+test("reports the most severe state when a node has several status records", async () => {
   for (const [notReadyReason, shutdownNotice, silence, state, reason] of [
     ["", "", "", "ready", /^$/],
     ["disk full", "", "", "unready", /^disk full$/],
@@ -55,7 +55,7 @@ test("derives node state from the heartbeat, shutdown notice and liveness record
   }
 });
 
-test("a heartbeat needs a transaction only if it changes a record", async () => {
+test("skips the store transaction for a heartbeat that changes nothing", async () => {
   const nextRun = { Run: newId(systemRandom) };
   for (const [shutdownNotice, change, expected] of [
     ["", {}, false],

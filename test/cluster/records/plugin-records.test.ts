@@ -9,7 +9,7 @@ import {
 import { newId, parseAddress, parsePrefix, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 
-test("leasedIn returns a network's granted, unreleased endpoint leases in address order", async () => {
+test("leasedIn lists the addresses currently leased for a network's endpoints, in order", async () => {
   const [store, network, other] = [new MemoryStore(), newId(systemRandom), newId(systemRandom)];
   const answer = (last: number) => parseAddress(`10.0.0.${last}`);
   const leases = [

@@ -17,7 +17,7 @@ import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
 
-/** A relay in front of the manager, and how the node learned its address. */
+/** A proxy between the node and the manager, and how the node learned the proxy's address. */
 interface Relay {
   readonly at: string;
   /** The manager's address according to gossip. */
@@ -25,14 +25,14 @@ interface Relay {
   readonly joinedAt: string;
   /** Whether host3 is a demoted manager. */
   readonly isDemoted?: boolean;
-  /** Runs before the relay forwards the first records. */
+  /** Runs before the proxy forwards the first records. */
   readonly beforeRecords?: (signal: AbortSignal) => Promise<unknown>;
 }
 
 /**
- * Has host2 stream records and send one request per second. Only the relay is reachable for the first ten
- * seconds, then the manager's real address is too. Returns which calls were served at which address, plus any
- * errors other than MANAGER_UNREACHABLE.
+ * Returns the address that a worker used for each kind of manager call, plus any errors other than
+ * MANAGER_UNREACHABLE. For the first ten seconds the worker can reach only the proxy. After that, it can also
+ * reach the manager directly.
  */
 async function callsWith({
   at,
@@ -115,7 +115,7 @@ for (const [what, relay] of Object.entries({
     assert.deepEqual(await callsWith(relay), [...direct, `records at ${relay.at}`].sort());
   });
 
-test("a relay that withholds records does not block failover to the real address", async () => {
+test("switches to the manager's real address when a proxy stalls the record stream", async () => {
   const beforeRecords = (signal: AbortSignal) => once(signal, "abort").then(() => signal.throwIfAborted());
   assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
 });
@@ -126,7 +126,7 @@ test("a node learns of its removal even from a manager whose address changed", a
   assert.deepEqual(calls, [`${removed}`, ...direct]);
 });
 
-test("a node keeps using its join address (possibly a NAT), even if a worker claims it", async () => {
+test("a node keeps using the manager address it joined with, even if a worker claims that address", async () => {
   for (const at of [forged, worker])
     assert.deepEqual(
       await callsWith({ at, gossiped: recorded, joinedAt: at }),

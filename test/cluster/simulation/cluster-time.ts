@@ -5,7 +5,7 @@ import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
 
 /** Deferred WebCrypto results, oldest first. Each function awaits its result and delivers it. */
 const deferred: (() => Promise<void>)[] = [];
-/** Active {@link ClusterTime.run} calls. At zero, nothing would deliver a deferred result. */
+/** Number of {@link ClusterTime.run} calls in progress. Results are only deferred during a run. */
 let runs = 0;
 
 /**
@@ -19,7 +19,7 @@ export class ClusterTime extends VirtualTime {
     return super.monotonic() + this.#offset;
   }
 
-  /** Jumps the clocks forward without firing timers, to age state without running periodic jobs. */
+  /** Advances the clock without firing timers, so that a test can skip a long period cheaply. */
   leap(ms: number): void {
     this.#offset += ms;
   }

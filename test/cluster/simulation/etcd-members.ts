@@ -23,7 +23,7 @@ export class EtcdMembers {
     return this.#members.get(id);
   }
 
-  /** Returns the ID for a fresh etcd at `url`, or undefined if no unstarted member has that URL. */
+  /** Returns the member ID for a new etcd process at `url`, if one was added and hasn't started yet. */
   claim(url: string): string | undefined {
     const id = this.all().find(({ ID, peerURLs }) => peerURLs.includes(url) && !this.#started.has(ID))?.ID;
     if (id !== undefined) this.#started.add(id);

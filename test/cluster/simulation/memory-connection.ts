@@ -29,7 +29,6 @@ export interface ManagerCall extends Caller {
   readonly isRemoved: (id: Id) => boolean;
 }
 
-/** Returns an in-memory connection from a node to a manager. */
 export function memoryConnection(call: ManagerCall): ManagerConnection {
   return {
     records: (signal, Known = "") => records(call, signal, Known),

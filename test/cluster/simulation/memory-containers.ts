@@ -3,7 +3,6 @@ import { Events, type Id } from "../../../src/core/index.ts";
 import type { StoredVolume } from "../../../src/services/agent/executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 
-/** A simulated task container. */
 export interface MemoryContainer {
   readonly task: Id;
   readonly service: Id;
@@ -18,7 +17,6 @@ export interface MemoryContainer {
   readonly status?: number | null;
 }
 
-/** A container start or stop event. */
 export interface ContainerEvent extends MemoryContainer {
   readonly event: "start" | "stop";
   /** The virtual time, in ms. */
@@ -27,7 +25,6 @@ export interface ContainerEvent extends MemoryContainer {
 
 /** A simulated host's containers, which outlive its daemon. */
 export class MemoryContainers {
-  /** The host's named volumes. */
   readonly volumes = new Map<string, StoredVolume>();
   /** Fires when a container starts. */
   readonly starts = new Events<MemoryContainer>();

@@ -19,7 +19,7 @@ export interface EtcdData {
  * without quorum.
  */
 export class MemoryEtcd {
-  /** Simulates a lagging learner: it has received all commits but applied only this history. */
+  /** If set, local reads use this outdated history, which simulates a learner that is lagging. */
   backlog: EtcdHistory | undefined;
   readonly #time: Timers;
   readonly #neighbors: () => readonly MemoryEtcd[];
@@ -65,7 +65,7 @@ export class MemoryEtcd {
     this.findCluster();
   }
 
-  /** Tries to join through the configured peers if there is no data, as etcd does on each start. */
+  /** Joins the configured peers' cluster if this member has no data yet, as etcd does on startup. */
   findCluster(): void {
     if (this.#data !== undefined || this.#config === undefined) return;
     const urls = [...this.#config.peers.values()];

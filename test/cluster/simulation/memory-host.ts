@@ -30,7 +30,6 @@ import { MemoryEtcd } from "./memory-etcd.ts";
 import { MemoryExecutor } from "./memory-executor.ts";
 import { MemoryServer } from "./memory-server.ts";
 
-/** A running daemon. */
 interface Daemon {
   readonly life: DaemonLife;
   readonly node: ClusterNode;
@@ -45,7 +44,6 @@ export class MemoryHost {
   readonly name: string;
   readonly address: IpAddress;
   readonly kernel = new FakeHostKernel();
-  /** The host's task containers. */
   readonly containers: MemoryContainers;
   readonly etcd: MemoryEtcd;
   /** Simulates another process holding the gossip port. */

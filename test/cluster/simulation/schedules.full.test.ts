@@ -1,4 +1,5 @@
 import { test } from "node:test";
 import { checkSeeds } from "./schedules/seeds.ts";
 
-test("invariants hold across many random schedules of changes, faults and attacks", () => checkSeeds("2-63"));
+test("cluster invariants hold in many randomized simulations with faults and attacks", () =>
+  checkSeeds("2-63"));

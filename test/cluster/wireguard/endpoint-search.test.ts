@@ -16,7 +16,7 @@ function nodeAt(...texts: readonly [string, ...string[]]): NodeRecord {
   return { subnets: [parsePrefix("192.168.1.0/24")], wireguard } as unknown as NodeRecord; // endpointsOf() reads nothing else
 }
 
-test("tries same-LAN endpoints first, then the one observed by the leader, then advertised ones", () => {
+test("tries a peer's LAN address first, then its observed public address, then advertised addresses", () => {
   const own = nodeAt("192.168.1.2");
   const seen = at("203.0.113.1", 1024);
   const rows = [
@@ -55,7 +55,7 @@ function attempts(bytesAt: (second: number) => number): readonly string[] {
   return [...planned.values()];
 }
 
-test("tries each endpoint for one handshake interval, and stops while the peer is sending", () => {
+test("cycles through a peer's endpoints until traffic arrives from the peer", () => {
   assert.deepEqual(attempts(() => 0).slice(0, 4), ["0: 1", "6: 2", "12: 1", "18: 2"]);
   assert.deepEqual(
     attempts((second) => 1 + Math.floor(second / 11)),

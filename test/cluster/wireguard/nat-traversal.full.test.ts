@@ -134,30 +134,27 @@ step("hosts behind NAT join over WireGuard, and all their containers reach each 
   await container(4).exec("busybox", "ping", "-c", "1", "-s", "1342", container(3).address("ipv4"));
 });
 
-step(
-  "hosts on the same LAN connect directly, and node ls, node ping, trace and doctor show the paths",
-  async (context) => {
-    assert.deepEqual(await pathsFrom(3), {
-      node1: "direct",
-      node2: "direct",
-      node4: "relay node1",
-      node5: "direct",
-    });
-    assert.match(await node(3).exec("wg", "show", "weft-wg", "endpoints"), /\t192\.168\.1\.5:51820$/m);
-    const list = await node(1).ok("node", "ls");
-    assert.match(list, /node4 +ready +active +worker +198\.19\.0\.4 +198\.18\.0\.102:\d+ +direct +false$/m);
-    const trace = await node(1).ok("trace", "on-node3", "on-node4");
-    assert.match(trace, /sent to node4, 198\.19\.0\.4:4789, over WireGuard via relay node1/);
-    const findings = await node(4).client.doctor();
-    assert.deepEqual(
-      findings
-        .filter(({ Check, Level }) => Check === "cluster: WireGuard" || Level === "problem")
-        .map(({ Found }) => Found.split(", ").sort()),
-      [["connected peers: 2 direct", "node3 via relay node1", "node5 via relay node1"]],
-    );
-    for (const text of [list, trace, await node(1).ok("node", "ping")]) context.diagnostic(`\n${text}`);
-  },
-);
+step("hosts on the same LAN connect directly, and the CLI shows which peers are relayed", async (context) => {
+  assert.deepEqual(await pathsFrom(3), {
+    node1: "direct",
+    node2: "direct",
+    node4: "relay node1",
+    node5: "direct",
+  });
+  assert.match(await node(3).exec("wg", "show", "weft-wg", "endpoints"), /\t192\.168\.1\.5:51820$/m);
+  const list = await node(1).ok("node", "ls");
+  assert.match(list, /node4 +ready +active +worker +198\.19\.0\.4 +198\.18\.0\.102:\d+ +direct +false$/m);
+  const trace = await node(1).ok("trace", "on-node3", "on-node4");
+  assert.match(trace, /sent to node4, 198\.19\.0\.4:4789, over WireGuard via relay node1/);
+  const findings = await node(4).client.doctor();
+  assert.deepEqual(
+    findings
+      .filter(({ Check, Level }) => Check === "cluster: WireGuard" || Level === "problem")
+      .map(({ Found }) => Found.split(", ").sort()),
+    [["connected peers: 2 direct", "node3 via relay node1", "node5 via relay node1"]],
+  );
+  for (const text of [list, trace, await node(1).ok("node", "ping")]) context.diagnostic(`\n${text}`);
+});
 
 step("restarting the daemon on a node or its relay drops no packets", async () => {
   const ping = startPing(3, 4);

@@ -64,7 +64,7 @@ test("after any packet loss, both peers converge on a working path, preferring t
   );
 });
 
-test("fails over after five seconds of loss, once another path has worked for two seconds", () => {
+test("fails over to a stable relay after the direct path has been down for five seconds", () => {
   const pair = new Pair();
   pair.run(5, () => true);
   pair.run(6, (path) => path !== directPath);
@@ -90,7 +90,7 @@ test("both peers stop using a node that is no longer a relay", () => {
   );
 });
 
-test("only the leading peer selects the path, and a relay cannot hijack a direct path", () => {
+test("one peer selects the path and the other follows, unless a relay tries to hijack it", () => {
   const [leader, follower] = new Pair().ends;
   leader.receive(7, uses, 0);
   follower.receive(directPath, uses, 0);
@@ -116,7 +116,7 @@ test("limits a flapping peer to two path changes per second", () => {
   assert.equal(changes, 4);
 });
 
-test("replies immediately only to the first probe after a gap", () => {
+test("replies to a probe immediately only if the path was idle", () => {
   const paths = new PathSelector(true, directPath, () => false);
   assert.deepEqual(
     [0, 4999, 9999].map((now) => paths.receive(7, works, now)),

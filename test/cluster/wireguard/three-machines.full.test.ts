@@ -29,7 +29,7 @@ services:
       placement: { constraints: [node.hostname==c] }
 `;
 
-test("builds a cluster of two public hosts and one NATed host from a laptop, and deploys a stack", () =>
+test("creates a three-node cluster over SSH, with one node behind NAT, and deploys a stack", () =>
   withLaptop(
     async (laptop) => {
       const { run, start, dir, hosts } = laptop;

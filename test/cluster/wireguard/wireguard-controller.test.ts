@@ -122,7 +122,7 @@ wgTest(
   },
 );
 
-wgTest("drops a removed node's key even while a host update is blocked", async (s, cluster) => {
+wgTest("drops a removed node's key even while an earlier update is stuck", async (s, cluster) => {
   const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
   const key = three.node.records.own?.wireguard?.key ?? "none";
   const waiting = new AbortController();
@@ -166,7 +166,7 @@ wgTest("private keys never appear in RPCs, cluster records or logs", async (s, c
   }
 });
 
-wgTest("a node calls its manager outside the tunnel and can change its port", async (s, cluster) => {
+wgTest("a worker can change its WireGuard port, since manager RPCs bypass the tunnel", async (s, cluster) => {
   const [manager, worker] = [await s.add(), await s.add()];
   await worker.kill();
   await cluster.during(worker.start());
@@ -257,17 +257,14 @@ wgTest("the tunnel firewall tracks the host's uplink bridges", async (s) => {
   }
 });
 
-wgTest(
-  "forged relay probes cannot displace a direct path while the peer's kernel responds",
-  async (s, cluster) => {
-    const [, two, three] = [await s.add(), await s.add(), await s.add()];
-    const { paths } = three.node.wireguard.all.get(idOf(two)) ?? assert.fail();
-    await two.kill();
-    await s.pass(15);
-    paths.receive(1, { receives: true, uses: true }, cluster.time.monotonic());
-    assert.equal(pathsOf(three).host2, "direct");
-  },
-);
+wgTest("ignores forged relay probes while the direct tunnel is up", async (s, cluster) => {
+  const [, two, three] = [await s.add(), await s.add(), await s.add()];
+  const { paths } = three.node.wireguard.all.get(idOf(two)) ?? assert.fail();
+  await two.kill();
+  await s.pass(15);
+  paths.receive(1, { receives: true, uses: true }, cluster.time.monotonic());
+  assert.equal(pathsOf(three).host2, "direct");
+});
 
 wgTest("detects a node that connects from a new public address", async (s, cluster) => {
   const nat = natAt(1);
@@ -311,7 +308,7 @@ wgTest("a node also advertises its IPv6 address, unless it is link-local", async
   assert.deepEqual(await advertisedWith("fe80::1"), [host.address]);
 });
 
-wgTest("a relay reports a port conflict and can then change ports without quorum", async (s, cluster) => {
+wgTest("a relay with a port conflict can change its port without quorum", async (s, cluster) => {
   const [first, second] = [await s.add(), await s.add(undefined, { role: "manager" })];
   await second.kill();
   const { controller, facts, node } = first;
@@ -321,7 +318,7 @@ wgTest("a relay reports a port conflict and can then change ports without quorum
       ? Promise.reject(new KernelError({ errno: constants.errno.EADDRINUSE, call: "bind", object: "" }))
       : planHost(part);
   facts.udpPorts.set(51820, ["the program vpn"]);
-  facts.uplinks = ["vmbr0"]; // any change triggers a replan of the link
+  facts.uplinks = ["vmbr0"]; // any change reconfigures the interface
   await s.pass(15);
   assert.match(first.failingJobs().join(), /in use by the program vpn\. .* --wireguard-port PORT/);
   await cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 4000 }));

@@ -53,7 +53,7 @@ export class Fixture {
     return seconds;
   }
 
-  /** Advances time, periodically closing simulated streams that would outlive their broken path. */
+  /** Advances time, periodically closing connections between hosts that have lost connectivity. */
   async pass(seconds: number): Promise<void> {
     for (let passed = 0; passed < seconds; passed += 5) {
       await this.cluster.time.run(5000);
@@ -72,7 +72,6 @@ export class Fixture {
   }
 }
 
-/** Defines a test that runs with a fresh {@link Fixture}. */
 export function wgTest(name: string, work: (wgTest: Fixture, cluster: MemoryCluster) => Promise<void>): void {
   test(name, async () => {
     const one = new Fixture();

@@ -9,13 +9,13 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 const digest = `sha256:${"d".repeat(64)}`;
 const { config } = ImageConfiguration.parse({ rootfs: {} });
 
-/** Image a has two tags, b has a tag and a digest, c has only a digest, and d is in use. */
+/** Creates four images: `a` (two tags), `b` (tag and digest), `c` (digest only) and `d` (in use). */
 async function catalog() {
   const store = new MemoryStore();
   const images = { a: ["a:1", "a:2"], b: ["b:1", `b@${digest}`], c: [`c@${digest}`], d: ["d:1"] };
   await store.transact((transaction) => {
     for (const [letter, names] of Object.entries(images)) {
-      const id = letter.repeat(64) as Id; // a hexadecimal digit
+      const id = letter.repeat(64) as Id; // a valid hex ID
       const image = { id, names: [], created: 0, size: 0, architecture: "", config, layers: [] };
       putImage(
         transaction,

@@ -123,7 +123,7 @@ test("pulls Docker Hub images from the first mirror that has them", () =>
     await assert.rejects(fixture.pull("localhost:1/library/nginx:1.27"), /refused/);
   }));
 
-test("times out on a stalled registry, and reports and skips a stalled mirror", () =>
+test("times out on a stalled registry and skips a stalled mirror", () =>
   withImages(async (fixture) => {
     const silent = await FakeRegistry.start();
     // Fast-forward the clock while skopeo is waiting on the stalled registry.
@@ -276,7 +276,7 @@ test("after a crash, the daemon kills orphaned pulls and drops images with missi
     const lost = await fixture.pull(registry.push("lost:1", imageOf([layer("lost")])));
     const large = layer("large", randomBytes(100_000));
     registry.stalled = blobOf(large);
-    // Run skopeo directly, as if it had outlived its daemon, so nothing cleans up when it fails.
+    // Run skopeo directly to simulate a pull orphaned by a daemon crash.
     const store = new LayerStore(join(fixture.root, "images"));
     const skopeo = new Skopeo(store.dir, join(fixture.root, "run/images"), systemClock);
     const pull = unpack(

@@ -44,7 +44,7 @@ async function exposeBridge({ controller }: World) {
   return network;
 }
 
-test("keeps the domain registered with systemd-resolved while any network is exposed", () =>
+test("keeps weft.internal registered with systemd-resolved while any network is exposed", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     const { names, clock, nextRun } = namesOn(world, resolved);
@@ -79,7 +79,7 @@ test("keeps the domain registered with systemd-resolved while any network is exp
     assert.deepEqual(resolved.settings, settings, "the job restarts");
   }));
 
-test("suggests a dnsmasq config without systemd-resolved, and detects when resolved starts later", () =>
+test("suggests a dnsmasq config when systemd-resolved is not running", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     resolved.isUp = false;
@@ -121,7 +121,7 @@ test("weft doctor times out on an unresponsive nameserver and suggests the syste
     assert.match((await findings)[0]?.Advice ?? "", /stub-resolv\.conf/);
   }));
 
-test("exposing an overlay with an ingress policy gives a warning that includes the host's address", () =>
+test("warns that ingress policies may block the host when an overlay network is exposed", () =>
   withFakeHost(
     async (world) => {
       const { controller } = world;
@@ -148,7 +148,7 @@ test("exposing an overlay with an ingress policy gives a warning that includes t
     { overlay: overlayFacts() },
   ));
 
-test("the registration job fails while another process holds the resolver's port", (t) =>
+test("host DNS registration fails while another process is using the resolver's port", (t) =>
   withFakeHost(async (world) => {
     const { names, jobs, nextRun } = namesOn(world, new FakeResolved());
     const network = await exposeBridge(world);

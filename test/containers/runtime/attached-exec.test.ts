@@ -6,7 +6,6 @@ import { systemClock } from "../../../src/core/index.ts";
 import { until } from "../../e2e/until.ts";
 import { shell, sleeper, withLauncher } from "./launcher-fixture.ts";
 
-/** A clock that runs at five times normal speed. */
 const fastClock = { ...systemClock, monotonic: () => systemClock.monotonic() * 5 };
 
 function capture(process: AttachedProcess) {

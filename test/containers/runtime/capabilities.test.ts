@@ -12,11 +12,11 @@ suite("container capabilities", () => {
       .reduce((sum, name) => sum | (1n << BigInt(capabilityNames.indexOf(name))), 0n)
       .toString(16);
 
-  test("default to the set shown by `docker run --rm busybox grep Cap /proc/self/status`", () => {
+  test("defaults to the set shown by `docker run --rm busybox grep Cap /proc/self/status`", () => {
     assert.equal(bits({}), "a80425fb");
   });
 
-  test("follow Docker's rules for --cap-add and --cap-drop", () => {
+  test("follows Docker's rules for --cap-add and --cap-drop", () => {
     assert.equal(bits({ add: ["net_admin"] }), "a80435fb");
     assert.equal(bits({ add: ["CAP_NET_ADMIN"], drop: ["CHOWN"] }), "a80435fa");
     assert.equal(bits({ add: ["CHOWN"], drop: ["CHOWN"] }), "a80425fb");
@@ -27,7 +27,7 @@ suite("container capabilities", () => {
     assert.equal(bits({ add: ["ALL"], drop: ["ALL"] }), "1ffffffffff");
   });
 
-  test("reject unknown capability names", () => {
+  test("rejects unknown capability names", () => {
     for (const [init, message] of [
       [{ add: ["net"] }, 'invalid CapAdd: unknown capability: "CAP_NET"'],
       [{ drop: ["CAP_ROOT"] }, 'invalid CapDrop: unknown capability: "CAP_ROOT"'],
@@ -37,7 +37,7 @@ suite("container capabilities", () => {
     }
   });
 
-  test("are limited to the daemon's: unavailable defaults are dropped and explicit requests fail", () => {
+  test("never grants a capability that the daemon does not have", () => {
     const own = defaultCapabilities.filter((name) => name !== "MKNOD");
     assert.ok(!capabilitiesOf({}, own).includes("MKNOD"));
     assert.throws(() => capabilitiesOf({ add: ["NET_ADMIN"] }, own), {

@@ -50,6 +50,6 @@ test("killing a process before it has started still stops it and removes its con
   assert.deepEqual(readdirSync(at("bundle/state")), []);
 });
 
-test("a readable symlink works even if it points to a hidden directory, as resolv.conf often does", async (t) => {
+test("a confined process can read an allowed symlink whose target is in a hidden directory", async (t) => {
   assert.deepEqual(await confine(t, "cat ro/link").ended, ["nameserver", [0, null]]);
 });

@@ -19,8 +19,8 @@ test("an image cannot map a numeric user or group to root", () =>
     ] as const)
       assert.deepEqual(await fixture.shell("echo $(id -u) $(id -G)", { rootfs, user }), [0, ids]);
 
-    // Go trims U+0085 as whitespace, but JavaScript doesn't. A runtime that skips the lookup may still start
-    // the container, so accept either safe outcome.
+    // Go (runc) trims U+0085 as whitespace, but JavaScript doesn't. Not every runtime looks up the group, so
+    // the container may either be rejected or run with GID 1000.
     writeFileSync(join(rootfs, "etc/group"), "\u00851000:x:0:\n");
     const outcome = await fixture
       .shell("id -G", { rootfs, user: "1000:1000" })
@@ -28,7 +28,7 @@ test("an image cannot map a numeric user or group to root", () =>
     assert.match(outcome, /^1000$|maps a numeric group to group 0/);
   }));
 
-test("exec does not let the runtime look up the primary group", () => {
+test("exec omits the primary group from additionalGids, so the runtime cannot remap it", () => {
   const user = { uid: 1000, gid: 1000, additionalGids: [1000, 50] };
   const config = JSON.stringify({ process: { user, env: [], capabilities: { bounding: [] } } });
   assert.match(
@@ -37,7 +37,7 @@ test("exec does not let the runtime look up the primary group", () => {
   );
 });
 
-test("read-only also covers submounts and /etc/hosts", () =>
+test("read-only mode also applies to submounts and /etc/hosts", () =>
   withLauncher(async (fixture) => {
     const rootfs = makeBusyboxRoot(fixture.dir);
     const source = join(fixture.dir, "shared");

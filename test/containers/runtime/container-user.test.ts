@@ -61,7 +61,7 @@ const rejected: Readonly<Record<string, string>> = {
 };
 
 suite("container user lookup", () => {
-  test("resolves a name or UID, with supplementary groups unless a group is given", () => {
+  test("resolves users and groups by name or numeric ID", () => {
     for (const [text, user] of Object.entries(found)) assert.deepEqual(findUser(text, files), user, text);
   });
 
@@ -80,7 +80,7 @@ suite("container user lookup", () => {
 const maxBytes = 1024 * 1024;
 const passwdOf = (dir: string) => join(dir, "root", "etc", "passwd");
 
-/** Setups for a container's /etc/passwd, each with the expected content, or undefined if rejected. */
+/** Each case creates /etc/passwd and gives the expected content (undefined if the read must fail). */
 const hostile: Readonly<Record<string, readonly [(dir: string) => void, string | undefined]>> = {
   "a regular file": [(dir) => writeFileSync(passwdOf(dir), "own"), "own"],
   "a missing file": [() => {}, ""],

@@ -23,7 +23,6 @@ class Fixture {
   readonly dir: string;
   readonly watch: ExitWatch;
   readonly #clock = new TestClock();
-  /** Number of times the monitor was killed. */
   monitorKills = 0;
 
   constructor(t: TestContext) {
@@ -60,7 +59,7 @@ async function zombie(t: TestContext, end: (pid: number, input: Writable) => unk
   });
   const [line]: unknown[] = await once(parent.stdout ?? assert.fail("no output"), "data");
   const identity = identityOf(Number(line));
-  // Wait for the exec, or the shell would reap the process.
+  // Wait until the parent shell has exec'd `sleep`. Otherwise it would reap the child.
   const isSleep = () => readFileSync(`/proc/${parent.pid}/comm`, "utf8") === "sleep\n";
   await until("the shell execs sleep", isSleep);
   end(identity.pid, parent.stdio[3] as Writable); // a pipe, as requested above
@@ -88,7 +87,7 @@ suite("ExitWatch", () => {
     assert.equal(await fixture.ended(own), 0);
   });
 
-  test("reports an unknown exit code if the process is gone and no exit file appears by the next poll", async (t) => {
+  test("reports an unknown exit code if the process disappears without an exit file", async (t) => {
     const fixture = new Fixture(t);
     const gone = { ...own, startTicks: own.startTicks + 1 }; // simulates PID reuse
     const ended = fixture.ended(gone);

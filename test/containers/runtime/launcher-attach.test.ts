@@ -8,7 +8,6 @@ import { systemClock } from "../../../src/core/index.ts";
 import { until } from "../../e2e/until.ts";
 import { shell, withLauncher } from "./launcher-fixture.ts";
 
-/** Collects a container's stdout and stderr. */
 async function outputOf(streams: ContainerStreams): Promise<Readonly<Record<"stdout" | "stderr", string>>> {
   const output = { stdout: "", stderr: "" };
   for await (const { stream, text } of streams.output())
@@ -71,7 +70,7 @@ suite("a client attached to a container", () => {
       assert.equal(await container.stop({ graceMs: 0 }), 143);
     }));
 
-  test("cannot keep the container from exiting by not reading its output", () =>
+  test("does not block the container's exit when it stops reading output", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create({ command: ["yes"] });
       const streams = fixture.launcher.attach(container.id);

@@ -7,7 +7,7 @@ import { newId, systemRandom } from "../../../src/core/index.ts";
 import { sleeper, type TestContainerInit, withLauncher } from "./launcher-fixture.ts";
 
 suite("container cleanup", () => {
-  test("keeps files outside /run when a container restarts with the same ID", () =>
+  test("preserves a container's files across restarts, except those in /run", () =>
     withLauncher(async (fixture) => {
       const id = newId(systemRandom);
       const files = "/etc/written /tmp/written /run/written";

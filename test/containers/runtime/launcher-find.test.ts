@@ -55,7 +55,7 @@ suite("recovering containers after a daemon restart", () => {
       assert.equal(await fixture.logs(found), "begun");
     }));
 
-  test("reports a created container as never started if it was killed along with conmon", () =>
+  test("reports 'never started' if a created container and its conmon were both killed", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create(sleeper);
       const launcher = await fixture.reopen();
@@ -71,7 +71,7 @@ suite("recovering containers after a daemon restart", () => {
       await killMonitor(fixture, container);
       const found = running(await launcher.find(container.id, container.process));
       await found.kill("KILL");
-      // The process that inherits the zombie may reap it at any moment.
+      // The exit code is unknown (null) if init reaps the orphaned process before weft reads it.
       assert.ok([137, null].includes(await found.exited));
     }));
 });

@@ -18,7 +18,6 @@ import { cgroupsOf } from "./cgroups-of.ts";
 /** Container options for a test. The fixture supplies the sandbox. */
 export type TestContainerInit = Omit<ContainerInit, "sandbox">;
 
-/** Returns the argv that runs a shell script. */
 export const shell = (script: string) => ["busybox", "sh", "-c", script];
 
 /** Options for a container that outlives any test. */
@@ -30,7 +29,6 @@ export class LauncherFixture {
   readonly dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-launcher-"));
   readonly root = join(this.dir, "root");
   readonly sandbox: ContainerInit["sandbox"];
-  /** All containers that the test created. */
   readonly #ids = new Set<string>();
   #launcher: Launcher;
 
@@ -84,7 +82,6 @@ export class LauncherFixture {
       .join("\n");
   }
 
-  /** Waits until a container's output contains `expected`. */
   async waitForLog(container: Container, expected: string): Promise<void> {
     await until(`the output contains ${expected}`, async () =>
       (await this.logs(container)).includes(expected),

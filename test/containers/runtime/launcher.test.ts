@@ -16,7 +16,7 @@ import {
 } from "./launcher-fixture.ts";
 
 suite("a container's process", () => {
-  test("reports its exit code and gets the configured hostname, user, working directory and ulimits", () =>
+  test("runs with the configured hostname, user, working directory and ulimits", () =>
     withLauncher(async (fixture) => {
       assert.deepEqual(await fixture.shell("exit 7"), [7, ""]);
       const script = "hostname; id -u; pwd; ulimit -n; echo $GREETING; echo $$";
@@ -112,7 +112,7 @@ test("exec runs a process in a running container", () =>
     await container.stop({ graceMs: 0 });
   }));
 
-test("bind-mounts a host directory and creates it on request", () =>
+test("bind-mounts host directories, creating a missing one if createSource is set", () =>
   withLauncher(async (fixture) => {
     const [data, created] = [join(fixture.dir, "data"), join(fixture.dir, "a", "b")];
     mkdirSync(data);

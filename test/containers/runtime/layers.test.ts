@@ -53,7 +53,7 @@ const permsOf = (path: string) => {
 };
 
 suite("a container on the host's root filesystem", () => {
-  test("gets a copy-on-write view with an empty /tmp and only directories in /run", (t) => {
+  test("gets a copy-on-write view of the host, without the files in /tmp and /run", (t) => {
     const [inTmp, inRun] = [hostDir(t, "/tmp"), hostDir(t, "/run")];
     withLayers(temporaryDir(t), {}, (root) => {
       assert.equal(readFileSync(join(root, "etc/passwd"), "utf8"), readFileSync("/etc/passwd", "utf8"));
@@ -79,7 +79,7 @@ suite("a container on the host's root filesystem", () => {
     });
   });
 
-  test("sees a working directory under /tmp but not its siblings", (t) => {
+  test("sees its working directory in the host's /tmp, but nothing else there", (t) => {
     const [cwd, other] = [hostDir(t, "/tmp"), hostDir(t, "/tmp")];
     withLayers(temporaryDir(t), { cwd }, (root) => {
       assert.equal(readFileSync(join(root, cwd, "file"), "utf8"), "of the host");
@@ -124,7 +124,7 @@ suite("a container's writable layer", () => {
 });
 
 suite("a custom rootfs", () => {
-  test("is overlaid with the standard mount points added", (t) => {
+  test("gets the standard mount points, such as /dev and /proc, added in the overlay", (t) => {
     const rootfs = hostDir(t, "/tmp");
     mkdirSync(join(rootfs, "run"));
     writeFileSync(join(rootfs, "run", "file"), "of the folder");
@@ -136,7 +136,7 @@ suite("a custom rootfs", () => {
     });
   });
 
-  test("replaces escaping symlinks with real mount points", (t) => {
+  test("replaces /proc, /sys, /dev and /etc with directories if they are symlinks to the host", (t) => {
     const dir = temporaryDir(t);
     const [rootfs, outside] = [join(dir, "rootfs"), join(dir, "outside")];
     for (const path of [rootfs, outside]) mkdirSync(path);

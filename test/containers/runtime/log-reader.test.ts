@@ -29,7 +29,6 @@ const textsOf = (log: string) =>
     .slice(0, -1)
     .map((line) => line.split(" ").slice(2).join(" "));
 
-/** Collects all entries that the log reader yields. */
 async function read(path: string, options: LogOptions = {}): Promise<readonly string[]> {
   const chunks: Buffer[] = [];
   for await (const chunk of readLog(path, options)) chunks.push(chunk);
@@ -147,7 +146,7 @@ suite("following container logs", () => {
     assert.equal(await follower.next(), undefined);
   });
 
-  test("loses no lines from the old file, regardless of when it is replaced", async (t) => {
+  test("loses no lines when log rotation races with a read", async (t) => {
     const path = logOf(t, ["F begin"]);
     const follower = new Follower(path);
     assert.deepEqual(await follower.next(), ["F begin"]);

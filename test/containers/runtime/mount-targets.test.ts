@@ -46,7 +46,7 @@ test("rejects a mount that symlinks redirect to /, /dev, /proc or /sys", async (
   }
 });
 
-test("a symlink that resolves differently after mounting cannot make a read-only mount writable", () =>
+test("symlinks in the rootfs cannot make a read-only mount writable", () =>
   withLauncher(async (fixture) => {
     const rootfs = makeBusyboxRoot(fixture.dir);
     for (const path of ["a", "b", "p/q/r", "../host/sub"]) mkdirSync(join(rootfs, path), { recursive: true });

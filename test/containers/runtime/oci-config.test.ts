@@ -184,7 +184,7 @@ suite("OCI config mounts", () => {
     ]);
   });
 
-  test("mounts /proc, /dev and /sys after user mounts, except those that target a path inside them", () => {
+  test("mounts /proc, /dev and /sys after user mounts, but before nested ones such as /dev/log", () => {
     const order = ["/data", "/etc/hosts", "/proc", "/dev", "/sys", "/dev/log"];
     const { mounts } = configOf({ mounts: ["/dev/log", "/data"].map(bind) });
     assert.deepEqual(

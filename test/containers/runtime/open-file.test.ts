@@ -44,7 +44,7 @@ for (const [kind, fileOf] of [
   ["polled", (fd: number) => new PolledFile(fd, noPause)],
   ["blocking", blockingFile],
 ] as const)
-  test(`a closed ${kind} file does not touch a file that reuses its descriptor`, () =>
+  test(`a closed ${kind} file rejects I/O even after its descriptor number is reused`, () =>
     withDir(async (dir) => {
       const file = fileOf(openSync(join(dir, "first"), "w+"));
       file.close();

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { populateVolume } from "../../../src/containers/runtime/populate-volume.ts";
 
-/** Defines a test that runs in a directory with an image root, a volume, and an `outside` directory. */
+/** Defines a populateVolume test, and asserts that nothing outside the volume was modified. */
 function fillTest(
   name: string,
   work: (sh: (line: string) => string, fill: (target: string) => Promise<void>) => Promise<void>,

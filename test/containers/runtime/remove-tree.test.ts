@@ -8,7 +8,7 @@ import { suite, test } from "node:test";
 import { removeTree } from "../../../src/containers/runtime/remove-tree.ts";
 import { until } from "../../e2e/until.ts";
 
-/** Runs `work` in a temporary directory and asserts that only `kept` remains afterward. */
+/** Runs `work` in a temp directory, then asserts that only the `kept` subdirectory remains. */
 async function withDir(work: (dir: string) => Promise<void>): Promise<void> {
   const dir = mkdtempSync(join(tmpdir(), "weft-remove-"));
   try {
@@ -23,8 +23,8 @@ async function withDir(work: (dir: string) => Promise<void>): Promise<void> {
 }
 
 /**
- * Creates deeply nested directories, each with a file, a symlink and a side directory. Runs in a child
- * process because it needs chdir.
+ * Creates a deeply nested tree of directories, files and symlinks. Runs in a child process because it needs
+ * chdir.
  */
 function makeDeep(dir: string, levels: number): void {
   const program = `

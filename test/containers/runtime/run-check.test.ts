@@ -8,7 +8,7 @@ import { systemClock } from "../../../src/core/index.ts";
 import { until } from "../../e2e/until.ts";
 import { type LauncherFixture, shell, sleeper, withLauncher } from "./launcher-fixture.ts";
 
-/** Starts a container whose PID 1 never reaps. Its health checks time out on printing "stuck". */
+/** Starts a container whose PID 1 never reaps zombies. A check that prints "stuck" is aborted. */
 async function containerIn(fixture: LauncherFixture) {
   const container = await fixture.run(sleeper);
   const exec = checkRunner(fixture.launcher, container.id, container.process);
@@ -63,7 +63,7 @@ test("a health check returns its exit code and kills only its own background pro
     await bystander;
   }));
 
-test("a process that escapes cleanup cannot keep the runtime alive", () =>
+test("`runc exec` exits after a timeout even if the health check leaves a detached process behind", () =>
   withLauncher(async (fixture) => {
     const { check, runtimes } = await containerIn(fixture);
     await Promise.allSettled([check("env -i setsid /bin/sh -c 'echo stuck; exec sleep 600' & wait")]);

@@ -3,7 +3,7 @@ import { suite, test } from "node:test";
 import { startError } from "../../../src/containers/runtime/start-error.ts";
 import type { ErrorCode } from "../../../src/core/index.ts";
 
-/** Runtime output, with the error code and message expected when the command is `serve`. */
+/** A test case: the runtime's output for a failed `serve` command, and the expected error. */
 type Captured = readonly [printed: string, code: ErrorCode, message: string];
 
 const runc = (text: string) => `time="2026-12-19T00:38:39Z" level=error msg="${text}"`;

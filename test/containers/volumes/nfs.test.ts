@@ -22,7 +22,7 @@ echo "client $0/export 2147483647 9218 65534 65534 0" > /proc/net/rpc/nfsd.expor
 printf '%s\\n' "client 1 \\\\x00000000 2147483647 $0/export" > /proc/net/rpc/nfsd.fh/channel`;
 const stopServer = 'echo 0 > "$0/nfsd/threads"; umount -l "$0/nfsd" "$0/export"';
 
-/** Runs `work` with a daemon that has NFS volume `shared` and a function to read server-side files. */
+/** Runs `work` against a daemon with an NFS volume named `shared`. `read` reads from the server. */
 function withNfsVolume(
   work: (daemon: TestDaemon, read: (file: string) => string) => Promise<void>,
 ): Promise<void> {
@@ -47,7 +47,7 @@ test("stores a container's files on an NFS server specified by hostname", () =>
     assert.equal(read("file"), "hello\n");
   }));
 
-test("a service on NFS has one writer at a time and is not bound to its node", () =>
+test("a service with an NFS volume runs one task at a time and is not pinned to a node", () =>
   withNfsVolume(async (daemon, read) => {
     daemon.netns.exec(
       "sh",

@@ -62,7 +62,7 @@ volumeTest(
   },
 );
 
-volumeTest("mounts a volume with options only while it is in use", async (volumes, _, used) => {
+volumeTest("keeps a tmpfs volume mounted only while it is in use", async (volumes, _, used) => {
   const request = volume("cache", { type: "tmpfs", device: "tmpfs", o: "size=1m,noexec,nosuid,nodev" });
   const path = await volumes.open(request);
   writeFileSync(join(path, "shared"), "");

@@ -38,7 +38,7 @@ test("loads existing entries from the backing store and writes through to it", a
   assert.deepEqual([...backing.range("")], [{ key: "new", value: { n: 1 } }]);
 });
 
-test("a full disk fails only the transaction that needs space, and hides its writes from the others", async () => {
+test("a full disk fails only the oversized transaction in a batch", async () => {
   const store = new CachedStore(new NearlyFullStore());
   await store.transact((transaction) => transaction.put("old", 1));
   const results = await Promise.allSettled([

@@ -25,7 +25,7 @@ export class TestProcess {
     this.#child = spawn(file, rest, { stdio: ["pipe", "pipe", "ignore"] });
     this.#closed = once(this.#child, "close");
     atEnd(t, () => this.kill());
-    this.#child.stdin?.on("error", () => {}); // it may have exited
+    this.#child.stdin?.on("error", () => {}); // child may be gone
     this.#child.stdout?.setEncoding("utf8").on("data", (text: string) => {
       this.#output += text;
       this.#wake();

@@ -80,7 +80,7 @@ async function runAll(store: Store, model: Map<string, number>, plans: readonly 
   return written;
 }
 
-/** Runs the steps and returns whether a net write remains: a put, or a delete of a key in `before`. */
+/** Applies the steps to the transaction and the model. Returns whether there are writes to commit. */
 function runSteps(
   tx: Transaction,
   draft: Map<string, number>,

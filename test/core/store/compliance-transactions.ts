@@ -51,7 +51,7 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       assert.deepEqual(entriesOf(store), { a: 1, b: 1 });
     });
 
-    test("an error rolls back only its own transaction, and rejects its promise", async (t) => {
+    test("rolls back a transaction that throws without affecting concurrent ones", async (t) => {
       const store = await make(t);
       const seen: StoreChange[] = [];
       store.watch("", (change) => seen.push(change));

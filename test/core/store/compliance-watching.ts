@@ -74,7 +74,7 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
           const value = writes[0]?.value;
           assert.ok(Array.isArray(value));
           seen.push([...value]);
-          Reflect.set(value, 1, "spoiled"); // it may be frozen
+          Reflect.set(value, 1, "spoiled"); // may be frozen
         });
       }
       await store.transact((tx) => tx.put("a", [1]));

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import type { Store } from "../../../src/core/store/index.ts";
 
-/** Number of keys that mirror the counter. */
+/** Number of keys that hold a copy of the counter, to detect partial commits. */
 export const copies = 5;
-/** Number of recent steps that keep a log entry. */
+/** Number of log entries kept. Each transaction adds one and deletes the oldest. */
 export const keptLogs = 40;
 export const counterKey = "counter";
 
@@ -16,12 +16,12 @@ export function logKey(step: number): string {
   return `log/${String(step).padStart(12, "0")}`;
 }
 
-/** Returns a step's log entry. Every seventh entry spans several database pages. */
+/** Returns the log entry for transaction number `step`. Every seventh spans several LMDB pages. */
 export function logValue(step: number): { readonly step: number; readonly padding: string } {
   return { step, padding: "x".repeat(step % 7 === 0 ? 9000 : step % 300) };
 }
 
-/** Asserts that the store has at least `reported` steps, none of them partial. Returns the count. */
+/** Asserts that no acknowledged commit was lost and none is partial. Returns the commit count. */
 export function assertConsistent(store: Store, reported: number): number {
   const count = Number(store.get(counterKey) ?? 0);
   assert.ok(count >= reported, `step ${reported} was acknowledged, but the store has only ${count} steps`);

@@ -5,7 +5,7 @@ import { readSync, writeSync } from "node:fs";
 import { LmdbStore, type Transaction } from "../../../src/core/store/index.ts";
 import { copies, copyKey, counterKey, keptLogs, logKey, logValue } from "./crash-invariant.ts";
 
-/** Increments the counter while preserving the invariant. Returns the new count. */
+/** Increments the counter and updates its copies and the log to match. Returns the new count. */
 function step(tx: Transaction): number {
   const next = Number(tx.get(counterKey) ?? 0) + 1;
   tx.put(counterKey, next);
@@ -15,7 +15,7 @@ function step(tx: Transaction): number {
   return next;
 }
 
-/** Violates the invariant, then throws to force a rollback. */
+/** Writes inconsistent data, then throws to force a rollback. */
 function failingStep(tx: Transaction): never {
   tx.put(counterKey, -1);
   tx.delete(copyKey(0));

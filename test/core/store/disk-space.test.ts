@@ -21,7 +21,7 @@ test("rejects an insert that does not fit with DISK_FULL", async () => {
   }
 });
 
-test("classifies by message only if the error has no code", () => {
+test("infers DISK_FULL from an error's message only if the error has no code", () => {
   const codeOf = (code?: string) =>
     storeError("/", "be written", Object.assign(new Error("No space left on device"), { code })).code;
   assert.deepEqual([codeOf(), codeOf("EACCES")], ["DISK_FULL", "STORE"]);

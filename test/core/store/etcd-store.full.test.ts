@@ -93,7 +93,7 @@ async function open(
   return store;
 }
 
-/** Drops connections at growing intervals, to hit every transaction phase yet let large values pass. */
+/** Drops connections at growing intervals, so that even large requests eventually succeed. */
 function flaky(): () => boolean {
   let [count, interval] = [0, 2];
   return () => {
@@ -115,7 +115,7 @@ const increment = (store: Store) =>
     return next;
   });
 
-test("three hosts with flaky connections increment atomically and each see every commit once", async (t) => {
+test("increments from three hosts stay atomic despite dropped connections", async (t) => {
   await clear();
   const stores = await Promise.all([1, 2, 3].map(() => open(t, flaky())));
   const seen = stores.map((store) => {

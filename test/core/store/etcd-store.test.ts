@@ -22,7 +22,7 @@ class LargeEtcd extends EtcdClient {
   override async call<Path extends keyof EtcdResponses>(_: Path, body: object): Promise<EtcdResponses[Path]> {
     const { key, limit } = body as { readonly key: string; readonly limit?: number }; // the store only reads
     const header = { revision: "2" };
-    const reply = (range: EtcdResponses["kv/range"]) => range as EtcdResponses[Path]; // as above
+    const reply = (range: EtcdResponses["kv/range"]) => range as EtcdResponses[Path]; // reads only
     if (limit === undefined) return reply({ header, kvs: [{ key, version: "1", mod_revision: "2" }] });
     this.limits.push(limit);
     const rest = this.#entries.filter((entry) => atob(entry.key) >= atob(key));

@@ -66,7 +66,7 @@ describe("LmdbStore", () => {
     assert.deepEqual([result.revision, result.told, result.unhandled], [2, [1, 2], []]);
   });
 
-  test("rejects batched transactions before LMDB itself runs out of disk space", async (t) => {
+  test("rejects writes with DISK_FULL before LMDB runs out of disk space", async (t) => {
     const store = await LmdbStore.open({ path: join(smallDisk(t, 512), "store"), schema });
     atEnd(t, () => store.close());
     const added = Array.from({ length: 50 }, (_, i) =>
@@ -118,7 +118,7 @@ describe("LmdbStore", () => {
   });
 });
 
-test("rejects a truncated database that has commits instead of recreating it", async (t) => {
+test("refuses to recreate a truncated database that contains data", async (t) => {
   const path = temporaryDir(t);
   const store = await LmdbStore.open({ path, schema });
   for (let i = 0; i < 20; i++) await store.transact((tx) => tx.put(`n/${i}`, "x".repeat(1000)));
@@ -148,7 +148,6 @@ test("rejects a database with overwritten pages instead of treating it as empty"
   });
 });
 
-/** Returns the data file of an empty store after applying `change` to it. */
 async function emptyDataFile(t: TestContext, change: (bytes: Buffer) => void): Promise<Buffer> {
   const path = temporaryDir(t);
   const store = await LmdbStore.open({ path, schema });

@@ -14,7 +14,7 @@ test("moving to a new backing store loses no transactions and notifies watchers 
   assert.deepEqual([target.get("text"), seen], ["abc", ["a", "ab", "abc"]]);
 });
 
-test("keeps using the previous store if the move cannot be recorded", async () => {
+test("keeps the current backing store if the switch to a new one cannot be persisted", async () => {
   const previous = new MemoryStore();
   const store = new MovableStore(previous);
   const move = store.moveTo(new MemoryStore(), () => Promise.reject(new Error("the disk is full")));

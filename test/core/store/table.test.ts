@@ -62,7 +62,7 @@ test("watch reports changed keys, and an unchanged index is not rewritten", asyn
   assert.deepEqual(seen, [["rex"], ["pets/rex"]]);
 });
 
-test("applies defaults to older records and preserves unknown fields in newer ones", async () => {
+test("fills in defaults for missing fields and preserves unknown fields", async () => {
   const store = new MemoryStore();
   const newer = { kind: "cat", age: 1, color: "grey", toys: [{ name: "ball", size: 3 }] };
   await store.transact((transaction) => {

@@ -28,7 +28,7 @@ test("exactly one of two concurrent cluster inits succeeds, even after a crash m
   await host.kill();
 });
 
-test("node ls and doctor report an address change that blocks CA rotation, and how to confirm it", async () => {
+test("node ls and doctor explain how to unblock a CA rotation after a node's address changes", async () => {
   const fixture = await ServiceFixture.create(2);
   const { cluster, manager } = fixture;
   const { node } = fixture.host(1);

@@ -12,7 +12,6 @@ import {
 import { testJobs } from "../../core/job-fixture.ts";
 import { seededRandom, TestClock } from "../../network/cnm/deterministic.ts";
 
-/** A clock whose sleeps return immediately. */
 class InstantClock extends TestClock {
   override sleep(): Promise<void> {
     return Promise.resolve();
@@ -41,7 +40,7 @@ function depsOf(fixture: ContainerFixture): PlannerInit {
   };
 }
 
-containerTest("a dry run plans only the request, not pending restarts", async (fixture) => {
+containerTest("a dry run omits pending restarts of unrelated containers", async (fixture) => {
   await fixture.manager.createContainer(withCommand("flaky", { RestartPolicy: { Name: "always" } }), {
     start: true,
   });
@@ -66,7 +65,7 @@ containerTest("a dry run cannot create an overlay network", async (fixture) => {
   });
 });
 
-containerTest("a plan lists each signal once", async (fixture) => {
+containerTest("a dry run of stop, kill, restart or remove lists exactly one signal", async (fixture) => {
   await fixture.manager.createContainer(withCommand("web"), { start: true });
   const requests = [
     ["DELETE", "/v1/containers/web?force=true", "SIGKILL"],

@@ -17,7 +17,7 @@ const factsOf = ({ bare: { facts } }: World) => {
   return facts;
 };
 
-test("reports a network only when its address pool is exhausted", () =>
+test("reports a network that has run out of addresses", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const subnets = [{ subnet: "10.7.0.0/30" }];

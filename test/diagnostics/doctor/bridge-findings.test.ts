@@ -5,7 +5,7 @@ import { arpFindings, bridgeRouteFindings } from "../../../src/diagnostics/docto
 import { routedSubnets } from "../../../src/diagnostics/doctor/overlap-findings.ts";
 import { withFakeHost } from "../../network/cnm/world.ts";
 
-test("reports a network whose containers the host does not route to via its bridge", () =>
+test("reports a missing or incorrect host route to a bridge network", () =>
   withFakeHost(async ({ controller }) => {
     const subnets = [{ subnet: "10.7.0.0/16" }, { subnet: "fd07::/64" }];
     const network = await controller.createNetwork("bridge", "n1", { ipv6: true, ipam: { subnets } });

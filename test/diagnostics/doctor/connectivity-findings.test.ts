@@ -82,7 +82,7 @@ test("default route check: an interface that is down", () => {
   assert.match(found({}, { down: ["eth1"] }).join(), /^default route problem: .* eth1 is down$/);
 });
 
-test("reports each interface with forwarding disabled when the host has it enabled", () => {
+test("reports interfaces with forwarding disabled, but only if ip_forward is on", () => {
   const facts = new FixedFacts();
   const links = ["eth1", "eth0.5"];
   for (const link of links) facts.sysctls.set(`net/ipv4/conf/${link}/forwarding`, "0");

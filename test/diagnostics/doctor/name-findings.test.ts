@@ -18,7 +18,7 @@ test("reports a container whose name or alias is shadowed by a service on its ne
   await fixture.serve("db");
   const Networks = [{ Network: "front", Aliases: ["www"] }];
   await fixture.serve("web", { Container: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
-  // Engines report a task's hostname as an alias.
+  // Docker and Podman add a task's hostname as an alias, which must not be reported as shadowed.
   const task =
     controller
       .sandboxes()

@@ -8,7 +8,7 @@ const paths = (found: Readonly<Record<string, number | undefined>>) =>
     ([hostname, mtu]) => ({ node: { hostname }, linkMtu: 1500, result: { mtu, checked: 0 } }) as NodePath, // partial stub
   );
 
-test("reports, by node, paths that drop large packets or whose MTU cannot be probed", () => {
+test("reports nodes whose path MTU is too low or cannot be measured", () => {
   const found = pathFindings(paths({ a: 1500, b: 1400, c: undefined, d: 1400, e: 1280, f: undefined }));
   assert.deepEqual(
     found.map(({ Check, Level, Found }) => `${Check}: ${Level}: ${Found.split(",")[0]}`),

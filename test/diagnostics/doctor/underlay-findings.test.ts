@@ -33,7 +33,6 @@ const network = (underlay: Partial<Underlay> = {}, joined = true): UnderlayNetwo
   joined,
 });
 
-/** Returns each check's level, keyed by check name. */
 function levels(
   facts: FixedFacts,
   ...networks: readonly UnderlayNetwork[]
@@ -134,7 +133,7 @@ test("reports why an interface is in promiscuous mode", () => {
   assert.match(found({ promiscuity: 3, master: "br7" }) ?? "", /membership in br7; 2 other sources, such as/);
 });
 
-test("has advice on every platform for both per-container MAC addresses and ipvlan", () => {
+test("gives macvlan and ipvlan advice for every cloud and hypervisor", () => {
   for (const platformName of platforms) {
     const facts = factsWith({}, { platformName });
     const [, own] = underlayFindings(facts, [network()]);
@@ -147,7 +146,7 @@ test("has advice on every platform for both per-container MAC addresses and ipvl
   }
 });
 
-test("gives only notes about candidate interfaces when there is no underlay network", () => {
+test("downgrades underlay problems to notes when no underlay network exists", () => {
   const hardware = { hardware: ["eth0"] };
   assert.deepEqual(levels(factsWith({}, hardware)), {});
   assert.deepEqual(levels(factsWith({ wireless: station }, hardware)), { "underlay: eth0": "note" });

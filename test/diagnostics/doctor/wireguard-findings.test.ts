@@ -30,7 +30,7 @@ test("lists relays, and distinguishes an unresponsive daemon from an unreachable
   );
 });
 
-test("marks a path as silent only if neither probes nor the kernel show that it works", () => {
+test("labels a peer path 'silent' only if it has neither probe replies nor WireGuard traffic", () => {
   const byRelay = peer("e", { relay: named("a"), isUp: false, activeEndpoint: endpoint });
   assert.deepEqual([...peers, byRelay].map(formatPeerPath), [
     "direct",

@@ -9,7 +9,7 @@ import { Services } from "../../../src/services/manager/services.ts";
 import { collectAll } from "../../api/fake-service.ts";
 import { MemoryCluster } from "../../cluster/simulation/memory-cluster.ts";
 
-/** Creates a manager and a worker. `historyOf` runs some work and returns the events that follow. */
+/** Creates a manager and a worker. `historyOf` awaits an operation and returns the emitted events. */
 async function twoHosts() {
   const emitted: string[] = [];
   const add = ({ Type, Action, Actor }: Parameters<EventLog["add"]>[0]) =>
@@ -58,7 +58,7 @@ test("a manager emits leader, node, key, service and task events", async () => {
   assert.equal((await historyOf(manager.removeNode(node)))[0], "node remove host2");
 });
 
-test("a probe loss emits one event, is shared with the peer, and clears when its reporter is removed", async () => {
+test("emits one event when probes between two nodes fail and another when they recover", async () => {
   const { one, two, historyOf } = await twoHosts();
   await historyOf(Promise.resolve());
   const peer = one.node.records.joined.node;
@@ -102,7 +102,7 @@ async function twoLogs() {
 const namesOf = (events: readonly Event[]) =>
   events.map(({ Actor }) => `${Actor.Name} on ${Actor.Attributes.node}`);
 
-test("a manager merges node events by time, streams new ones, and overrides forged node names", async () => {
+test("a manager merges events from all nodes in time order and labels each with its source node", async () => {
   const { cluster, own, other, happen, read, stop } = await twoLogs();
   await happen(other, "first");
   await happen(own, "second");

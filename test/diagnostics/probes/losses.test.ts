@@ -11,7 +11,7 @@ import type { ProbeFailure } from "../../../src/diagnostics/probes/records.ts";
 
 const [a, b] = ["a", "b"] as [Id, Id]; // IDs are not validated here
 
-test("merges two nodes' reports into one loss per known direction", () => {
+test("combines the probe reports from both ends to determine which direction is blocked", () => {
   const table: readonly (readonly [
     ProbeFailure["direction"] | undefined,
     ProbeFailure["direction"] | undefined,
@@ -39,7 +39,7 @@ test("merges two nodes' reports into one loss per known direction", () => {
   }
 });
 
-test("a directional loss on one channel does not mask a loss on another", () => {
+test("reports blocked tunnel and gossip traffic to the same peer separately", () => {
   const failures = [
     { peer: b, channel: "tunnel", direction: "out" },
     { peer: b, channel: "gossip UDP", direction: "unknown" },

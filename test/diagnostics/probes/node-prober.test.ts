@@ -50,7 +50,7 @@ async function probingCluster(size: number) {
   return { cluster, closed, sent, lossesAt };
 }
 
-test("reports a loss and its direction on the manager and both ends, and clears it on recovery", async () => {
+test("reports a blocked port on the manager and both affected nodes until it recovers", async () => {
   const { cluster, closed, lossesAt } = await probingCluster(4);
   closed.add("host2>host3");
   await cluster.time.run(25_000);
@@ -64,7 +64,7 @@ test("reports a loss and its direction on the manager and both ends, and clears 
   assert.deepEqual([1, 2, 3].map(lossesAt), [[], [], []]);
 });
 
-test("ignores both a single lost probe and the reports of a node that is down", async () => {
+test("ignores a single lost probe and discards reports from nodes that are down", async () => {
   const { cluster, closed, sent, lossesAt } = await probingCluster(3);
   await cluster.time.run(1000);
   closed.add("host2>host3");

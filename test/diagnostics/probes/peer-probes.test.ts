@@ -63,7 +63,7 @@ function hostIn(netns: TestNetns, own: NodeRecord, peer: NodeRecord) {
   return { netns, node, probes, heard, drop };
 }
 
-test("probes both tunnels and the peer's ports, and the peer records the probe", () =>
+test("probes a peer's plain tunnel, encrypted tunnel, gossip port and manager port", () =>
   withProbes(async ([first, second]) => {
     const { echo, encryptedEcho, ...others } = await first.probes.probe(two, true);
     assert.deepEqual([typeof echo, typeof encryptedEcho], ["number", "number"]);
@@ -75,7 +75,7 @@ test("probes both tunnels and the peer's ports, and the peer records the probe",
     assert.doesNotMatch(first.netns.exec("ip", "link"), /probe/);
   }));
 
-test("a blocked port fails only its own probe, and etcd is probed only without a quorum", () =>
+test("reports only the blocked ports as unresponsive", () =>
   withProbes(async ([first, second]) => {
     first.node.hasQuorum = false;
     second.drop("meta l4proto . th dport { tcp . 2378, udp . 4790 }");

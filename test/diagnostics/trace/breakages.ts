@@ -22,7 +22,7 @@ export interface Breakage {
   /** The arguments to `weft trace`. */
   readonly trace: string;
   readonly cause: TraceCause;
-  /** The expected output: the last hop's namespace, then the verdict and the advice. */
+  /** Matches the trace summary, in the form `LAST_HOP_NAMESPACE: VERDICT ADVICE`. */
   readonly expected: RegExp;
 }
 
@@ -338,7 +338,7 @@ export const catalog: readonly Breakage[] = [
   },
 ];
 
-/** Variations on the well-known causes, which a trace must also diagnose correctly. */
+/** Less common variations of the faults in {@link catalog}. */
 export const variants: readonly Breakage[] = [
   {
     name: "only IPv6 is dropped",
@@ -515,8 +515,8 @@ export const variants: readonly Breakage[] = [
   },
   {
     name: "a qdisc on the uplink",
-    // Match only this network's VNI. If the qdisc also dropped the node probes, the trace would see too many
-    // drops to blame it.
+    // Drop only this network's VNI. If the qdisc also dropped node health probes, its drop counter would be
+    // too noisy for the trace to identify it as the cause.
     break: {
       node1:
         "tc qdisc add dev eth0 root handle 1: htb; tc class add dev eth0 parent 1: classid 1:1 htb rate 1gbit quantum 1500; tc qdisc add dev eth0 parent 1:1 pfifo limit 0; tc filter add dev eth0 parent 1: protocol ip u32 match ip dport 4789 0xffff match u32 $((VNI << 8)) 0xffffff00 at 32 flowid 1:1",

@@ -36,7 +36,7 @@ labTest("diagnoses each injected fault correctly", async (fixture) => {
   assert.deepEqual(wrong, []);
 });
 
-/** Records the trace evidence for verdict.test.ts, keeping only drop and NAT rules. */
+/** Saves the raw trace data as a fixture for verdict.test.ts, keeping only drop and NAT rules. */
 function record(traces: ReadonlyMap<string, Trace>): void {
   const isDeciding = ({ verdict, text }: { verdict: string; text: string }) =>
     verdict === "drop" || /nat/i.test(text);

@@ -17,7 +17,7 @@ import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 const four = (name: string, ...data: readonly string[]) => ({ answers: aRecords(name, 1, ...data) });
 const six = (name: string): ResponseParts => ({ answers: [{ type: "AAAA", name, data: "fd00::1" }] });
 
-/** Responses by query type and name. `mute` gets no response, and other names get NXDOMAIN. */
+/** DNS responses by query type and name. Other names get NXDOMAIN, except `mute`, which times out. */
 const zone: Readonly<Record<string, ResponseParts>> = {
   "A db": four("db", "10.0.0.1", "10.0.0.2"),
   "A db.shop": four("db.shop", "10.0.0.3"),

@@ -18,7 +18,7 @@ const targetOf = (lookup: Partial<Lookup>, networks = ["app"]): TraceTarget => (
 interface Situation {
   readonly lookup?: Partial<Lookup>;
   readonly asker?: Partial<TraceOrigin>;
-  /** The networks of the source (`own`) and `db` (`theirs`). `far` is a bridge network on another node. */
+  /** The client's networks. `theirs` lists the target's, where `far` is a bridge on another node. */
   readonly own?: string[];
   readonly theirs?: readonly string[];
 }
@@ -69,7 +69,7 @@ for (const [situation, expected] of situations)
     assert.match(`${cause}: ${verdict} ${advice}`, expected);
   });
 
-test("the first hop shows how the name was resolved", () => {
+test("a trace's first hop shows how the target name was resolved", () => {
   const addresses = [parseAddress("10.0.0.2")];
   const textOf = (target: TraceTarget) =>
     nameHops(web, "db", target).map(({ Step, Text }) => `${Step}: ${Text}`);

@@ -6,7 +6,7 @@ import { evaluateTrace } from "../../../src/diagnostics/trace/verdict/verdict.ts
 import { dbPolicy, policyFixture } from "../../policy/policy-fixture.ts";
 import { recordingOf } from "./recordings.ts";
 
-test("each host reports the policy rule for its container and suggests one to allow a denied probe", async () => {
+test("reports which policy allowed or denied a probe, and suggests a rule to allow it", async () => {
   const { scene: fixture, apply, address, sandboxes } = await policyFixture();
   await apply([
     dbPolicy,
@@ -66,7 +66,7 @@ test("each host reports the policy rule for its container and suggests one to al
   );
 });
 
-test("a trace shows a policy decision as a hop, or as the verdict if the kernel dropped the probe", () => {
+test("shows an allowing policy as a trace hop and a denying policy as the verdict", () => {
   const denial = { client: "c", server: "db", reason: "egress denied by out", advice: ["Allow it."] };
   const traceWith = (name: string, chain: string) => {
     const evidence = JSON.parse(JSON.stringify(recordingOf(name)), (key, value) =>

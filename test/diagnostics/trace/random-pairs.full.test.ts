@@ -14,7 +14,7 @@ const likelyPairs = ["a b", "b a", "a b", "b a", "c d", "d c", "node1 d", "c swi
 const places: readonly PlaceName[] = ["a", "b", "c", "d", "e", "f", "g"];
 
 labTest(
-  "the trace verdict matches a real connection for 500 random pairs with random faults",
+  "trace agrees with a real connection attempt for 500 random endpoint pairs and faults",
   async (fixture) => {
     const lab = await TraceLab.create(fixture);
     const below = seededBelow(Number(process.env.WEFT_SEED ?? 1));
@@ -33,7 +33,7 @@ labTest(
       const [From, to] = (below(5) === 0 ? [pick(places), pick(places)] : pick(likelyPairs).split(" ")) as [
         PlaceName,
         PlaceName,
-      ]; // as listed
+      ]; // known keys
       const [Protocol, family] = [pick(["tcp", "udp"] as const), pick(["ipv4", "ipv4", "ipv6"] as const)];
       const target = lab.places[to];
       const To =

@@ -13,7 +13,7 @@ const cleanupScript = `
   for link in $(tc qdisc | grep -v ' 0: ' | cut -d' ' -f5); do tc qdisc del dev $link root; done
   ip neigh flush dev eth0 nud all; true`;
 
-/** A lab with the containers and networks listed in {@link PlaceName}. Self-repair is disabled. */
+/** A three-node lab for trace tests. Self-repair is disabled so that injected faults persist. */
 export class TraceLab {
   readonly nodes: ClusterFixture["nodes"];
   readonly places: Readonly<Record<PlaceName, LabNetns>>;
@@ -171,7 +171,7 @@ export class TraceLab {
   }
 }
 
-/** Formats a trace as the string that {@link Breakage.says} is matched against. */
+/** Formats a trace as the string that {@link Breakage.expected} is matched against. */
 export function summaryOf({ Hops, Verdict, Advice, OtherFindings }: Trace): string {
   return `${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`;
 }
@@ -180,7 +180,6 @@ function entriesOf(commands: Commands = {}): readonly (readonly [PlaceName, stri
   return Object.entries(commands) as [PlaceName, string][]; // the type allows no other keys
 }
 
-/** Restarts a node's daemon with self-repair disabled. */
 export async function stopSelfRepair({ lab }: ClusterFixture, node: TestNode): Promise<void> {
   writeFileSync(`/proc/${node.pid}/root/run/no-repair.json`, JSON.stringify({ "weft-self-repair": false }));
   await lab.ok("exec", node.name, "sh", "-c", "weft down && weft up --config /run/no-repair.json");

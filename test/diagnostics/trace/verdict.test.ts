@@ -10,12 +10,12 @@ import { seededBelow } from "../../support/seeded-random.ts";
 import { catalog, variants, workingPaths } from "./breakages.ts";
 import { recorded, recordingOf } from "./recordings.ts";
 
-test("most failure causes have a recorded probe; the rest never send one", () => {
+test("the fixture contains at least 70 recorded traces", () => {
   assert.ok(recorded.length >= 70, String(recorded.length));
 });
 
 for (const { name, evidence } of recorded)
-  test(`verdict for a recorded probe: ${name}`, () => {
+  test(`diagnoses a recorded trace: ${name}`, () => {
     const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = evaluateTrace(evidence, false);
     const breakage = [...catalog, ...variants].find((one) => one.name === name);
     assert.equal(Cause, breakage?.cause);
@@ -33,7 +33,7 @@ for (const { name, evidence } of recorded)
   });
 
 // Regenerate the golden file with `npm test -- --update trace/verdict` and review the diff.
-test("the output for each recorded probe matches the golden file", () => {
+test("the output for each recorded trace matches the golden file", () => {
   const texts = recorded.map(({ name, evidence }) => {
     const { Reachable, Hops, Verdict, Advice, OtherFindings } = evaluateTrace(evidence, false);
     const hops = Hops.slice(Reachable ? 0 : -2).map(
@@ -46,7 +46,7 @@ test("the output for each recorded probe matches the golden file", () => {
   assert.equal(text, readFileSync(file, "utf8"));
 });
 
-test("without the other nodes' reports, the cause is either unchanged or not-seen", () => {
+test("never reports a wrong cause when the other nodes' reports are missing", () => {
   for (const { name, evidence } of recorded) {
     const [own, ...others] = evidence.nodes;
     const nodes = [
@@ -58,7 +58,7 @@ test("without the other nodes' reports, the cause is either unchanged or not-see
   }
 });
 
-test("an unfinished drift check is never treated as having found no drift", () => {
+test("does not rule out drift when the drift check fails or times out", () => {
   for (const { name } of recorded) {
     const evidence = recordingOf(name);
     const full = evaluateTrace(evidence, false);
@@ -72,7 +72,7 @@ test("an unfinished drift check is never treated as having found no drift", () =
   }
 });
 
-test("lost trace events never turn a failure into a success or blame a firewall that dropped nothing", () => {
+test("missing trace events never change reachability or wrongly blame a firewall", () => {
   const below = seededBelow(1);
   for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
     for (let round = 0; round < 5; round++) {
@@ -85,7 +85,7 @@ test("lost trace events never turn a failure into a success or blame a firewall 
     }
 });
 
-test("traces a proxy's backend from the node that reported it, even if it uses another node's name", () => {
+test("identifies a proxy's node by ID, so that a spoofed node name has no effect", () => {
   const evidence = recordingOf("a b:7777");
   const [source, target] = evidence.nodes;
   assert.ok(source && target?.report);
@@ -104,7 +104,7 @@ test("traces a proxy's backend from the node that reported it, even if it uses a
   assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, spoofer] })?.node.id, idOf(2));
 });
 
-test("lists drift on node3 when the advice is to repair node30", () => {
+test("does not confuse node3 with node30 when reporting drift", () => {
   const evidence = recordingOf("a lost VIP");
   const [blamed, other] = evidence.nodes;
   assert.ok(blamed && other?.report);

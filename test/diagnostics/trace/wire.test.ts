@@ -1,5 +1,5 @@
-// The recordings come from a kernel without ESP, so these tests modify a recording in which the tunnel packet
-// is lost between two nodes.
+// The recorded traces come from a kernel without ESP, so these tests simulate encryption by editing a trace
+// in which a VXLAN packet is lost between two nodes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -72,7 +72,7 @@ test("the verdict explains why the remote node's report is missing", () => {
   }
 });
 
-test("hints that the server may be silent only for an unanswered UDP probe", () => {
+test("hints that UDP servers may not reply, but only when a UDP probe times out", () => {
   const evidence = recordingOf("a silent machine outside");
   for (const [protocol, errno, isHinted] of [
     ["udp", undefined, true],
@@ -87,7 +87,7 @@ test("hints that the server may be silent only for an unanswered UDP probe", () 
   }
 });
 
-test("a trace reports the WireGuard path and whether the nodes' path probes get through", () => {
+test("shows whether the WireGuard path is direct or relayed, and whether it is healthy", () => {
   const rows = [
     [
       { isUp: false },

@@ -53,7 +53,7 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
     await transcript(client.host, ["ip", "neigh", "show", "dev", bridge], web.address, 1),
     await transcript(client.host, ["bridge", "fdb", "show", "dev", tunnel], web.macAddress, 2),
   ];
-  // The datagram is sent only once, so wait for the return path too.
+  // The test datagram is not retried, so wait until the return path is programmed too.
   await transcript(web.host, ["ip", "neigh", "show", "dev", bridge], client.address, 1);
   await transcript(web.host, ["bridge", "fdb", "show", "dev", tunnel], client.macAddress, 2);
   const parts = {

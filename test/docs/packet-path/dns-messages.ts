@@ -1,6 +1,5 @@
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 
-/** Builds a DNS query for an A record. */
 export function queryFor(name: string): Buffer {
   return encode({ type: "query", id: 1, flags: RECURSION_DESIRED, questions: [{ type: "A", name }] });
 }

@@ -10,7 +10,6 @@ export interface StableNames {
   readonly ports: ReadonlySet<number>;
 }
 
-/** One row of the hop table. */
 interface Hop {
   readonly place: string;
   readonly link: string;
@@ -93,7 +92,7 @@ function rewrotePort({ matched }: HookVisit): boolean {
   return matched.some(({ rule }) => / th [ds]port set /.test(rule));
 }
 
-/** The tracer's own chains produce a hop only where a packet is sent, delivered or bridged. */
+/** Converts a chain visit to a table row. Skips tracer chains except on send, delivery or bridging. */
 function hopOf(place: string, visit: HookVisit, sent: boolean): Hop | undefined {
   const { iif, oif } = visit.packet;
   const { family, hook } = visit;

@@ -3,7 +3,7 @@ import { suite, test } from "node:test";
 import { journeyOf, vxlanPort } from "./journey.ts";
 import { type HookVisit, tracerTable } from "./tracer.ts";
 
-/** Builds a visit to a tracer chain. `addresses` has the form "source > destination". */
+/** Builds a trace record for one netfilter hook. `addresses` has the form "source > destination". */
 function visit(hook: string, addresses: string, destinationPort = 1): HookVisit {
   const [source = "", destination = ""] = addresses.split(" > ");
   return {
@@ -23,7 +23,7 @@ const sends = (addresses: string, port?: number) =>
 const receives = (addresses: string, port?: number) =>
   ["prerouting", "input"].map((hook) => visit(hook, addresses, port));
 
-/** Orders the visits and summarizes each step as "NAME sends" or "NAME receives". */
+/** Merges per-namespace traces and summarizes each step as "NAME sends" or "NAME receives". */
 function order(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly string[] {
   const journey = journeyOf("client", new Map(Object.entries(seen)));
   return journey.map(
@@ -32,7 +32,7 @@ function order(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly s
 }
 
 suite("ordering traces from multiple namespaces", () => {
-  test("puts an upstream request before the response that depends on it", () => {
+  test("orders a proxy's upstream request before its response to the client", () => {
     const seen = {
       client: [...sends("client > proxy"), ...receives("proxy > client")],
       proxy: [
@@ -55,7 +55,7 @@ suite("ordering traces from multiple namespaces", () => {
     ]);
   });
 
-  test("keeps that order when another namespace sends the upstream request", () => {
+  test("orders an upstream DNS query sent by the host before the resolver's response", () => {
     const seen = {
       client: [
         ...sends("client > resolver"),

@@ -1,7 +1,6 @@
 import { isDropped, type PacketHeaders } from "./trace-lines.ts";
 import { type HookVisit, tracerTable } from "./tracer.ts";
 
-/** The UDP port used by overlay networks. */
 export const vxlanPort = 4789;
 
 /** One pass of a packet through a namespace, from ingress or send to egress, delivery or drop. */
@@ -42,7 +41,7 @@ function nextStep(journey: readonly Traversal[], heads: readonly Traversal[]): T
     );
   if (last !== undefined && isTunneled(last)) return here.find((one) => !isSent(one)); // the inner packet
   const sent = heads.filter(isSent);
-  // Upstream requests precede the response that needs them. Responses come in reverse request order.
+  // A proxy queries upstream before it responds, so pick requests first, then the innermost response.
   const request = sent.find((one) => requestIndex(journey, one) === undefined);
   return request ?? sent.sort((a, b) => (requestIndex(journey, b) ?? 0) - (requestIndex(journey, a) ?? 0))[0];
 }
@@ -74,12 +73,10 @@ function isTunneled({ visits }: Traversal): boolean {
   return visits[0]?.packet.destinationPort === vxlanPort;
 }
 
-/** Whether the visited chain belongs to the tracer. */
 export function isTracerChain({ table }: HookVisit): boolean {
   return table === tracerTable;
 }
 
-/** Whether both packets have the same source and destination addresses and ports. */
 export function sameAddresses(a: PacketHeaders | undefined, b: PacketHeaders): boolean {
   return (
     a?.source === b.source &&

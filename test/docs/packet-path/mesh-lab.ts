@@ -21,14 +21,14 @@ export interface MeshLab {
   readonly stable: (text: string) => string;
 }
 
-/** The `weft` commands, run on node1, that create the setup shown in the document. */
+/** The `weft` commands, run on node1, that create the setup in docs/internals/routing-mesh.md. */
 export const meshCommands = [
   "network create -d overlay --subnet 10.88.0.0/24 app",
   "service create --name web --replicas 2 --network app -p 8080:80 --constraint node.hostname==node2 --rootfs /var/lib/rootfs nc -ll -p 80 -e cat",
   "sandbox create --name client --network app",
 ] as const;
 
-/** Starts the lab and waits for the data path. Sends no probe, as that would advance the round robin. */
+/** Starts the lab and waits for its rules. Avoids test connections, which would advance round robin. */
 export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   await lab.ok("up", "--nodes", "2");
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));

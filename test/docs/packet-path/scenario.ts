@@ -23,7 +23,7 @@ export interface PathScenario {
   readonly before?: (topology: Topology) => Promise<void>;
 }
 
-/** Ports that the document shows by number. All others are ephemeral. */
+/** Ports that packet-path.md shows by number. Other ports are ephemeral and shown as "any". */
 export const namedPorts: ReadonlySet<number> = new Set([53, 80, 8080, 8081, 61053, clientPort, vxlanPort]);
 
 /** How long to wait for a reply. Only a failing scenario waits this long. */
@@ -75,7 +75,6 @@ async function traceScenario(
   return hopTable(await followDatagram(from, scenario, tracers), { links, ports: namedPorts });
 }
 
-/** The packet to send and its expected outcome. */
 type Datagram = Omit<PathScenario, "from" | "bridgeNetfilter" | "before">;
 
 /** Sends a datagram and returns its forward and return paths through the traced namespaces. */

@@ -30,7 +30,6 @@ async function addFirewall({ host: { netns } }: Topology): Promise<void> {
   );
 }
 
-/** Adds a drop rule to the chain reserved for user rules. */
 async function addUserRule({ host: { netns } }: Topology): Promise<void> {
   await runProgram(netns.path, "nft", [
     "add",
@@ -45,7 +44,7 @@ async function addUserRule({ host: { netns } }: Topology): Promise<void> {
   ]);
 }
 
-/** Attaches the second neighbor to bridge lan0, with an address and a route on that subnet. */
+/** Attaches the external machine `far` to bridge lan0, with an address and a route on that subnet. */
 async function addUplink({ host: { netns, far } }: Topology): Promise<void> {
   netns.exec("ip", "link", "add", "up2", "type", "veth", "peer", "name", "wire2", "netns", far.path);
   far.exec("ip", "address", "add", "10.5.0.9/24", "dev", "wire2");

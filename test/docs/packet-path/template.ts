@@ -5,7 +5,7 @@ import { repositoryDir } from "../../support/fixture-file.ts";
 /** Matches a template placeholder such as `<!-- rules -->`. */
 const placeholder = /<!-- (.*?) -->/g;
 
-/** Renders a template from this directory. Throws unless it uses each part exactly once. */
+/** Fills in a Markdown template's placeholders. Throws unless each key of `parts` is used once. */
 export function renderTemplate(name: string, parts: ReadonlyMap<string, string>): string {
   const file = `test/docs/packet-path/${name}`;
   const used = new Set<string>();

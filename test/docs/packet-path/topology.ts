@@ -52,7 +52,7 @@ export type PlaceName = "host" | "neighbor" | "far" | SandboxName;
 export interface Topology {
   readonly host: TestHost;
   readonly places: ReadonlyMap<PlaceName, NamedNetns>;
-  /** Maps the host's randomly named interfaces to their display names in the document. */
+  /** Maps the host's randomly named interfaces to stable names for the generated docs. */
   readonly links: ReadonlyMap<string, string>;
   readonly sockets: readonly Socket[];
 }

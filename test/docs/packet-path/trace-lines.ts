@@ -11,7 +11,6 @@ export interface PacketHeaders {
   readonly payload: string;
 }
 
-/** A rule that a packet matched. */
 export interface MatchedRule {
   readonly chain: string;
   /** The rule text, as printed by nft. */
@@ -77,7 +76,6 @@ export class TraceLines {
   }
 }
 
-/** Whether the packet was dropped in this chain. */
 export function isDropped({ matched, policy }: ChainVisit): boolean {
   return policy === "drop" || matched.at(-1)?.verdict === "drop";
 }

@@ -10,7 +10,7 @@ import { type ChainVisit, isDropped, TraceLines } from "./trace-lines.ts";
 /** Name of the inet and bridge tables that the tracer adds to each traced namespace. */
 export const tracerTable = "path-trace";
 
-/** The tracer's chains run before and after all others. Each name starts with its hook. */
+/** Tracing chains, with priorities that run them before or after all other chains on a hook. */
 const chains = [
   ...["prerouting", "output"].map((hook) => ({ hook, place: "first", priority: -450 })),
   ...["prerouting", "input", "forward", "output", "postrouting"].map((hook) => ({
@@ -39,7 +39,6 @@ const discardPort = 9;
 /** Filtered out of traces, because cluster nodes gossip constantly. */
 const gossipPort = 7946;
 
-/** A chain visit plus the chain's hook and type. */
 export interface HookVisit extends ChainVisit {
   readonly hook: string;
   readonly type: string;
@@ -82,7 +81,7 @@ export class Tracer {
     await runProgram(place.path, "nft", ["-f", "-"], { input: rules });
     const tracer = new Tracer(place);
     try {
-      // Keep resending the marker, because the monitor may not be listening yet.
+      // Keep sending marker packets, because `nft monitor` may not be listening yet.
       await until(`nft is tracing in ${place.name}`, async () => {
         await tracer.#sendMark();
         return tracer.#lastMark() > 0;

@@ -30,7 +30,6 @@ async function serve(manager: TestNode, constraint: string): Promise<string> {
   return (await settled(manager, "box"))[0]?.Name ?? "";
 }
 
-/** Returns the number of open file descriptors in a node's daemon. */
 async function fdCountOf(node: TestNode): Promise<number> {
   return readdirSync(`/proc/${node.pid}/root/proc/${(await node.client.info()).Pid}/fd`).length;
 }
@@ -67,7 +66,7 @@ test("exec, logs and port-forward reach a task on a worker without leaking file 
   );
 });
 
-test("exec and port-forward reach a task on the manager, and port-forward a standalone container", async ({
+test("exec and port-forward work locally, when the target is on the client's node", async ({
   nodes: [manager, worker],
 }) => {
   const task = await serve(manager, "==node1");
@@ -140,7 +139,7 @@ test("port-forward fails over to the replacement task after an update or node fa
   forward.child.kill("SIGKILL");
 });
 
-test("exec fails if either daemon dies, and its process is killed if the manager's does", async ({
+test("exec reports a lost connection if the manager's or the worker's daemon dies", async ({
   lab,
   nodes: [manager],
 }) => {

@@ -19,7 +19,6 @@ timeout 180 sh -c 'until docker version; do sleep 0.1; done' > /dev/null 2>&1 ||
 export const stopDocker = (signal: "KILL" | "TERM") => `pid=$(cat /run/docker.pid); kill -s ${signal} $pid
 timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"`;
 
-/** Runs a shell command on a node. */
 export const shell = (lab: TestLab, { name }: TestNode, line: string) =>
   lab.ok("exec", name, "sh", "-c", `[ ! -e ${dockerPath} ] || PATH=$(cat ${dockerPath}):$PATH\n${line}`);
 

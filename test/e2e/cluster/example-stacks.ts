@@ -127,7 +127,7 @@ export function runShopScenario(fixture: ClusterFixture): Promise<void> {
       /^shop_db\.1\.\w+@node2 .*ready to accept connections/m,
     );
 
-    // node2 runs a task that uses the secret. No worker may write it or the registry credentials to disk.
+    // node2 has the secret in memory for its task, but no worker may write secrets or credentials to disk.
     const [{ Id: database } = assert.fail()] = await runningTasks(one, "shop_db");
     assert.equal(
       readFileSync(`/proc/${two.pid}/root/var/lib/weft/run/secrets/${database}/0`, "utf8"),

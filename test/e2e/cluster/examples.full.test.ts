@@ -14,7 +14,7 @@ import { httpGet, runningTasks } from "./test-services.ts";
 const clusterTest = clusterTests();
 
 clusterTest(
-  "the shop drops no requests during update, secret rotation, rollback or drain",
+  "examples/shop drops no requests during an update, secret rotation, rollback or drain",
   async (fixture) => {
     await runShopScenario(fixture);
     assert.equal(await fixture.nodes[1].ok("volume", "ls", "-q"), "shop_data");

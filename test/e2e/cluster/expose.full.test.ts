@@ -11,7 +11,6 @@ function curl(node: TestNode, args: string): Promise<string> {
   return shellOn(node, `curl --noproxy '*' -gs --max-time 2 ${args}`).catch(() => "");
 }
 
-/** Starts a service whose tasks run on node1. */
 async function serveOnManager(manager: TestNode, name: string, network: string, replicas = 1) {
   const options = [
     "--network",
@@ -130,7 +129,7 @@ clusterTest(
     const vip = await shellOn(worker, "dig +short web.app.weft.internal");
     await assert.rejects(near.exec("curl", "--noproxy", "*", "-s", "--max-time", "1", `http://${vip}/`));
 
-    // The task's node evaluates policies against the calling host's address.
+    // Network policies also apply to host processes, matched by the host's address on the overlay.
     const apply = (ingress: string) =>
       shellOn(
         manager,

@@ -105,7 +105,7 @@ async function kernelState(node: TestNode): Promise<readonly string[]> {
   return Promise.all(commands.map(([program, ...args]) => node.exec(program, ...args)));
 }
 
-/** Registers a test that the cluster converges despite `fault`, which may stay in effect throughout. */
+/** Defines a test that injects `fault` during container churn and then checks that DNS converges. */
 function faultTest(name: string, fault: (fixture: ClusterFixture, churn: Churn) => Promise<void>): void {
   clusterTest(name, async (fixture) => {
     const { lab, nodes } = fixture;
@@ -145,7 +145,7 @@ function faultTest(name: string, fault: (fixture: ClusterFixture, churn: Churn) 
     await Promise.all(nodes.map((node) => node.remove()));
     for (const { client } of nodes)
       for (const { Name } of await client.containers({ all: true })) await client.removeContainer(Name);
-    // Retry: after packet loss, TCP backoff can exceed the manager's wait for a node to release addresses.
+    // Retry, because after packet loss a node may be too slow to release its addresses (TCP backoff).
     let stderr = "";
     await until(
       "the network is removed",

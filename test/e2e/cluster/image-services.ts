@@ -23,7 +23,6 @@ export interface TestEngine {
   readonly add: (lab: TestLab, node: TestNode) => Promise<void>;
 }
 
-/** Returns a test engine for a Docker release. */
 export function dockerForServices(release: DockerRelease): TestEngine {
   return {
     program: "docker",
@@ -33,7 +32,6 @@ export function dockerForServices(release: DockerRelease): TestEngine {
   };
 }
 
-/** Returns a test engine for a Podman release. */
 export function podmanForServices(release: PodmanRelease): TestEngine {
   return {
     program: "podman",
@@ -56,7 +54,6 @@ exec httpd -f -p 0.0.0.0:80 -h /www`;
 const create = ["service", "create", "--stop-grace-period", "0s"];
 const onFirstNode = ["--constraint", "node.hostname==node1", "--restart-condition", "none"];
 
-/** Registers the tests for one engine. */
 export function imageServiceTests(engine: TestEngine): void {
   const clusterTest = clusterTests();
   let added: Promise<unknown> | undefined;
@@ -66,7 +63,7 @@ export function imageServiceTests(engine: TestEngine): void {
     "applies service options to tasks": options,
     "supports IPv6 host ports, a hostname equal to the service name, and --host entries": hostPortAndNames,
     "runs a digest-pinned private image with a secret and a volume": privateImage,
-    "runs an image that exists only in the engine": engineOnlyImage,
+    "runs a locally built image that is not in any registry": engineOnlyImage,
     "reports why a task failed to start": failedStarts,
     "only unused images that weft pulled are garbage-collected": garbageCollection,
     "a failed task reports the cause": ({ nodes }: ClusterFixture) =>
@@ -159,7 +156,7 @@ async function privateImage(fixture: ClusterFixture, { program }: TestEngine): P
   });
 }
 
-/** Calls the engine directly, because the daemon waits an hour before removing an image. */
+/** Triggers image garbage collection directly, because the daemon would wait an hour. */
 async function garbageCollection(fixture: ClusterFixture, { program }: TestEngine): Promise<void> {
   const [one] = fixture.nodes;
   const run = (args: string) => shell(fixture.lab, one, `${program} ${args}`);
@@ -204,7 +201,7 @@ async function garbageCollection(fixture: ClusterFixture, { program }: TestEngin
   });
 }
 
-/** Podman images have to be imported with `weft image load`. */
+/** Runs a locally built image. weft reads Docker's directly, but Podman's need `weft image load`. */
 async function engineOnlyImage(
   { lab, nodes: [one] }: ClusterFixture,
   { program }: TestEngine,

@@ -61,7 +61,6 @@ async function prepare({ lab, nodes }: ClusterFixture): Promise<void> {
   await one.ok("network", "create", "-d", "overlay", "-o", "lan", ...subnets, ...reserved, "ha");
 }
 
-/** Starts a container on `ha` that runs a shell command. */
 async function runDebian(
   node: TestNode,
   name: string,
@@ -173,45 +172,42 @@ clusterTest("Avahi discovers a service on another node", async (fixture) => {
     );
 });
 
-clusterTest(
-  "a node that joins the network only for the routing mesh can reach the tasks",
-  async (fixture) => {
-    const [one, , three] = fixture.nodes;
-    await prepare(fixture);
-    const server = ["--rootfs", "/var/lib/rootfs", "httpd", "-f", "-h", "/etc"];
-    await one.ok(
-      "service",
-      "create",
-      "--name",
-      "web",
-      "--network",
-      "ha",
-      "-p",
-      "8080:80",
-      "--constraint",
-      `node.hostname==${one.name}`,
-      ...server,
+clusterTest("the routing mesh works from a node that has no containers on the network", async (fixture) => {
+  const [one, , three] = fixture.nodes;
+  await prepare(fixture);
+  const server = ["--rootfs", "/var/lib/rootfs", "httpd", "-f", "-h", "/etc"];
+  await one.ok(
+    "service",
+    "create",
+    "--name",
+    "web",
+    "--network",
+    "ha",
+    "-p",
+    "8080:80",
+    "--constraint",
+    `node.hostname==${one.name}`,
+    ...server,
+  );
+  const [task] = Object.values((await one.client.network("ha")).Containers);
+  assert.ok(task !== undefined);
+  for (const [from, address] of [
+    [fixture.outside, three.ipv4],
+    [three, "127.0.0.1"],
+  ] as const)
+    await until(
+      `${address} serves`,
+      () =>
+        from.exec("curl", "-s", "-m", "1", `http://${address}:8080/passwd`).then(
+          (text) => text.startsWith("root"),
+          () => false,
+        ), // until() retries
     );
-    const [task] = Object.values((await one.client.network("ha")).Containers);
-    assert.ok(task !== undefined);
-    for (const [from, address] of [
-      [fixture.outside, three.ipv4],
-      [three, "127.0.0.1"],
-    ] as const)
-      await until(
-        `${address} serves`,
-        () =>
-          from.exec("curl", "-s", "-m", "1", `http://${address}:8080/passwd`).then(
-            (text) => text.startsWith("root"),
-            () => false,
-          ), // until() retries
-      );
-    await untilReached(
-      three,
-      [task.IPv4Address, task.IPv6Address].map((address) => address.replace(/\/.*/, "")),
-    );
-  },
-);
+  await untilReached(
+    three,
+    [task.IPv4Address, task.IPv6Address].map((address) => address.replace(/\/.*/, "")),
+  );
+});
 
 /** Sends broadcasts as fast as possible for 60 s, or until killed. */
 const floodProgram = `const socket = require("node:dgram").createSocket("udp4");
@@ -222,10 +218,7 @@ socket.bind(() => {
   socket.connect(9, "10.20.0.255", () => { for (let i = 0; i < 100; i++) send(); });
 });
 setTimeout(process.exit, 60_000);`;
-/**
- * The number of frames the rate limit admits in 14 s, which is longer than gossip and the manager take to
- * mark a node down.
- */
+/** About 14 s of frames at the flood rate limit, long enough for a starved node to be marked down. */
 const floodedFrames = 15_000;
 
 clusterTest(

@@ -8,7 +8,6 @@ needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
 
-/** Waits until the manager marks the node down. */
 function untilDown(manager: TestNode, { name }: TestNode): Promise<void> {
   return until(`${name} is down`, async () => (await manager.client.node(name)).Status === "down");
 }
@@ -87,9 +86,8 @@ clusterTest("restores connectivity after a node's IP address changes", async ({ 
     await until(`${node.name} receives the new network`, async () =>
       (await node.client.networks()).some(({ Name }) => Name === "next"),
     );
-  // Heartbeats use a separate connection, which may be stuck on the manager's previous address. A node stays
-  // ready for a few seconds without heartbeats, so wait for a key rotation, which only a heartbeat can
-  // acknowledge.
+  // Check that heartbeats reach the manager's new address. Node status alone would not prove it, because it
+  // lags by a few seconds. Nodes acknowledge new keys in heartbeats, so rotate the key.
   await until("the cluster has one key", async () => (await one.client.clusterKeys()).Keys.length === 1);
   await one.ok("cluster", "keys", "rotate");
   await until(

@@ -45,7 +45,7 @@ async function allocateOnWorkers(each: number, afterEach = () => {}): Promise<vo
   );
 }
 
-/** Defines a test that also asserts no failed requests, `steady` task restarts or duplicate IPs. */
+/** Defines a test that runs under load and fails on any lost request, task restart or duplicate IP. */
 function hitlessTest(name: string, work: () => Promise<void>): void {
   test(name, async () => {
     const tasks = await steadyTasks();
@@ -215,7 +215,7 @@ hitlessTest("the leader demotes itself and is promoted again", async () => {
   assert.equal(await roles(leader), "node1,node2,node3");
 });
 
-hitlessTest("restores after losing two of three managers, which rejoin as workers", async () => {
+hitlessTest("restores the cluster from a backup after losing two of three managers", async () => {
   const one = node(1);
   await node(2).ok("cluster", "backup", "--plaintext", backup);
   assert.match(await one.fails("cluster", "restore", backup), /still have quorum/);

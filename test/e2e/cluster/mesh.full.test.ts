@@ -123,7 +123,7 @@ clusterTest(
 );
 
 clusterTest(
-  "the routing mesh binds a port only after the host process using it exits",
+  "the routing mesh reports a port conflict and binds the port once it is free",
   async ({ nodes, outside }) => {
     const [one, two] = nodes;
     const url = `http://${two.ipv4}:8080/`;
@@ -178,67 +178,64 @@ clusterTest(
   },
 );
 
-clusterTest(
-  "services can publish the same port on different host IPs, and listen only on those",
-  async ({ nodes, outside }) => {
-    const [one, two, three] = nodes;
-    await one.ok("network", "create", "-d", "overlay", "mynet");
-    const serve = (name: string, ...ports: readonly string[]) =>
-      one.weft(
-        "service",
-        "create",
-        "--name",
-        name,
-        "--network",
-        "mynet",
-        ...ports.flatMap((port) => ["-p", port]),
-        ...webServer,
-      );
-    await serve("local", "127.0.0.1:8080:80");
-    await serve("six", "[::1]:8080:80", `[${three.ipv6}]:8080:80`);
-    await serve("wire", `${two.ipv4}:8080:80`);
-    const reach = async (place: LabNetns, host: string, name: string) =>
-      untilReached(place, [`http://${host}:8080/`], await settled(one, name));
-    for (const node of nodes) {
-      await reach(node, "127.0.0.1", "local");
-      await reach(node, "[::1]", "six");
-    }
-    await reach(outside, `[${three.ipv6}]`, "six");
-    await reach(outside, two.ipv4, "wire");
-    for (const host of [one.ipv4, three.ipv4, `[${one.ipv6}]`, `[${two.ipv6}]`])
-      assert.equal(await httpGet(outside, `http://${host}:8080/`), "", host);
-    assert.match(await one.ok("service", "ls"), /127\.0\.0\.1:8080->80\/tcp/);
-    assert.match((await serve("all", "8080:80")).stderr, /8080\/tcp is already in use by service/);
-    assert.match(await three.ok("trace", "node3", "[::1]:8080"), /six\.1\./);
-
-    await one.ok(
+clusterTest("services can publish the same port on different host IPs", async ({ nodes, outside }) => {
+  const [one, two, three] = nodes;
+  await one.ok("network", "create", "-d", "overlay", "mynet");
+  const serve = (name: string, ...ports: readonly string[]) =>
+    one.weft(
       "service",
-      "update",
-      "--publish-rm",
-      "8080",
-      "--publish-add",
-      "198.51.100.0/24:8080:80",
-      "wire",
+      "create",
+      "--name",
+      name,
+      "--network",
+      "mynet",
+      ...ports.flatMap((port) => ["-p", port]),
+      ...webServer,
     );
-    await until("weft doctor warns", async () =>
-      /no node has an address matching 198.51.100.0\/24.*assign a matching address to a node/s.test(
-        (await one.weft("doctor")).stdout,
-      ),
-    );
-    await until(
-      "the port is closed on the previous address",
-      async () => (await httpGet(outside, `http://${two.ipv4}:8080/`)) === "",
-    );
-    await three.exec("ip", "address", "add", "198.51.100.3/32", "dev", "lo");
-    await reach(three, "198.51.100.3", "wire");
-    await three.exec("ip", "address", "delete", "198.51.100.3/32", "dev", "lo");
-    await until(
-      "the listener on the removed address is closed",
-      async () => !(await three.exec("ss", "-ltn")).includes("198.51.100.3"),
-    );
-    for (const node of nodes) assert.equal(await node.ok("drift"), "");
-  },
-);
+  await serve("local", "127.0.0.1:8080:80");
+  await serve("six", "[::1]:8080:80", `[${three.ipv6}]:8080:80`);
+  await serve("wire", `${two.ipv4}:8080:80`);
+  const reach = async (place: LabNetns, host: string, name: string) =>
+    untilReached(place, [`http://${host}:8080/`], await settled(one, name));
+  for (const node of nodes) {
+    await reach(node, "127.0.0.1", "local");
+    await reach(node, "[::1]", "six");
+  }
+  await reach(outside, `[${three.ipv6}]`, "six");
+  await reach(outside, two.ipv4, "wire");
+  for (const host of [one.ipv4, three.ipv4, `[${one.ipv6}]`, `[${two.ipv6}]`])
+    assert.equal(await httpGet(outside, `http://${host}:8080/`), "", host);
+  assert.match(await one.ok("service", "ls"), /127\.0\.0\.1:8080->80\/tcp/);
+  assert.match((await serve("all", "8080:80")).stderr, /8080\/tcp is already in use by service/);
+  assert.match(await three.ok("trace", "node3", "[::1]:8080"), /six\.1\./);
+
+  await one.ok(
+    "service",
+    "update",
+    "--publish-rm",
+    "8080",
+    "--publish-add",
+    "198.51.100.0/24:8080:80",
+    "wire",
+  );
+  await until("weft doctor warns", async () =>
+    /no node has an address matching 198.51.100.0\/24.*assign a matching address to a node/s.test(
+      (await one.weft("doctor")).stdout,
+    ),
+  );
+  await until(
+    "the port is closed on the previous address",
+    async () => (await httpGet(outside, `http://${two.ipv4}:8080/`)) === "",
+  );
+  await three.exec("ip", "address", "add", "198.51.100.3/32", "dev", "lo");
+  await reach(three, "198.51.100.3", "wire");
+  await three.exec("ip", "address", "delete", "198.51.100.3/32", "dev", "lo");
+  await until(
+    "the listener on the removed address is closed",
+    async () => !(await three.exec("ss", "-ltn")).includes("198.51.100.3"),
+  );
+  for (const node of nodes) assert.equal(await node.ok("drift"), "");
+});
 
 clusterTest(
   "a host-mode port bound to a subnet listens only on the node's address in that subnet",

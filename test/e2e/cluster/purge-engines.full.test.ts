@@ -19,7 +19,7 @@ for (const [index, { program, version, add }] of [
     async ({ lab, nodes }) => {
       const [manager] = nodes;
       const node = nodes[index];
-      const volume = `data-${node.name}`; // bindings outlive the previous test's node
+      const volume = `data-${node.name}`; // a reused name stays pinned to its node
       const engine = (line: string) => shell(lab, node, `${program} ${line}`);
       const weft = (line: string, input = "") =>
         lab.run("exec", node.name, "sh", "-c", `echo ${input} | weft ${line}`);

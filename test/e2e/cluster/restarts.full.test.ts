@@ -1,4 +1,4 @@
-// How real hosts handle daemon restarts, hung daemons and network partitions.
+// Tests how a cluster handles daemon restarts, hung daemons and network partitions.
 import assert from "node:assert/strict";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { until } from "../until.ts";
@@ -133,7 +133,7 @@ clusterTest(
 );
 
 clusterTest(
-  "removing a network used by a down node requires --force, and the node picks up its replacement",
+  "network rm requires --force if a node that uses the network is down",
   async ({ lab, nodes: [one, two, three] }) => {
     await one.ok("network", "create", "-d", "overlay", "app");
     await two.run("old", "--network", "app");

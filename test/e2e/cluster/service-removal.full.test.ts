@@ -35,7 +35,7 @@ function responds(path: Path): Promise<boolean> {
 }
 
 clusterTest(
-  "connections survive service rm, while the name and port are reused",
+  "open connections survive service rm, even if a new service reuses the name and port",
   async ({ lab, nodes, outside }) => {
     const [one, two, three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "--ipv6", "app");

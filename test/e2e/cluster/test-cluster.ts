@@ -47,7 +47,7 @@ export class LabNetns {
     return this.#agent;
   }
 
-  /** Kills all processes started here. */
+  /** Kills the test processes running in this namespace. */
   async end(): Promise<void> {
     await (await this.#agent)?.end();
     this.#agent = undefined;
@@ -110,7 +110,6 @@ export class TestNode extends LabNetns {
     return `/proc/${this.pid}/root/run/weft/weft.sock`;
   }
 
-  /** An API client for the node's daemon. */
   get client(): WeftClient {
     return new WeftClient({ socketPath: this.socketPath });
   }
@@ -120,7 +119,6 @@ export class TestNode extends LabNetns {
     return new WeftClient({ socketPath: this.socketPath, signal });
   }
 
-  /** Runs `weft` on the node. */
   weft(...args: readonly string[]): Promise<ProcessResult> {
     return runWeft(this.socketPath, args);
   }
@@ -237,7 +235,6 @@ async function clean({ nodes }: ClusterFixture): Promise<void> {
   if (networks.length > 0) await manager.ok("network", "rm", ...networks.map(({ Name }) => Name));
 }
 
-/** Joins a host to the manager's cluster as a worker. */
 export async function joinWorker(
   manager: TestNode,
   worker: TestNode,

@@ -34,7 +34,6 @@ export async function settled(
   return tasks;
 }
 
-/** The result of a load generator run. */
 export interface LoadResult {
   /** Response counts, keyed by body. */
   readonly answers: Readonly<Record<string, number>>;

@@ -104,29 +104,32 @@ clusterTest("a node reserves and firewalls its VXLAN ports even without any netw
   }
 });
 
-clusterTest("doctor reports VXLAN port conflicts, and filtering continues", async ({ lab, nodes }) => {
-  const [one, two, three] = nodes;
-  await one.ok("cluster", "init");
-  await joinWorker(one, two);
-  await withVxlan(two, 4789, async () => {
-    assert.match((await finding(two)) ?? "", /4789 is in use by VXLAN interface other0/);
-  });
-  assert.equal(await finding(two), undefined);
+clusterTest(
+  "reports a VXLAN port conflict in doctor and keeps the tunnel firewall up to date",
+  async ({ lab, nodes }) => {
+    const [one, two, three] = nodes;
+    await one.ok("cluster", "init");
+    await joinWorker(one, two);
+    await withVxlan(two, 4789, async () => {
+      assert.match((await finding(two)) ?? "", /4789 is in use by VXLAN interface other0/);
+    });
+    assert.equal(await finding(two), undefined);
 
-  // At boot, another process may bind the port before weft does.
-  await lab.ok("kill", two.name);
-  await two.exec("ip", "link", "del", "weft-udp4790");
-  await whileBound(two, 4790, async () => {
-    await lab.ok("start", two.name);
-    assert.match((await finding(two)) ?? "", /4790 is in use by /);
-    await joinWorker(one, three);
-    await untilGuarding(two, nodes);
-  });
-  await until("weft has rebound the port", async () => (await two.exec("ss", "-Hlnu")).includes(":4790 "));
-  assert.deepEqual(await two.client.drift(), []);
+    // At boot, another process may bind the port before weft does.
+    await lab.ok("kill", two.name);
+    await two.exec("ip", "link", "del", "weft-udp4790");
+    await whileBound(two, 4790, async () => {
+      await lab.ok("start", two.name);
+      assert.match((await finding(two)) ?? "", /4790 is in use by /);
+      await joinWorker(one, three);
+      await untilGuarding(two, nodes);
+    });
+    await until("weft has rebound the port", async () => (await two.exec("ss", "-Hlnu")).includes(":4790 "));
+    assert.deepEqual(await two.client.drift(), []);
 
-  await lab.ok("exec", three.name, "weft", "down", "--purge", "--force");
-  await assertClean(three);
-  await lab.ok("start", three.name);
-  for (const node of [two, one]) await node.ok("cluster", "leave", "-f");
-});
+    await lab.ok("exec", three.name, "weft", "down", "--purge", "--force");
+    await assertClean(three);
+    await lab.ok("start", three.name);
+    for (const node of [two, one]) await node.ok("cluster", "leave", "-f");
+  },
+);

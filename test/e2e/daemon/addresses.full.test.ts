@@ -37,7 +37,7 @@ suite("addresses", () => {
       { prepare: joinToHost },
     ));
 
-  test("the commands suggested by the uplink overlap error put containers on that LAN", async () => {
+  test("the subnet overlap error suggests working commands for attaching containers to the LAN", async () => {
     const follow = async (daemon: TestDaemon, command: string, reached: readonly string[]) => {
       await daemon.ok(...command.split(" ").slice(1));
       await daemon.ok("run", "-d", "--name", "client", "--network", "lan", "--rootfs", "/", "sleep", "1000");
@@ -76,7 +76,7 @@ suite("addresses", () => {
     });
   });
 
-  test("allocates a stopped container's static IP last, and reports the new owner on a conflict", () =>
+  test("reuses a stopped container's static IP only when no other address is free", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("network", "create", "--subnet", "10.9.0.0/29", "net"); // usable range: .2 to .6
       const run = (name: string, ...options: readonly string[]) =>

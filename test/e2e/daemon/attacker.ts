@@ -20,7 +20,6 @@ export interface Attacker {
   readonly secretFile: string;
 }
 
-/** The contents of the secret file. */
 const secret = "the host's secret";
 
 /** Creates the attacker's directories and the secret file. */

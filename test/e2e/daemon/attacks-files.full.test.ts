@@ -46,7 +46,7 @@ suite("filesystem attacks", () => {
       }
     }));
 
-  test("a container cannot block the daemon with leased 1 TB hosts, resolv.conf and hostname files", () =>
+  test("a container cannot hang the daemon by growing /etc/hosts to 1 TB and holding a lease on it", () =>
     withDaemon(async (daemon) => {
       const attacker = createAttacker(daemon);
       const attack = `
@@ -80,7 +80,7 @@ suite("filesystem attacks", () => {
       { root: "disk/root", prepare: mountDisk },
     ));
 
-  test("/etc/passwd cannot block the daemon by being a FIFO, huge, leased or a symlink to the host", () =>
+  test("a malicious /etc/passwd (FIFO, huge file, lease or symlink) cannot hang the daemon", () =>
     withDaemon(async (daemon) => {
       const { options, secretFile } = createAttacker(daemon);
       const attacks = {

@@ -67,7 +67,7 @@ suite("a container with NET_ADMIN", () => {
       for (const link of ["planted", "peer"]) daemon.netns.exec("ip", "link", "delete", link);
     }));
 
-  test("cannot join a container that has no user namespace, or pass NET_ADMIN to one that joins it", () =>
+  test("does not let shared network namespaces bypass the NET_ADMIN restrictions", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "plain", "--rootfs", "/", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "router", ...netAdmin, "--rootfs", "/", "sleep", "1000");

@@ -38,7 +38,7 @@ const lurk = `#!/bin/perl
 `;
 
 suite("attacks on an administrator's terminal", () => {
-  test("processes left behind by run -it, exec -it and exec -i cannot read, write or inject terminal input", () =>
+  test("container processes cannot access the user's terminal after the client detaches", () =>
     withDaemon(async (daemon) => {
       const attacker = createAttacker(daemon);
       const { options, rootfs, shared } = attacker;

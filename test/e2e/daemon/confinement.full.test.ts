@@ -13,7 +13,7 @@ import { newestDockerClient } from "../../support/peers/docker-releases.ts";
 import { withDockerd } from "../../support/peers/dockerd.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-/** Run options for both engines, with expected permissions as a sanity check on the probe. */
+/** `run` options to compare between weft and Docker. `allowed` and `denied` are sanity checks. */
 const variants = [
   {
     options: "",
@@ -29,7 +29,7 @@ const variants = [
   { options: "--cap-add SYS_ADMIN --cap-add SYS_PTRACE", allowed: ["clone 28"], denied: ["socket 40"] },
 ];
 
-test("grants a container no permission that Docker denies", (t) =>
+test("confines containers at least as strictly as Docker", (t) =>
   withDaemon(async (daemon) => {
     const content = readFileSync(join(repositoryDir(), "test/e2e/daemon/confinement-probe.py"));
     const image = debianImage(["python3"], [{ name: "probe.py", content }], {

@@ -26,13 +26,13 @@ const kills = Number(process.env.WEFT_CRASH_KILLS ?? "60");
 const seed = Number(process.env.WEFT_CRASH_SEED ?? "1");
 /** Upper bound on the operations that each client completes before the kill timer starts. */
 const maxWarmupOps = 3;
-/** Maximum delay before the kill. One round in five uses `lateMs` instead. */
+/** Maximum delay before the daemon is killed. One round in five uses `lateMs` instead. */
 const soonMs = 60;
 const lateMs = 600;
 /** Maximum delay before killing a daemon that is starting up. */
 const startMs = 600;
 
-/** The last reported state of a running container. Only a client operation may change it. */
+/** A running container's last reported state, which must survive a daemon crash unchanged. */
 interface ReportedState {
   readonly pid: number;
   readonly startTicks: number | undefined;
@@ -52,7 +52,6 @@ class Client {
     this.#number = number;
   }
 
-  /** Returns true if the named network or container belongs to this client. */
   owns(name: string): boolean {
     return name.startsWith(`client${this.#number}-`);
   }
@@ -182,7 +181,7 @@ async function assertRecovered(daemon: TestDaemon, clients: readonly Client[]): 
       if (client.owns(sandbox.Name) && sandbox.State.Running) client.note(sandbox);
 }
 
-/** Asserts that containers that no operation touched still have the same process and ports. */
+/** Asserts that each container keeps its process and ports unless a client operation changed it. */
 function assertUntouched(client: Client, { sandboxes }: HostInventory): void {
   client.forget(client.pending);
   for (const [name, reported] of client.reported) {

@@ -1,7 +1,6 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 
-/** A process that is associated with a test daemon. */
 export interface RelatedProcess {
   readonly pid: number;
   /** A human-readable description, e.g. `process 4711 (busybox sleep 9) runs in a sandbox`. */

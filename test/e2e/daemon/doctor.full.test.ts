@@ -106,7 +106,7 @@ test("doctor reports a missing route and a conflicting VPN rule, and its advice 
       run(undo);
   }));
 
-test("starts when no subnet is free, and creates the default bridge network once one is", () =>
+test("the daemon starts with no free subnet and creates the default bridge when one frees up", () =>
   withDaemon(
     async (daemon) => {
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));
@@ -127,7 +127,7 @@ test("starts when no subnet is free, and creates the default bridge network once
     { started: false },
   ));
 
-test("starts when the configured subnet is in use, and explains why the default bridge network is missing", () =>
+test("the daemon starts with a warning if the default bridge's subnet is in use", () =>
   withDaemon(
     async (daemon) => {
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));

@@ -7,7 +7,7 @@ import { withDaemon } from "./test-daemon.ts";
 /** The daemon's open file limit. It uses about 60 descriptors, plus one per published port. */
 const maxFiles = 256;
 
-test("fails a request that runs out of file descriptors without leaks or affecting other containers", () =>
+test("fails a request cleanly when the daemon runs out of file descriptors", () =>
   withDaemon(async (daemon) => {
     await daemon.ok(..."run -d --name before -p 19999:80 --rootfs / busybox sleep 1000".split(" "));
     execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${maxFiles}:${maxFiles}`]);

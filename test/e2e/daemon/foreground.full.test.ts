@@ -125,7 +125,7 @@ suite("foreground containers", () => {
       assert.deepEqual([status, stderr], [125, "weft: container db is not running\n"]);
     }));
 
-  test("attach forwards stdin and signals, and returns when the container exits with input unread", () =>
+  test("attach forwards stdin and signals, and returns the container's exit code", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "-i", "--name", "cat", "--init", "--rootfs", "/", "cat");
       const cat = daemon.open("attach", "cat");
@@ -161,7 +161,6 @@ suite("foreground containers", () => {
     }));
 });
 
-/** Waits until the process writes to stdout. */
 async function waitForOutput({ child }: WeftProcess): Promise<void> {
   // This does not consume the data: `WeftProcess` still collects it.
   await once(child.stdout ?? assert.fail("no output"), "data");

@@ -97,7 +97,7 @@ function assertPorts({ netns }: TestDaemon, sandboxes: readonly Container[]): vo
   );
   assertUnique("port", reported);
   const expected = new Set(reported.map((one) => one.replace(/ .* /, " ")));
-  // The nftables set must list each published port once, regardless of its host addresses.
+  // The `reserved` nftables set lists each published port once, even if it is bound to several IPs.
   const elements = elementsOf(netns.exec("nft", "-j", "list", "table", "inet", "weft"), "reserved");
   assert.deepEqual(elements.toSorted(), [...expected].toSorted(), "the published ports in nftables");
 }

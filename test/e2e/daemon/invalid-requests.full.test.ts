@@ -306,7 +306,7 @@ suite("invalid API requests", () => {
       assert.deepEqual(checker.mismatches, []);
       assert.deepEqual(await stateOf(daemon), before);
       assert.doesNotMatch(daemon.log(), /removal-failed/);
-      // A stopped container cannot be connected to a network in a way that would keep it from starting.
+      // `network connect` must validate its options even for a stopped container.
       await client.createContainer({ Name: "closed", ...command() });
       for (const [network, fields, code] of [
         ["host", {}, "INVALID_OPTION"],

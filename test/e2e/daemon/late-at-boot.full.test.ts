@@ -39,7 +39,7 @@ test("restart policies retry until host resources become available after boot", 
     ip("link delete lan0");
     await daemon.start();
     const stateOf = async (name: string) => (await daemon.client.container(name)).State;
-    // A container can start without its host address or parent link; weft connects it when they appear.
+    // The other two containers start anyway. weft connects them once the host IP and parent link appear.
     for (const name of ["bind", "device", "rootfs"])
       await until(`${name} fails to start`, async () => (await stateOf(name)).Error !== "");
     assert.match((await daemon.weft("doctor")).stdout, /restart bind.*bind source path does not exist/s);

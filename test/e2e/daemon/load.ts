@@ -2,7 +2,6 @@ import { WeftClient } from "../../../src/api/client/index.ts";
 import type { ContainerCreateInput } from "../../../src/api/index.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
-/** The size and shape of a load test. */
 export interface LoadOptions {
   readonly clients: number;
   readonly sandboxes: number;

@@ -23,7 +23,7 @@ async function withLeakCheck(daemon: TestDaemon, work: () => Promise<void>): Pro
   await work();
   await until(
     "the connections are closed",
-    // Allow a few descriptors for the spare process that is kept ready for the next container.
+    // Tolerate a few extra descriptors, which the daemon may open once and keep.
     () => connections(daemon) === 0 && descriptors(daemon) < before + 5,
     () => `${connections(daemon)} connections; ${descriptors(daemon)} descriptors, ${before} before`,
   );

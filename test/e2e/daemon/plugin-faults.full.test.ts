@@ -10,7 +10,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 /** A fault to inject into a plugin method, and the error that the user should see. */
 type Case = readonly [method: string, misdeed: Omit<PluginFault, "method">, message: RegExp];
 
-/** Faults that apply to any method for which weft already has an ID to roll back with. */
+/** Generic plugin faults: malformed JSON, a wrong type, an error response and a timeout. */
 const commonFaults = (method: string): readonly Case[] => [
   [
     method,
@@ -167,7 +167,7 @@ suite("misbehaving plugins", () => {
     }));
 
   for (const method of ["NetworkDriver.CreateNetwork", "NetworkDriver.Join"])
-    test(`cleans up once a plugin that crashed in ${method} is back`, () =>
+    test(`rolls back after a plugin crashes in ${method} and restarts`, () =>
       withDaemon(async (daemon) => {
         const plugin = new TestPlugin(daemon.netns.path);
         try {

@@ -101,10 +101,10 @@ suite("Docker network plugins", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("sets the default route via an off-subnet gateway, or via another network", () =>
+  test("sets a default route when the plugin returns an off-subnet gateway or none", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
-      // This is how Calico's plugin responds.
+      // Calico's plugin returns a link-local gateway outside the subnet.
       plugin.injectFault({
         method: "NetworkDriver.Join",
         answer: {
@@ -152,7 +152,7 @@ suite("Docker network plugins", () => {
         failed.stderr,
         /Plugin.Activate request to plugin weft-test-\S+ failed: connect ECONNREFUSED/,
       );
-      // Removals made while the plugin is down are sent to it when it returns.
+      // weft retries the endpoint removal once the plugin is back up.
       await daemon.ok("rm", "-f", "web");
       assert.equal(Object.keys(plugin.state.joined).length, 1);
       await plugin.start();

@@ -123,7 +123,7 @@ ${version.network(plugins)}
 }
 
 for (const [name, version] of Object.entries(versions)) {
-  test(`${name} and weft containers reach each other by name, across restarts, until removed`, () =>
+  test(`${name} and weft containers reach each other by name, even after a container restart`, () =>
     withPodman(version, async (daemon, podman) => {
       const fetch = (url: string) => runProgram(daemon.netns.path, "busybox", ["wget", "-qO-", url]);
       const names = () => daemon.ok("ps", "--format", "{{.Names}}");
@@ -160,7 +160,7 @@ for (const [name, version] of Object.entries(versions)) {
       await assert.rejects(fetch("http://127.0.0.1:8080/"));
     }));
 
-  test(`cleans up on startup a container that ${name} removed while the daemon was down`, () =>
+  test(`cleans up a container that ${name} removed while the weft daemon was down`, () =>
     withPodman(version, async (daemon, podman) => {
       await daemon.ok("network", "create", "app");
       const start = (name: string) =>
@@ -180,7 +180,7 @@ for (const [name, version] of Object.entries(versions)) {
     }));
 }
 
-test("Podman 5 can create weft networks, and weft does not overwrite Podman's own", () =>
+test("Podman 5 can create weft networks, and weft never overwrites a native Podman network", () =>
   withPodman(versions["Podman 5"], async (daemon, podman) => {
     const create = ["network", "create", "--driver", "weft", "--subnet", "10.9.0.0/24", "app"];
     await podman(...create);

@@ -8,7 +8,7 @@ import { withHost } from "../../docs/docs-host.ts";
 import { withDaemon } from "./test-daemon.ts";
 
 suite("weft down --purge safeguards", () => {
-  test("keeps the default directories when the command targets another, unreachable daemon", () =>
+  test("does not delete the default directories when -H, --root or --run points elsewhere", () =>
     // Use a private /var/lib and /run, because a regression would delete the real directories.
     withHost(async ({ "": shell }) => {
       await shell?.type("mkdir /var/lib/weft /run/weft");
@@ -28,7 +28,7 @@ suite("weft down --purge safeguards", () => {
       assert.notEqual((await shell?.type("ls -d /var/lib/weft /run/weft"))?.status, 0);
     }));
 
-  test("refuses to purge a running daemon except through its own socket", () =>
+  test("refuses to purge a root directory or namespace that another daemon is using", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       // The daemon's root directory, but a different run directory with no daemon listening.
@@ -121,7 +121,7 @@ suite("weft down --purge safeguards", () => {
       { started: false },
     ));
 
-  test("leaves the daemon running when its directories contain unknown files", () =>
+  test("fails without stopping the daemon if the root directory contains unknown files", () =>
     withDaemon(async (daemon) => {
       const unknownFile = join(daemon.root, "weft.bak");
       writeFileSync(unknownFile, "a backup");

@@ -63,7 +63,7 @@ suite("foreground containers with a remote daemon", () => {
       await terminal.shows("second 5");
     }));
 
-  test("a container outlives its client, but an exec process exits with its client or the daemon", () =>
+  test("a lost client connection stops exec processes but not the container", () =>
     withDaemon(async (daemon) => {
       const clients = [start(daemon, "run", "--name", "box", "--rootfs", "/", "sleep", "4320")];
       await until("the container is running", () => runs(daemon, "sleep 4320"));

@@ -9,7 +9,7 @@ import { startTicksOf } from "./daemon-processes.ts";
 import { EchoClient, echoServer } from "./echo-client.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-/** The state that must survive a restart. */
+/** Returns each container's process, networks and ports, which must survive a daemon restart. */
 async function snapshot({ client }: TestDaemon) {
   const sandboxes = await client.containers({ all: true });
   const details = await Promise.all(sandboxes.map(({ Id }) => client.container(Id)));

@@ -158,7 +158,6 @@ suite("container settings", () => {
     }));
 });
 
-/** Splits a command line into arguments. */
 function argv(line: string): readonly string[] {
   return line.split(" ");
 }

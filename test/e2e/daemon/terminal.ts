@@ -25,8 +25,8 @@ export class Terminal {
   /** Resizes the terminal window. The script must start by running `tty`. */
   resize(rows: number, columns: number): void {
     const [device = ""] = this.shown.split("\n");
-    // stty sets rows and columns separately, and conmon 2.1.6 drops the second of two resizes that arrive
-    // together.
+    // Avoid stty, which sets rows and columns separately: conmon 2.1.6 drops the second of two back-to-back
+    // resizes.
     const script = `import os, sys, termios; termios.tcsetwinsize(os.open(sys.argv[1], os.O_NOCTTY), (${rows}, ${columns}))`;
     execFileSync("python3", ["-c", script, device]);
   }

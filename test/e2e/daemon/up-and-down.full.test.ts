@@ -3,7 +3,7 @@ import { suite, test } from "node:test";
 import { withDaemon } from "./test-daemon.ts";
 
 suite("weft up and weft down", () => {
-  test("up waits until the daemon is ready and fails if one is already running, and down stops it", () =>
+  test("starts and stops the daemon, and fails if it is already running or stopped", () =>
     withDaemon(
       async (daemon) => {
         const up = ["up", "--netns", daemon.netns.path, ...daemon.dirs];

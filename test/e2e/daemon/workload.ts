@@ -53,7 +53,7 @@ const webPort = 80;
 const kindOf = (box: string): string => box.slice(box.lastIndexOf("-") + 1);
 const sorted = (values: Iterable<string>): readonly string[] => [...values].sort();
 
-/** Returns true if the workload creates this network as internal, i.e. unreachable from outside. */
+/** Whether the test workload creates this network with --internal. */
 export function isInternal(network: string): boolean {
   return network.startsWith("client1-");
 }
@@ -127,7 +127,6 @@ function connectChoices(box: string, { networks }: Box, all: readonly string[]):
   });
 }
 
-/** Performs the operation through the API. */
 export async function perform(client: WeftClient, operation: Operation): Promise<void> {
   switch (operation.do) {
     case "create network":
@@ -231,8 +230,8 @@ function without(state: ClientState, name: string): ClientState {
 }
 
 /**
- * Returns the states allowed after an unacknowledged operation, which applies either fully or not at all. The
- * container may also be left exited, if it was stopped but not removed or never started.
+ * Returns the valid states after a daemon crash interrupts `operation`: fully applied, not applied, or (for
+ * lifecycle operations) with the container exited.
  */
 export function allowedStates(state: ClientState, operation: Operation | undefined): readonly ClientState[] {
   if (operation === undefined) return [state];

@@ -88,7 +88,7 @@ test("isolates a container until its labels are known, and enforces policies acr
     assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /policy/);
   }));
 
-test("an open connection survives the first policy, stalls while denied, and resumes when allowed", () =>
+test("applies policy changes to an open connection without closing it", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     host.netns.exec(
@@ -120,7 +120,7 @@ test("an open connection survives the first policy, stalls while denied, and res
         .denials()
         .denied.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
     await until("the kernel has dropped the packet", isDenied);
-    // Once the entry is flushed, conntrack could mistake the server's next packet for a client's.
+    // After a conntrack flush, the server's next packet must not pass as a new outbound connection.
     await set({ name: "db", network: "net", select: db.select, ingress: [] });
     const wire = RawLink.open(api.sandbox.key, "eth0");
     host.netns.exec("conntrack", "-F");
@@ -176,7 +176,7 @@ test("a published port accepts only allowed clients, even through the userland p
     for (const target of targets) await outside.reach(...target);
   }));
 
-test("a DNS rule allows an address only for the container that resolved it, until the rule is removed", () =>
+test("a DNS egress rule allows an IP address only for the container that resolved it", () =>
   withHost(
     async (host) => {
       const { create, set } = await setUp(host);
@@ -233,7 +233,7 @@ test("a DNS rule allows an address only for the container that resolved it, unti
     { prepare: async (host) => setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`) },
   ));
 
-test("counts a flood of denied packets without losing another container's denials", () =>
+test("one container's flood of denied packets does not crowd out another's denial records", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set(db);
@@ -257,7 +257,7 @@ test("counts a flood of denied packets without losing another container's denial
     );
   }));
 
-test("a gateway container can use only the extra source addresses listed in its label", () =>
+test("a gateway container can use only the extra source addresses in weft.allowed-addresses", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set({ ...db, ingress: [{ from: [{ cidr: "192.168.7.0/24" }, { cidr: "192.168.8.0/24" }] }] });

@@ -9,7 +9,7 @@ export function attackOverlay(options: NetworkOptions["options"], isLocal = fals
   return withOverlay(
     "ipv4",
     async ({ hosts: [one, two], neighbor }) => {
-      // Each test host allocates addresses independently, so make the second skip those the first will use.
+      // The test hosts do not share IPAM, so reserve host 1's addresses on host 2 to avoid duplicates.
       const placeholders = await Promise.all(
         [1, 2, 3].map((number) => two.network.createEndpoint(`placeholder${number}`)),
       );

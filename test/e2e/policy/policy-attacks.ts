@@ -1,5 +1,4 @@
-// Attempts to bypass ingress and egress policies. Attackers send arbitrary frames, and receivers capture
-// everything.
+// Tries to bypass ingress and egress policies by sending crafted frames from raw sockets.
 
 import assert from "node:assert/strict";
 import { macFromBytes, nodeMac } from "../../../src/core/index.ts";
@@ -30,17 +29,17 @@ import { addressesOf, type PlainAddresses } from "../sandbox-addresses.ts";
 import type { TestHost } from "../test-host.ts";
 import { until } from "../until.ts";
 
-/** A host and its instance of the network `net`. */
+/** A test host and its local handle for the network under test. */
 export interface Site {
   readonly host: TestHost;
   readonly network: Network;
 }
 
-/** The attackers are at `near`, and their victims at `far`, which may be the same host. */
+/** Attackers run on the `near` host and victims on the `far` host. The two may be the same. */
 export interface AttackFixture {
   readonly near: Site;
   readonly far: Site;
-  /** The addresses of the bridge at `near`. */
+  /** The network's gateway addresses on the attackers' host. */
   readonly gateways: PlainAddresses;
   /** An external host and its interface. */
   readonly outside: { readonly netns: string; readonly link: string; readonly addresses: PlainAddresses };
@@ -55,7 +54,7 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** Attackers may send to `marker`, which marks the end of a batch. Only `friend` may send to `secret`. */
+/** `marker` is open to attackers, to signal the end of a batch. `secret` is open only to `friend`. */
 const ports = { marker: 9999, secret: 7777 } as const;
 const marker = `${ports.marker}/udp`;
 const policies: readonly Policy[] = [
@@ -261,7 +260,7 @@ function* attacksOf(
           ];
           return packets.map((one) => frame(hop, one));
         });
-  // A packet that is allowed to one container must not reach another via that container's MAC.
+  // Pair an allowed destination IP with another container's MAC. The frame must not be delivered.
   yield families.map((family) =>
     frame(
       { from: own, to: decoy.link.mac },
@@ -299,7 +298,7 @@ function spoofedFrames({ link: { mac }, addresses }: Party, victims: readonly Pa
   ]);
 }
 
-/** Neighbor discovery is exempt from policies, so it must not be able to smuggle data. */
+/** Builds a neighbor advertisement with a smuggled payload, since NDP is exempt from policies. */
 function advertisement(label: string, route: IpHeader, { addresses, link }: Party): Buffer {
   const message = neighborAdvertisement(addresses.ipv6, link.mac);
   return packet(

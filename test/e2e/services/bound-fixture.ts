@@ -20,7 +20,7 @@ import { hostPort, publish } from "./mesh-fixture.ts";
 import { withTaskServers } from "./task-servers.ts";
 import { webOn } from "./vip-fixture.ts";
 
-/** Tests service ports bound to specific host addresses. The only task runs on host 3 of 3. */
+/** Tests ports published on specific host addresses, with three hosts and one task on the third. */
 export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
   const assertOpen = async (from: NamedNetns, address: string, client = /^task /) => {
     // The userland proxy does not support SCTP.
@@ -43,7 +43,7 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
       await publish(fixture, protocols);
 
       await t.test(
-        "rebinds a port from all addresses to one per family, preserving the client address",
+        "restricts a published port to one IPv4 and one IPv6 address, preserving the client IP",
         async () => {
           await bind(first.ipv4, first.ipv6);
           for (const family of families)
@@ -67,29 +67,26 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
           );
         }
       });
-      await t.test(
-        "a port bound to an interface tracks its addresses, and existing UDP flows follow the change",
-        async () => {
-          const added = "192.168.57.101";
+      await t.test("updates existing UDP flows when a port's bind addresses change", async () => {
+        const added = "192.168.57.101";
+        await bind(uplink);
+        for (const family of families) await assertOpen(neighbor, second[family]);
+        await assertRefused(host.netns, "127.0.0.1", gatewaysOf(1).ipv4);
+        host.netns.exec("ip", "address", "add", `${added}/24`, "dev", uplink);
+        const call = { protocol: "udp", address: added, port: hostPort, timeoutMs: 300 } as const;
+        await withFlow(neighbor, call, async (flow) => {
+          const responds = () =>
+            flow().then(
+              () => true,
+              () => false,
+            );
+          assert.equal(await responds(), false);
           await bind(uplink);
-          for (const family of families) await assertOpen(neighbor, second[family]);
-          await assertRefused(host.netns, "127.0.0.1", gatewaysOf(1).ipv4);
-          host.netns.exec("ip", "address", "add", `${added}/24`, "dev", uplink);
-          const call = { protocol: "udp", address: added, port: hostPort, timeoutMs: 300 } as const;
-          await withFlow(neighbor, call, async (flow) => {
-            const responds = () =>
-              flow().then(
-                () => true,
-                () => false,
-              );
-            assert.equal(await responds(), false);
-            await bind(uplink);
-            await until("the flow reaches the task", responds);
-            await bind(first.ipv4);
-            await until("the flow no longer reaches the task", async () => !(await responds()));
-          });
-        },
-      );
+          await until("the flow reaches the task", responds);
+          await bind(first.ipv4);
+          await until("the flow no longer reaches the task", async () => !(await responds()));
+        });
+      });
       await t.test("a port bound to a subnet survives a restart without drift", async () => {
         await bind("192.168.57.0/24");
         await host.controller.close().then(() => host.open());

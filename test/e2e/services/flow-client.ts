@@ -6,7 +6,6 @@ import type { PortProtocol } from "../../../src/network/ports/index.ts";
 import { IPPROTO_SCTP } from "../../support/kernel-needs.ts";
 import type { NamedNetns } from "../../support/named-netns.ts";
 
-/** The port that tasks listen on. */
 export const taskPort = 80;
 
 /** The destination and socket options of a client flow. */
@@ -70,7 +69,7 @@ export function ask(place: NamedNetns, call: FlowOptions): Promise<string> {
   return withFlow(place, call, (once) => once());
 }
 
-/** Returns undefined while the handshake is in progress. */
+/** Sends a newline. Returns undefined if the connection is not established yet. */
 function sendLine(fd: number, protocol: PortProtocol): number | undefined {
   try {
     return sys.sendNow(fd, Buffer.from("\n"), 1);

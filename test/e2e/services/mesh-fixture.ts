@@ -17,7 +17,7 @@ import { setWeight, vips, webOn } from "./vip-fixture.ts";
 
 export const hostPort = 9090;
 
-/** Tests the routing mesh with a service whose only task runs on host 3 of 3. */
+/** Tests the routing mesh on three hosts. The service's only task runs on the third. */
 export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
   const variants = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
   return withOverlay("ipv4", (fixture) =>
@@ -46,7 +46,7 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
       await t.test("every host routes to the task and preserves the client address", assertReachable);
       for (const { family, protocol } of variants)
         await t.test(
-          `one ${protocol}/${family} source port can connect through two hosts at the same time`,
+          `a ${protocol}/${family} client can connect through two hosts from the same source port`,
           () => {
             const from = [neighborAddresses[family], 20_000] as const;
             const through = (entry: number) => ({
@@ -94,7 +94,7 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
   );
 }
 
-/** Makes the sandbox on the third host the task behind {@link hostPort}. */
+/** Publishes {@link hostPort} on every host, with the third host's sandbox as the only backend. */
 export async function publish({ hosts }: OverlayFixture, protocols: readonly PortProtocol[]): Promise<void> {
   const ports = protocols.map((protocol) => ({ protocol, hostPort, port: taskPort }));
   for (const { host, network } of hosts) {

@@ -55,7 +55,7 @@ test("a remote host cannot hijack a service's DNS names with colliding endpoint 
     { overlay: overlayFacts() },
   ));
 
-test("an alias resolves to the task's own stack's VIP, and a starting task appears only under peers.*", () =>
+test("resolves an alias within the task's stack, and lists a starting task in peers.* but not tasks.*", () =>
   withHost(
     async (host) => {
       const { controller } = host;

@@ -9,7 +9,7 @@ import { overlayOn, setWeight, vips, webOn } from "./vip-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-test("installs a task's return path rules before routing mesh connections to it", (t) =>
+test("installs a new task's return path rules before sending it routing mesh traffic", (t) =>
   withHost(
     async (host) => {
       const { controller } = host;

@@ -37,7 +37,7 @@ test("a restart and a dry run leave a service's rules and connections untouched"
 const table = "ip weft-services";
 const replaced = (body: string) => `delete table ${table}\ntable ${table} {\n${body}\n}`;
 
-/** nft scripts that root in a sandbox runs to corrupt the service table. */
+/** nft scripts that corrupt the service table. Root inside a sandbox could run any of them. */
 const attacks = {
   "deletes the table": `delete table ${table}`,
   "empties the maps": `flush map ${table} slots\nflush map ${table} services`,
@@ -59,7 +59,7 @@ const attacks = {
 } as const;
 
 for (const [attack, input] of Object.entries(attacks))
-  test(`keeps updating other sandboxes and repairs the table when root in a sandbox ${attack}`, () =>
+  test(`repairs the service table, without affecting other sandboxes, when a sandbox's root user ${attack}`, () =>
     withVip(
       async ({ host, a: attacker, client }) => {
         const repair = async () => assert.deepEqual(await host.controller.repair(), []);

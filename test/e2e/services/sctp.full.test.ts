@@ -5,8 +5,8 @@ import { testMesh } from "./mesh-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge", "SCTP");
 
-// This file often runs in the VM, whose older kernel handles the mesh tables differently, so it covers TCP
-// and UDP too.
+// Also test TCP and UDP: this file often runs in a VM whose older kernel handles the routing mesh rules
+// differently.
 test("a service is reachable over SCTP, TCP and UDP through every host", (t) =>
   testMesh(t, ["sctp", "tcp", "udp"]));
 

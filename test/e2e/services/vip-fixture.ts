@@ -9,7 +9,6 @@ import { type TestHost, withHost } from "../test-host.ts";
 import { ask, type FlowOptions } from "./flow-client.ts";
 import { taskOf, withTaskServers } from "./task-servers.ts";
 
-/** The service's VIPs, shared by the VIP and mesh fixtures. */
 export const vips: PlainAddresses = { ipv4: "10.88.0.200", ipv6: "fd88::200" };
 
 const serviceId = "5".repeat(64) as Id; // 64 hexadecimal digits
@@ -39,7 +38,7 @@ export function setWeight(
   return endpoint.setBackend({ service: serviceId, weight });
 }
 
-/** One host with the `web` service. `a` and `b` run servers, and become backends via {@link setWeight}. */
+/** A host with a `web` service. Call {@link setWeight} to make sandbox `a` or `b` a backend. */
 export interface VipFixture {
   readonly host: TestHost;
   readonly network: Network;

@@ -105,14 +105,14 @@ for (const family of families)
       );
     }));
 
-test("conntrack cleanup for a removed task spares the flows of a new task with the same address", () =>
+test("keeps a new task's conntrack entries when it reuses a removed task's address", () =>
   withVip(async ({ host, client, network }) => {
     const call = { address: vips.ipv4 };
     const leave = () =>
       host.controller.sandbox("b").endpoints()[0]?.setBackend({ service: network.id, weight: 1 });
     await setWeight(host, "a", 1);
     await flowsPerTask(client, 1);
-    // Cleanup is throttled, so the second scan is still pending when the task is added again.
+    // Conntrack cleanup is throttled, so removing the task twice leaves a cleanup pending.
     for (let round = 0; round < 2; round++) {
       await setWeight(host, "b", 1);
       await leave();

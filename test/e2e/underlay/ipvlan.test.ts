@@ -92,7 +92,7 @@ suite("ipvlan", () => {
       }));
 
   for (const hairpin of [false, true])
-    test(`the vepa flag sends sibling traffic to the switch, which ${hairpin ? "reflects" : "sends nothing back"}`, () =>
+    test(`the vepa flag sends traffic between sandboxes via a switch that ${hairpin ? "reflects" : "sends nothing back"}`, () =>
       onSwitch(async (host) => {
         setHairpin(host, hairpin);
         const network = await create(host, "net", "l2", { flag: "vepa" });
@@ -119,7 +119,7 @@ suite("ipvlan", () => {
         }
         assert.deepEqual(await mismatches(parties, [...lanCases, ...both("a", "b", true)]), []);
         assert.equal(host.netns.exec("nft", "list", "ruleset"), "");
-        // The modes differ in that inbound traffic traverses the host's netfilter only in l3s.
+        // Inbound traffic passes through the host's netfilter hooks in l3s mode, but not in l3 mode.
         host.netns.exec(
           "nft",
           "add table inet own; add chain inet own in { type filter hook input priority 0; }",
@@ -132,7 +132,7 @@ suite("ipvlan", () => {
         assert.deepEqual(await mismatches(parties, [["outside", "a", true]]), []);
       }));
 
-  test("takes a default route but no address from router advertisements when no gateway is set", () =>
+  test("learns a default route, but no address, from router advertisements when no gateway is set", () =>
     onSwitch((host) => checkAdvertisedRoute(host, (more) => create(host, "net", "l2", more))));
 
   test("does not assign an address that is already in use on the LAN", () =>
@@ -175,7 +175,7 @@ suite("ipvlan", () => {
       );
     }));
 
-  test("announces a moved address with the parent's MAC address", () =>
+  test("announces a new endpoint so that neighbors map its IP to the parent's MAC address", () =>
     onSwitch(async (host) => {
       const stale = ["lladdr", "02:00:00:00:00:99", "dev", switchLink, "nud", "stale"];
       host.outside.exec("ip", "neigh", "replace", "192.0.2.200", ...stale);
@@ -191,7 +191,7 @@ suite("ipvlan", () => {
       await until("both neighbor entries are updated", () => known() === 2);
     }));
 
-  test("resolves names, and rejects a second network on the parent and custom MAC addresses", () =>
+  test("supports DNS, but not custom MAC addresses or a second network on the same parent", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l2");
       const { addresses } = await addSandbox(host, network, "web");

@@ -86,7 +86,7 @@ suite("macvlan", () => {
         if (!hairpin) assert.deepEqual(await mismatches(parties, both("a", "host", false)), []);
       }));
 
-  test("passthru mode takes over the parent and its MAC address, and restores it afterward", () =>
+  test("passthru mode uses the parent interface exclusively and restores its settings afterward", () =>
     onSwitch(async (host) => {
       await assert.rejects(() => create(host, "net", "passthru"), { code: "PARENT_HAS_ADDRESSES" });
       host.netns.exec("ip", "address", "flush", "dev", uplink, "scope", "global");
@@ -191,7 +191,7 @@ suite("macvlan", () => {
     }));
 
   for (const mode of ["bridge", "passthru"])
-    test(`takes a default route but no address from router advertisements when no gateway is set (${mode} mode)`, () =>
+    test(`learns a default route, but no address, from router advertisements when no gateway is set (${mode} mode)`, () =>
       onSwitch(async (host) => {
         if (mode === "passthru") host.netns.exec("ip", "address", "flush", "dev", uplink, "scope", "global");
         await checkAdvertisedRoute(host, (more) => create(host, "net", mode, more));
@@ -205,7 +205,7 @@ suite("macvlan", () => {
   test("supports IPv6-only networks", () =>
     onSwitch((host) => checkIpv6Only(host, (more) => create(host, "net", "bridge", more))));
 
-  test("prefers an advertised default route over another network's gateway only if its endpoint has higher priority", () =>
+  test("uses endpoint priority to choose between an advertised default route and another network's gateway", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
       const ipam = { subnets: [{}, { subnet: "2001:db8:b::/64" }] };
@@ -328,7 +328,7 @@ suite("macvlan", () => {
       await controller.createSandbox("second", { endpoints: [{ network }] });
     }));
 
-  test("tracks the parent's MTU, and reconnects sandboxes when a deleted parent returns", () =>
+  test("tracks the parent interface's MTU, and reconnects sandboxes if the parent is recreated", () =>
     onSwitch(
       async (host) => {
         const network = await create(host, "net", "bridge");

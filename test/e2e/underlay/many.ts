@@ -9,7 +9,7 @@ import { joinToSwitch, linkState, uplink } from "./wire.ts";
 
 const count = 200;
 
-/** Runs the child process and kills it when it prints `until`. Without `until`, lets it finish. */
+/** Runs many-program.ts to completion, or kills it as soon as it prints the line `until`. */
 async function run({ netns, options }: TestHost, parent: string, until?: string): Promise<void> {
   const program = fileURLToPath(new URL("./many-program.js", import.meta.url));
   const input: ManyOptions = { options, parent, count };
@@ -40,7 +40,7 @@ export function manyEndpoints(parent: string): void {
       { opened: false },
     );
 
-  /** Checks that the kernel matches the killed process's records, then deletes everything. */
+  /** Reopens the controller after a crash, asserts that there is no drift, and deletes everything. */
   const openAndDelete = async (host: TestHost, expected: (created: number) => boolean) => {
     const controller = await host.open();
     assert.deepEqual(await controller.drift(), []);

@@ -13,7 +13,6 @@ export interface ProbeParty {
   readonly addresses: PlainAddresses;
 }
 
-/** A source, a destination, and whether the destination should be reachable. */
 export type ReachCase<Name extends string> = readonly [from: Name, to: Name, reached: boolean];
 
 /** Probes every case with each protocol and family, and returns the unexpected results. */

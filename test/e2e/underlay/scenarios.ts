@@ -51,7 +51,7 @@ export async function checkAddressConflicts(host: TestHost, create: CreateNetwor
 export async function checkAdvertisedRoute(host: TestHost, create: CreateNetwork): Promise<void> {
   const beyond = "2001:db8:f::2";
   host.outside.exec("ip", "address", "add", `${beyond}/128`, "dev", "lo");
-  // Otherwise its neighbor advertisements would clear the router flag.
+  // Without forwarding, the external host's neighbor advertisements would say it is not a router.
   setSysctl(host.outside, "net/ipv6/conf/all/forwarding", "1");
   const network = await create();
   const sandbox = await host.controller.createSandbox("a", { endpoints: [{ network }] });

@@ -25,7 +25,7 @@ interface Site {
   readonly hosts: readonly { readonly netns: TestNetns; readonly controller: Controller }[];
   /** One external machine per VLAN. */
   readonly others: Readonly<Record<(typeof vlans)[number], TestNetns>>;
-  /** Starts an agent, which is stopped when the test ends. */
+  /** Starts a network test agent, which is stopped when the test ends. */
   agentIn(netns: TestNetns | Sandbox): Promise<Agent>;
 }
 
@@ -103,7 +103,7 @@ const drivers: readonly (readonly [string, Readonly<Record<string, string>>])[] 
 
 suite("VLANs", () => {
   for (const [driver, mode] of drivers)
-    test(`${driver} sandboxes on three hosts and external machines reach each other only within a VLAN`, () =>
+    test(`${driver} networks allow traffic within a VLAN across hosts, but not between VLANs`, () =>
       withSite(async ({ hosts, others, agentIn }) => {
         const parties: Record<string, ProbeParty> = {};
         const vlanOf = new Map<string, number>();

@@ -48,7 +48,6 @@ export function bringUp(where: TestNetns, link: string, { ipv4, ipv6 }: PlainAdd
   where.exec("ip", "link", "set", link, "up");
 }
 
-/** Link attributes as reported by the kernel. */
 export interface LinkState {
   readonly address: string;
   readonly mtu: number;

@@ -24,7 +24,6 @@ const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
 const environment = { CNI_CONTAINERID: container, CNI_IFNAME: "eth0", CNI_NETNS: netns };
 
-/** The container's sandbox, attached to network `app`. */
 const sandbox: Container = {
   ...sampleContainer,
   Name: "web",
@@ -181,7 +180,7 @@ test("DEL detaches the container even without a namespace", async () => {
   });
 });
 
-test("GC detaches only unlisted containers whose namespace is gone", async () => {
+test("GC detaches a container only if it is not in valid-attachments and its namespace is gone", async () => {
   const alive = { ...sandbox, Config: { ...sandbox.Config, Netns: "/proc/self/ns/net" } };
   const listed = { "cni.dev/valid-attachments": [{ containerID: container, ifname: "eth0" }] };
   const changesOf = async (one: Container, config: object) =>
@@ -246,7 +245,7 @@ test("weft-cni VERSION lists the supported spec versions", async () => {
     assert.equal((await cni("STATUS", { config: { cniVersion } })).status, 0);
 });
 
-test("CHECK fails only for drift of its own endpoint", async () => {
+test("CHECK fails if the container's endpoint has drifted, and ignores other endpoints", async () => {
   const { answer: prevResult } = await cni("ADD");
   for (const id of [endpoint.EndpointID, "other"]) {
     const drift = async () => [{ Drift: "missing" as const, Object: "link", UsedBy: [], EndpointIDs: [id] }];

@@ -67,8 +67,8 @@ const listing = { Labels: { "weft.docker.list-exposed-ports": "true" } };
 const exposed = [{ Proto: 6, Port: 80 }];
 
 /**
- * Who publishes the ports for each network and container configuration. Docker does when Join returns no
- * gateway and leaves its gateway service enabled.
+ * Test cases for whether Docker or weft publishes a container's ports. Docker publishes them when the Join
+ * response has no gateway and does not set DisableGatewayService.
  */
 const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, ConnectOptions, string])[] = [
   ["no ports", {}, {}, "nobody"],
@@ -93,7 +93,7 @@ for (const [what, network, start, expected] of publishers)
   });
 
 dockerTest(
-  "fails and rolls back a start whose ports cannot be published as the network requires",
+  "rejects and rolls back a container whose port bindings conflict with the network's options",
   async (docker, host) => {
     await docker.createNetwork("private", loopback);
     await assert.rejects(docker.connect({ network: "private", published }), /Use -p 127.0.0.1:8080:80\/tcp/);
@@ -270,7 +270,7 @@ for (const networks of [
   ["routed", "inner"],
 ])
   dockerTest(
-    `weft publishes on a routed network if Docker connects ${networks.join(" before ")}`,
+    `publishes ports on a routed network (connection order: ${networks.join(", ")})`,
     async (docker, host) => {
       await docker.createNetwork("inner", { Internal: true });
       await docker.createNetwork("routed", bridge("gateway_mode_ipv4", "routed"));
@@ -284,7 +284,7 @@ for (const networks of [
     },
   );
 
-dockerTest("names a task before its process starts", async (docker, host) => {
+dockerTest("takes a task's container name from the weft.name driver option", async (docker, host) => {
   await docker.connect({ network: "app", driverOptions: { "weft.name": "shop_api.1.0123456789ab" } });
   assert.equal(onlySandbox(host).containerId, "shop_api.1.0123456789ab");
 });

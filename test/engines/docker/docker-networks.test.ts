@@ -8,7 +8,7 @@ const namesInDocker = ({ engine }: EngineFixture) =>
 const problems = async ({ engines }: EngineFixture) =>
   (await engines.engines()).flatMap(({ Problems }) => Problems);
 
-/** Replays the plugin calls of `docker network create`, but not the event. Returns the pool ID. */
+/** Replays the plugin calls of `docker network create` and returns the pool ID. Emits no event. */
 async function createByDocker(
   { engine }: EngineFixture,
   Name: string,
@@ -77,7 +77,7 @@ dockerTest("rejects an unreachable engine and keeps the previous one", async (do
 });
 
 dockerTest(
-  "reports a network that Docker rejects once, and fails only syncs that need it",
+  "logs one error when Docker rejects a network, and keeps syncing the others",
   async (docker, host) => {
     host.engine.networks.set(NetworkID, { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     await docker.createNetwork("alike");
@@ -92,28 +92,25 @@ dockerTest(
   },
 );
 
-dockerTest(
-  "adopts a Docker-created network once its name is known, and removes it when Docker does",
-  async (_docker, host) => {
-    const { engine, controller } = host;
-    const PoolID = await createByDocker(host, "mine");
-    const waiting = engine.plugin("IpamDriver.RequestAddress", { PoolID });
-    await host.until(() => host.containers.clock.sleeps.includes(10));
-    engine.emit("network", "create", NetworkID, { type: "weft" });
-    let address: unknown;
-    void waiting.then(({ Address }) => {
-      address = Address;
-    });
-    await host.until(() => controller.networks().some(({ name }) => name === "mine"));
-    await host.until(() => address !== undefined, { wake: true });
-    const { labels, pools } = controller.network("mine").info();
-    assert.deepEqual([address, labels, pools[0]?.gateway], ["10.77.5.1/16", { team: "a" }, "10.77.0.1/16"]);
-    await host.engines.docker?.sync();
-    assert.deepEqual([await problems(host), namesInDocker(host)], [[], ["app", "docker_gwbridge", "mine"]]);
-    await engine.plugin("NetworkDriver.DeleteNetwork", { NetworkID });
-    assert.throws(() => controller.network("mine"), { code: "NETWORK_NOT_FOUND" });
-  },
-);
+dockerTest("mirrors the creation and deletion of a Docker network in weft", async (_docker, host) => {
+  const { engine, controller } = host;
+  const PoolID = await createByDocker(host, "mine");
+  const waiting = engine.plugin("IpamDriver.RequestAddress", { PoolID });
+  await host.until(() => host.containers.clock.sleeps.includes(10));
+  engine.emit("network", "create", NetworkID, { type: "weft" });
+  let address: unknown;
+  void waiting.then(({ Address }) => {
+    address = Address;
+  });
+  await host.until(() => controller.networks().some(({ name }) => name === "mine"));
+  await host.until(() => address !== undefined, { wake: true });
+  const { labels, pools } = controller.network("mine").info();
+  assert.deepEqual([address, labels, pools[0]?.gateway], ["10.77.5.1/16", { team: "a" }, "10.77.0.1/16"]);
+  await host.engines.docker?.sync();
+  assert.deepEqual([await problems(host), namesInDocker(host)], [[], ["app", "docker_gwbridge", "mine"]]);
+  await engine.plugin("NetworkDriver.DeleteNetwork", { NetworkID });
+  assert.throws(() => controller.network("mine"), { code: "NETWORK_NOT_FOUND" });
+});
 
 dockerTest(
   "reports an invalid Docker network at creation or when a container first uses it",
@@ -128,7 +125,7 @@ dockerTest(
 );
 
 dockerTest(
-  "allocates distinct subnets for Docker networks, away from the ones Docker picks first",
+  "allocates subnets for Docker networks from the end of the default address pool",
   async (_docker, { engine }) => {
     const allocate = () => engine.plugin("IpamDriver.RequestPool", { Pool: "" });
     const [first, second] = await Promise.all([allocate(), allocate()]);

@@ -6,7 +6,7 @@ const bridgeRules = "table bridge t { chain c { type filter hook forward priorit
 const esp =
   "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 1 reqid 1 mode transport aead rfc4106(gcm(aes))";
 
-/** The command that checks each kernel feature by hand. `l0`/`l1` and `l2`/`l3` are veth pairs. */
+/** Commands that succeed only if the kernel has the feature. `l0` and `l2` are existing veth links. */
 const commands: Readonly<Record<FeatureName, readonly string[]>> = {
   bridge: ["ip", "link", "add", "x0", "type", "bridge"],
   veth: ["ip", "link", "add", "x1", "type", "veth", "peer", "name", "x2"],

@@ -23,17 +23,15 @@ import type { conntrack, nftables } from "../../../src/linux/kernel/netlink/inde
 export class FixedFacts implements HostFacts {
   /** Link kinds by name, for tests that only need the kind. See also {@link hostLinks}. */
   readonly links = new Map<string, string>();
-  /** Links by name. */
   readonly hostLinks = new Map<string, HostLink>();
-  /** The results of {@link wireLink}, by name. */
   readonly wireLinks = new Map<string, WireLink>();
   hardware: readonly string[] = [];
   platformName: Platform | undefined;
   /** IP addresses in use by another machine on any link, mapped to that machine's MAC. */
   readonly held = new Map<IpAddress, MacAddress>();
-  /** IP addresses that another machine claims after a probe found them free, mapped to its MAC. */
+  /** Address conflicts for {@link guardAddresses} to report: each IP and the MAC that claimed it. */
   readonly claimed = new Map<IpAddress, MacAddress>();
-  /** Number of active address guards. */
+  /** The number of {@link guardAddresses} calls whose guard has not been stopped yet. */
   guards = 0;
   /** Calls to {@link addressesInUse}, in order. */
   readonly probed: { readonly link: string; readonly addresses: readonly IpAddress[] }[] = [];
@@ -55,10 +53,7 @@ export class FixedFacts implements HostFacts {
   readonly namespaces = new Map<string, string>();
   /** The results of {@link sandboxLinks}, by path. */
   readonly linksInSandboxes = new Map<string, readonly SandboxLink[]>();
-  /**
-   * The results of {@link portsInto}, {@link connectedSockets} and {@link trackedFlows}, keyed by namespace
-   * path, or by `host` for the host namespace.
-   */
+  /** This map and the next two are keyed by namespace path, or by `host` for the host namespace. */
   readonly gatewayPorts = new Map<string, readonly SandboxPort[]>();
   readonly sockets = new Map<string, readonly ConnectedSocket[]>();
   readonly flows = new Map<string, readonly conntrack.Flow[]>();

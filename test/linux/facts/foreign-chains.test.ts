@@ -4,7 +4,7 @@ import { type ForeignChain, LinuxFacts } from "../../../src/linux/facts/index.ts
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
-/** Returns the third-party forward chains after `prepare`, e.g. `ip filter FORWARD: drops`. */
+/** Runs `prepare` on a fresh host and lists the detected chains, e.g. `ip filter FORWARD: drops`. */
 async function chainsOf(prepare: (host: TestNetns) => void): Promise<readonly string[]> {
   let chains: readonly ForeignChain[] = [];
   await withNetns(["host"], ({ host }) => {

@@ -17,7 +17,6 @@ import { fdb, ipsecPolicy, overlay } from "../reconciler/objects.ts";
 
 interface WatchedHost {
   readonly host: TestNetns;
-  /** Applies kernel operations the same way weft does. */
   apply(...operations: readonly Operation[]): Promise<void>;
   /** Returns the changes reported since the last call. */
   reported(): Promise<readonly HostChange[]>;
@@ -252,7 +251,7 @@ test("reports changes to a parent link, but not weft's creation of sub-interface
     assert.deepEqual(namesIn(await reported()), ["other eth0"]);
   }));
 
-test("reports deleted overlay FDB and neighbor entries, but not updates or ordinary neighbors", () =>
+test("reports deletions of overlay FDB and neighbor entries, and ignores other neighbor changes", () =>
   onHost(overlay, async ({ host, apply, reported }) => {
     const neigh = (command: string) => host.exec("ip", "neigh", ...command.split(" "));
     neigh("add 10.88.0.7 lladdr 02:42:0a:58:00:07 dev ov0 nud reachable");
@@ -275,7 +274,7 @@ test("reports deleted overlay FDB and neighbor entries, but not updates or ordin
     assert.deepEqual(await reported(), []);
   }));
 
-test("reports deleted weft IPsec policies and policy flushes, but not deleted third-party policies", () =>
+test("reports when weft's IPsec policies are deleted or flushed, and ignores third-party policies", () =>
   onHost([ipsecPolicy()], async ({ host, apply, reported }) => {
     const theirs = "src 192.0.2.1 dst 192.0.2.2 dir out";
     const policy = (command: string) => host.exec("ip", "xfrm", "policy", ...command.split(" "));

@@ -55,7 +55,7 @@ test("sees added and removed routes immediately", async () => {
   });
 });
 
-test("a policy routing rule narrows its table's default route to the rule's destination", async () => {
+test("treats a default route selected by an ip rule as a route to the rule's destination prefix", async () => {
   await onHost((host, facts) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));
     addPair(host, "vpn0");
@@ -112,7 +112,7 @@ test("excludes routes on weft's own links, including links being deleted", async
   });
 });
 
-test("catch-all VPN routes do not reserve a prefix", async () => {
+test("does not count catch-all VPN routes as host subnets", async () => {
   await onHost((host, facts) => {
     addPair(host, "wg0");
     for (const all of ["default", "0.0.0.0/1", "128.0.0.0/1", "160.0.0.0/5"])
@@ -381,7 +381,7 @@ test("linksWith() returns third-party links with forwarding enabled, by family a
     set("ipv6/conf/b0/forwarding");
     assert.deepEqual(facts.linksWith(4, "forwarding"), ["a0.5", "b0"]);
     assert.deepEqual(facts.linksWith(6, "forwarding"), ["b0"]);
-    // This also holds on kernels without the force_forwarding sysctl.
+    // The result is also empty on kernels that have no force_forwarding sysctl.
     assert.deepEqual(facts.linksWith(6, "force_forwarding"), []);
   });
 });

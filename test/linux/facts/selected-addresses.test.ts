@@ -4,7 +4,7 @@ import { parseAddress, parseInterfaceAddress, resolverLink } from "../../../src/
 import { selectedAddresses } from "../../../src/linux/facts/index.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
-test("a selector matches local addresses, without duplicates or IPv6 link-local addresses", () => {
+test("selects host addresses by IP, CIDR or interface, skipping duplicates and IPv6 link-local ones", () => {
   const facts = new FixedFacts();
   const own = [
     "127.0.0.1",

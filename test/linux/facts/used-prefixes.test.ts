@@ -6,7 +6,7 @@ import { LinuxFacts, usedPrefixes } from "../../../src/linux/facts/index.ts";
 import { linkGroup } from "../../../src/linux/kernel/index.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 
-/** `ip` commands and the used prefixes each adds (+) or removes (-). `>` marks a routed prefix. */
+/** Each step is an `ip` command and the prefixes it should add (+) or remove (-). `>` means routed. */
 const steps: readonly (readonly [command: string, change: string])[] = [
   ["address add 192.0.2.1/24 dev eth0", "+192.0.2.0/24 +192.0.2.1/32"],
   ["address add 10.1.0.1/32 dev lo", "+10.1.0.1/32"],

@@ -13,7 +13,7 @@ import { needsKernel } from "../../support/needs-kernel.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 import { linkOf } from "../../support/packets/index.ts";
 
-// 802.1Q stands in for mac80211_hwsim: our test kernels have either both (Debian's) or neither.
+// This test needs mac80211_hwsim. Check for 802.1Q instead: our test kernels have both or neither.
 needsKernel("802.1Q");
 
 /** Sends a generic netlink request. All attributes are u32, except 4ADDR, which is u8. */
@@ -66,7 +66,7 @@ test("wireLink() returns the role of a wireless link, and none for a wired link"
         command(socket, "nl80211", setInterface, { [ifindex]: index, [fourAddress]: 0 });
         command(socket, "nl80211", setInterface, { [ifindex]: index, [iftype]: 3 });
         assert.deepEqual(wireless(), { role: "access point", fourAddress: false });
-        // The legacy check, for drivers without nl80211 support.
+        // isWireless() is the fallback for drivers without nl80211 support.
         assert.equal(
           host.run(() => isWireless("eth0")),
           false,

@@ -44,7 +44,7 @@ export const table = (netns: string, comment: string): NftTableObject => ({
   netns,
   definition: { family: "inet", table: tableName, comment, sets, chains: {} },
 });
-/** A host table with a preserved `user` chain. Packets that get no verdict there are accepted. */
+/** A host table whose forward chain first jumps to a `user` chain that survives table rebuilds. */
 export const sharedTable = (comment: string): NftTableObject => ({
   kind: "nft-table",
   netns: hostNetns,

@@ -13,9 +13,7 @@ const small: DatagramBatchInit = { slots: 4, maxBytes: 64, replyBytes: 256 };
 
 interface Rig {
   readonly fd: number;
-  /** Runs a command in the namespace. */
   readonly exec: (command: string, ...args: readonly string[]) => string;
-  /** Creates a client that sends to the socket. */
   readonly client: () => BurstClient;
 }
 
@@ -167,7 +165,7 @@ test("replies to a sender saved from an earlier receive() call", async () => {
   });
 });
 
-test("place() stores the given address", () => {
+test("peer() returns the address and port stored by place()", () => {
   const batch = new DatagramBatch(small);
   const byte = fc.integer({ min: 0, max: 255 });
   const address = fc.tuple(byte, byte, byte, byte).map((bytes) => bytes.join("."));

@@ -1,5 +1,5 @@
-// The fd table never shrinks, so these tests need their own process. The test runner gives one to any file
-// that uses `process.pid`.
+// The fd table never shrinks, so these tests need their own process. Referencing `process.pid` makes the test
+// runner isolate this file.
 import assert from "node:assert/strict";
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { test } from "node:test";

@@ -59,7 +59,7 @@ const everything = [
   ipsecPolicy(),
 ];
 
-test("every kernel object has a unique identity that is independent of its value", () => {
+test("gives each kernel object a unique identity that does not change with its settings", () => {
   assert.equal(new Set(everything.map(identityOf)).size, everything.length);
   assert.equal(identityOf(bridge("br0", { mtu: 1 })), identityOf(adopted("br0")));
   assert.equal(identityOf(sysctl("k", "1")), identityOf(sysctl("k", "2", "br0")));
@@ -133,7 +133,7 @@ test("removedWith() returns only the parents whose deletion removes the object s
   assert.deepEqual(removedWith(veth()), []); // netns cleanup is asynchronous
   const moved = bridge("eth0", { netns: sandbox, spec: { type: "moved", from: "tap0" } });
   assert.deepEqual(removedWith(moved), []); // must be moved back first
-  // Namespace cleanup is asynchronous, and until then the link still responds on the parent's network.
+  // Namespace cleanup is asynchronous, so a macvlan or ipvlan briefly outlives its namespace.
   assert.deepEqual(removedWith(macvlan("bridge")), [linkIdentity(hostNetns, "eth9")]);
   assert.deepEqual(removedWith(ipvlan("l2", "bridge")), [linkIdentity(hostNetns, "eth9")]);
   assert.deepEqual(removedWith(vlan(10)), [linkIdentity(hostNetns, "eth9")]);

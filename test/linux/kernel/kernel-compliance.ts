@@ -32,7 +32,6 @@ export interface KernelHost {
   readonly fileDir: string;
   /** Creates a movable link in the host namespace that weft does not own. */
   addForeignLink(name: string): void;
-  /** Adds an address to a host link. */
   addForeignAddress(link: string, address: string): void;
   /** Creates a table with a base chain on the forward hook. */
   addForeignChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
@@ -40,7 +39,6 @@ export interface KernelHost {
   removeForeignChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
   /** Adds a rule to the `user` chain of {@link sharedTable}. */
   addUserRule(): void;
-  /** Returns the number of rules in the `user` chain. */
   userRuleCount(): number;
 }
 
@@ -67,7 +65,7 @@ async function readAll(host: KernelHost, lookUp: readonly KernelObject[]) {
   return new Map(found.map((one) => [identityOf(one.object), one]));
 }
 
-/** Returns each object's state: "right", "absent" or the kind of change it needs. */
+/** Compares each object with the kernel. Returns "right", "absent" or the kind of change needed. */
 export async function states(host: KernelHost, objects: readonly KernelObject[]): Promise<readonly string[]> {
   const found = await readAll(host, objects);
   return objects.map((object) => {
@@ -205,7 +203,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ["ENETDOWN", create(route(hostNetns, "down0", "fd08::/64"))],
     ];
     const before = await marked(host);
-    // Follow up with a file, because consecutive link operations would be sent as one batch.
+    // Use a file as the operation to skip. A link operation would be batched with the failing one.
     const after = create({ kind: "file", path: `${host.fileDir}/after/file`, content: "" });
     for (const [errno, operation] of rows)
       assert.deepEqual(
@@ -463,7 +461,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.deepEqual(await states(host, [second, a, b]), ["right", "absent", "right"]);
   });
 
-  on("a preserved user chain survives a table rebuild but is deleted with the table", async (host) => {
+  on("the user chain survives a table rebuild but is deleted with the table", async (host) => {
     const [first, second] = [sharedTable("first"), sharedTable("second")];
     const ifs = (name: string): NftElementObject => ({ ...element(hostNetns, "ifs", { key: [name] }) });
     await host.kernel.apply([first, ifs("a")].map(create));
@@ -488,34 +486,31 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     assert.equal(host.userRuleCount(), 0);
   });
 
-  on(
-    "weft's accept rule in a third-party chain is added once, detected, and deleted with the chain",
-    async (host) => {
-      type ChainRef = readonly ["ip" | "ip6" | "inet", string, string];
-      const second: ChainRef = ["ip6", "filter", "FORWARD"];
-      const chains: readonly ChainRef[] = [["ip", "filter", "FORWARD"], second, ["inet", "theirs", "judge"]];
-      const rules = chains.map(([family, table, chain]) => acceptRule(family, table, chain));
-      assert.deepEqual(
-        await outcomes(host, ...rules.map(remove)),
-        all(rules, "done"),
-        "the chains don't exist yet",
-      );
-      assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "ENOENT"));
-      for (const chain of chains) host.addForeignChain(...chain);
-      assert.deepEqual(await marked(host), []);
-      for (let again = 0; again < 2; again++) {
-        assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "done"));
-        assert.deepEqual(await states(host, rules), all(rules, "right"));
-      }
-      assert.deepEqual(await marked(host), rules.map(identityOf).sort());
-      assert.deepEqual(await outcomes(host, ...rules.slice(0, 1).map(remove)), ["done"]);
-      assert.deepEqual(await states(host, rules), ["absent", "right", "right"]);
-      host.removeForeignChain(...second);
-      assert.deepEqual(await states(host, rules), ["absent", "absent", "right"]);
-      assert.deepEqual(await outcomes(host, ...rules.map(remove)), all(rules, "done"));
-      assert.deepEqual(await marked(host), []);
-    },
-  );
+  on("adds, reads back and deletes weft's accept rule in third-party chains", async (host) => {
+    type ChainRef = readonly ["ip" | "ip6" | "inet", string, string];
+    const second: ChainRef = ["ip6", "filter", "FORWARD"];
+    const chains: readonly ChainRef[] = [["ip", "filter", "FORWARD"], second, ["inet", "theirs", "judge"]];
+    const rules = chains.map(([family, table, chain]) => acceptRule(family, table, chain));
+    assert.deepEqual(
+      await outcomes(host, ...rules.map(remove)),
+      all(rules, "done"),
+      "the chains don't exist yet",
+    );
+    assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "ENOENT"));
+    for (const chain of chains) host.addForeignChain(...chain);
+    assert.deepEqual(await marked(host), []);
+    for (let again = 0; again < 2; again++) {
+      assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "done"));
+      assert.deepEqual(await states(host, rules), all(rules, "right"));
+    }
+    assert.deepEqual(await marked(host), rules.map(identityOf).sort());
+    assert.deepEqual(await outcomes(host, ...rules.slice(0, 1).map(remove)), ["done"]);
+    assert.deepEqual(await states(host, rules), ["absent", "right", "right"]);
+    host.removeForeignChain(...second);
+    assert.deepEqual(await states(host, rules), ["absent", "absent", "right"]);
+    assert.deepEqual(await outcomes(host, ...rules.map(remove)), all(rules, "done"));
+    assert.deepEqual(await marked(host), []);
+  });
 
   on("deleting a missing object does not mask other errors in the transaction", async (host) => {
     await host.kernel.apply([create(table(hostNetns, "first"))]);

@@ -1,4 +1,4 @@
-/** Exits while a worker thread is loading koffi. The worker writes `argv[2]` if it gets to finish. */
+/** Calls process.exit() while a worker is loading koffi. If the worker finishes, it writes a file. */
 import { writeFileSync } from "node:fs";
 import { getEnvironmentData, isMainThread, Worker } from "node:worker_threads";
 import { markKoffiLoaded } from "../../../src/linux/kernel/koffi-loading.ts";

@@ -12,7 +12,7 @@ import {
 import { element, fileDir, held, netnsDir, table, wanted } from "./objects.ts";
 import { gate, kernelError } from "./reconciler-fixture.ts";
 
-/** Acquires its objects once `held` resolves, and fails if `held` rejects. */
+/** A handler whose acquire() waits for a promise that the test controls, and fails if it rejects. */
 class SlowHandler implements HeldHandler {
   readonly concurrent = true;
   readonly type: string;
@@ -39,8 +39,8 @@ class SlowHandler implements HeldHandler {
 }
 
 /**
- * Creates a reconciler that logs its steps. `held` controls when the slow handler finishes acquiring. It
- * receives a promise that resolves when the nftables element is written.
+ * Creates a reconciler that logs its steps. Acquiring a "slow" resource waits for the promise that the
+ * callback returns. The callback's argument resolves once the nftables element is written.
  */
 function slowWorld(held: (written: Promise<void>) => Promise<void>) {
   const log: string[] = [];
@@ -62,7 +62,7 @@ const plan = new Map([
   ["box", wanted(held("ports", { type: "slow" }), table(), element("one"), held("name", { type: "name" }))],
 ]);
 
-test("writes rules while a held object is being acquired, and registers names after both", async () => {
+test("writes firewall rules while ports are being bound, and registers DNS names last", async () => {
   const acquired = gate();
   const { log, reconciler, written } = slowWorld(() => acquired.opened);
   const change = reconciler.change(plan);
@@ -73,7 +73,7 @@ test("writes rules while a held object is being acquired, and registers names af
   assert.deepEqual(log.slice(3), ["acquire ports", "begin name", "acquire name"]);
 });
 
-test("acquires held objects concurrently within a rank and sequentially across ranks", async () => {
+test("acquires in-process resources in rank order, and concurrently within a rank", async () => {
   const acquired = gate();
   const { log, reconciler } = slowWorld(() => acquired.opened);
   const things = [held("a", { type: "slow" }), held("b", { type: "slow" }), held("n", { type: "name" })];
@@ -86,13 +86,13 @@ test("acquires held objects concurrently within a rank and sequentially across r
   assert.deepEqual(log.slice(2), rest);
 });
 
-test("writes no rules if acquiring a held object fails immediately", async () => {
+test("writes no firewall rules if binding a port fails immediately", async () => {
   const { log, reconciler } = slowWorld(() => Promise.reject(new Error("taken")));
   await assert.rejects(reconciler.change(plan), /taken/);
   assert.deepEqual(log, ["begin ports"]);
 });
 
-test("rolls back the rules if a concurrent acquisition fails", async () => {
+test("rolls back the firewall rules if binding a port fails after they are written", async () => {
   const { log, kernel, reconciler } = slowWorld(async (written) => {
     await written;
     throw new Error("no thread");
@@ -107,7 +107,7 @@ test("rolls back the rules if a concurrent acquisition fails", async () => {
   ]);
 });
 
-test("releases a held object if the kernel rejects the rules", async () => {
+test("releases a bound port if the kernel rejects the firewall rules", async () => {
   const rejected = gate();
   const { log, kernel, reconciler } = slowWorld(() => rejected.opened);
   const error = kernelError();

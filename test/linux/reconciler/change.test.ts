@@ -85,7 +85,7 @@ test("a change creates the desired objects and is idempotent", async () => {
   assert.equal(world.handler.log.length, 2);
 });
 
-test("rejects a conflict with another owner before touching the kernel", async () => {
+test("rejects conflicting definitions of the same link before touching the kernel", async () => {
   const world = newWorld();
   await applyAll(world);
   operations(world);
@@ -133,7 +133,7 @@ test("rolls back completely and rethrows if any step of a change fails", async (
   }
 });
 
-test("rolls back a change if a held object cannot be acquired", async () => {
+test("rolls back a change if an in-process resource cannot be acquired", async () => {
   const world = newWorld();
   world.handler.failOn.add("acquire name {}");
   await world.reconciler.change(new Map([["network", network]]));
@@ -151,7 +151,7 @@ test("rolls back a change if a held object cannot be acquired", async () => {
   assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}"]);
 });
 
-test("reacquires a held object with its previous value if updating it fails", async () => {
+test("restores an in-process resource's previous settings if updating it fails", async () => {
   const world = newWorld();
   const plan = (port: number) => new Map([["a", wanted(held("dns", { spec: { port } }))]]);
   await world.reconciler.change(plan(1));
@@ -203,7 +203,7 @@ test("rereads kernel state and rolls back when an entire batch fails", async () 
   }
 });
 
-test("one change can move an interface name from one owner to another", async () => {
+test("can delete an interface and reuse its name in the same change", async () => {
   const world = newWorld();
   await world.reconciler.change(
     new Map([
@@ -251,7 +251,7 @@ test("keeps a default route that moved to a new interface when the old one is re
   assert.deepEqual(operations(world), [`delete ${identityOf(route("eth1", "10.1.0.1"))}`]);
 });
 
-test("runs effects once after a successful change and never after a failed one", async () => {
+test("runs side effects once after a successful change, and never after a failed one", async () => {
   const world = newWorld();
   const plan = endpoint.map((one) =>
     one.object.kind === "up" && one.object.netns === sandbox ? { ...one, effects: [announce] } : one,
@@ -272,7 +272,7 @@ test("runs effects once after a successful change and never after a failed one",
   assert.deepEqual(world.kernel.effects, [announce]);
 });
 
-test("reports a failed effect without failing the change", async () => {
+test("reports a failed side effect without failing the change", async () => {
   const world = newWorld();
   const errors = [kernelError(), kernelError(19), undefined]; // 19 is ENODEV: the link was deleted concurrently
   world.kernel.run = async () => errors;
@@ -286,7 +286,7 @@ test("reports a failed effect without failing the change", async () => {
   ]);
 });
 
-test("reports every effect in a failed batch without failing the change", async () => {
+test("reports an error for each side effect when the whole batch fails", async () => {
   const world = newWorld();
   const broken = new Error("broken off");
   world.kernel.run = () => Promise.reject(broken);

@@ -49,7 +49,7 @@ test("rejects conflicting values from two owners and leaves the desired state un
   assert.equal(desired.get(br0)?.owners.size, 2);
 });
 
-test("a proposal lists the affected objects and has no effect until accepted", () => {
+test("propose() lists the affected objects without changing the desired state", () => {
   const desired = new Desired();
   apply(desired, new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
   const proposal = desired.propose(new Map([["a", wanted(bridge("br1"), bridge("br2"))]]));
@@ -61,7 +61,7 @@ test("a proposal lists the affected objects and has no effect until accepted", (
   assert.equal(proposal.entries.get(br0), undefined);
 });
 
-test("accepting a stale proposal preserves intervening changes", () => {
+test("accept() preserves changes made since the proposal was created", () => {
   const desired = new Desired();
   const slow = desired.propose(new Map([["a", wanted(bridge())]]));
   apply(desired, new Map([["b", wanted(bridge())]]));
@@ -76,7 +76,7 @@ test("accepting a stale proposal preserves intervening changes", () => {
   assert.deepEqual(desired.wantedBy("c"), []);
 });
 
-test("removes effects with their owner and deduplicates identical effects across owners", () => {
+test("deduplicates side effects across an object's owners, and drops a removed owner's effects", () => {
   const desired = new Desired();
   const plan = (address: string) => [
     { object: bridge(), effects: [announce(address)], effectsWhenGone: [announce(address)] },

@@ -135,7 +135,7 @@ test("attaches a tunnel to its bridge after rules and IPsec are in place, then a
   );
 });
 
-test("deletes remote host entries explicitly only if their link remains", () => {
+test("skips deleting FDB and neighbor entries when their link is being deleted too", () => {
   const [entries, rest] = [overlay.slice(5), overlay.slice(0, 5)];
   assert.deepEqual(linesOf(compareAll(overlay, []).deletions), [
     line("delete", bridge("ov0")),
@@ -163,7 +163,7 @@ test("updates the FDB entry in place when a remote endpoint moves to another hos
   assert.deepEqual(linesOf([...deletions, ...creations]), [line("change", fdb("vx0", "192.0.2.3"))]);
 });
 
-test("deletes objects on an adopted link individually, because the link remains", () => {
+test("deletes weft's settings from a third-party link one by one, because the link itself remains", () => {
   const found = [adopted("eth9"), address("eth9", "10.0.0.1/24"), up("eth9")];
   const { deletions } = compareAll(found, []);
   assert.deepEqual(
@@ -172,7 +172,7 @@ test("deletes objects on an adopted link individually, because the link remains"
   );
 });
 
-test("deletes the table but leaves lo up in a runtime-created namespace", () => {
+test("cleans up a runtime's namespace by deleting weft's nftables table, leaving lo up", () => {
   const external = { kind: "netns", netns: sandbox, from: "/proc/7/ns/net" } as const;
   const { deletions } = compareAll([external, up("lo", sandbox), table(sandbox), element("a", sandbox)], []);
   assert.deepEqual(linesOf(deletions), [line("delete", table(sandbox)), line("delete", external)]);
@@ -203,7 +203,7 @@ test("rebuilding a table also recreates its elements", () => {
   );
 });
 
-test("releases a held object before its link is recreated and reacquires it afterward", () => {
+test("closes a socket before its link is recreated, and reopens it afterward", () => {
   const socket = held("socket", { within: [identityOf(bridge())] });
   const { deletions, creations } = compareAll(
     [bridge("br0", { spec: { type: "unknown" } }), socket],
@@ -274,7 +274,7 @@ function withoutOrphans(objects: readonly PlannedObject[]): readonly PlannedObje
   return kept.length === objects.length ? kept : withoutOrphans(kept);
 }
 
-/** Simulates the steps using only the containment rules, and returns the resulting objects. */
+/** Applies the steps to a simple kernel model in which deleting an object deletes its children. */
 function simulate(
   found: readonly PlannedObject[],
   steps: readonly ReconcileStep[],

@@ -22,10 +22,7 @@ const marking = `table inet marking {
   chain output { type route hook output priority mangle; udp dport 4789 meta mark set meta mark or ${mark}; }
 }`;
 
-/**
- * Builds the SA for traffic sent by host `from`, as installed on host `local`. Each generation has its own
- * SPI and key.
- */
+/** Builds host `local`'s copy of the SA for traffic from host `from`. `generation` picks SPI and key. */
 function state(local: number, underlay: string, from: number, generation: number): IpsecStateObject {
   return {
     kind: "ipsec-state",
@@ -95,13 +92,12 @@ function sniff(wire: RawLink) {
 for (const underlay of ["192.0.2.", "fd99::"])
   test(`sends marked packets from ${underlay}1 to ${underlay}2 only as ESP, with no loss during key rotation`, () =>
     onEncryptedHosts(underlay, async (one, two) => {
-      // A new link can drop the first neighbor solicitation, delaying packets for 1 s until their key is
-      // gone.
+      // Resolve the neighbor first. That can take 1 s, and queued packets would outlive their key.
       ping(one.host);
       const wire = RawLink.open(two.host.path, "eth0");
       try {
         const pings = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
-        // On a slow machine, three key rotations can span several ping runs.
+        // Keep pinging until the keys have rotated at least three times, even on a slow machine.
         for (let generation = 1; generation <= 3; ) {
           const child = one.host.start("busybox", [...pings, "150"], {
             stdio: ["ignore", "pipe", "inherit"],
@@ -134,7 +130,7 @@ for (const underlay of ["192.0.2.", "fd99::"])
       }
     }));
 
-test("after an external SA flush, restores inbound SAs but needs a new SPI to send again", () =>
+test("restores inbound SAs after an external flush, but cannot send until it gets a new SPI", () =>
   onEncryptedHosts("192.0.2.", async (one, two) => {
     const { host, reconciler } = one;
     ping(host);

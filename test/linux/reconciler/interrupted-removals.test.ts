@@ -80,7 +80,7 @@ test("sync finishes an interrupted removal without recreating anything", async (
   assert.deepEqual([...second.reconciler.desired.owners()], []);
 });
 
-test("returns a moved link to the host if it still exists", async () => {
+test("moves a link from the container back to the host when resuming a removal", async () => {
   const objects = [netns(), moved("pg0", mac), address("eth0", "10.0.0.2/24", sandbox), up("eth0", sandbox)];
   const plan = changeOf("a", ...objects);
   const world = await afterCrash(plan, ({ kernel }) => kernel.addForeign([adopted("pg0")]));
@@ -105,7 +105,7 @@ test("removes only weft's objects from a runtime's namespace before unmounting i
   assertObjects(world, { ...tunnel, netns: inside }, up("lo", inside));
 });
 
-test("runs removal effects whether the crash happened before or after the deletion", async () => {
+test("flushes a removed port's conntrack entries whether the crash came before or after the deletion", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const before = await afterCrash(plan);
   await resume(before, plan);
@@ -115,7 +115,7 @@ test("runs removal effects whether the crash happened before or after the deleti
   assert.deepEqual(after.kernel.effects, [deleteFlows]);
 });
 
-test("keeps an object and skips its removal effects if another owner wants the same value", async () => {
+test("cancels an interrupted removal if another owner now needs the same object", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
   world.reconciler.stage(new Map([["b", [{ object: table() }, port]]]));
@@ -125,7 +125,7 @@ test("keeps an object and skips its removal effects if another owner wants the s
   assertObjects(world, table(), element("p53"));
 });
 
-test("hands an object over to another owner that wants a different value", async () => {
+test("replaces an object that is pending removal if another owner needs it with a different value", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
   const other: NftElementObject = { ...element("p53"), element: { key: ["p53"], comment: "elsewhere" } };
@@ -136,7 +136,7 @@ test("hands an object over to another owner that wants a different value", async
   assert.deepEqual(existing?.object, other);
 });
 
-test("uses the MAC address to distinguish a moved link from another owner's link with the same name", async () => {
+test("uses the MAC address to avoid removing a different link with the same name", async () => {
   const plan = changeOf("a", moved("pg0", mac));
   for (const [own, returned] of [
     [mac, ["pg0"]],

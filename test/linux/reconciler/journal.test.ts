@@ -26,7 +26,7 @@ const logMartians = (value: string) => sysctl("net/ipv4/conf/all/log_martians", 
 const objectOn = (world: ReturnType<typeof newWorld>, object: KernelObject) =>
   world.kernel.all().find((found) => identityOf(found.object) === identityOf(object))?.object;
 
-test("journals only objects that cannot carry weft's ownership mark", () => {
+test("journals only objects that cannot be tagged as weft's in the kernel", () => {
   const own = (link: string) => link === "br0";
   const journaled = [
     logMartians("1"),
@@ -52,7 +52,7 @@ test("journals only objects that cannot carry weft's ownership mark", () => {
   for (const object of marked) assert.ok(!needsJournal(object, own), object.kind);
 });
 
-test("records the original value before writing and restores it when the last owner is removed", async () => {
+test("saves a sysctl's original value and restores it once nothing needs the change", async () => {
   const world = newWorld();
   world.kernel.addForeign([logMartians("0")]);
   world.kernel.onOperation = ({ object }) => {
@@ -164,7 +164,7 @@ test("skips restoring a value whose link no longer exists", async () => {
   assertObjects(world, bridge("br1"));
 });
 
-test("persists one entry per identity, even with special characters", async () => {
+test("stores one journal entry per object, even if its name has special characters", async () => {
   const store = new MemoryStore();
   const journal = new StoreJournal(store);
   const odd = sysctl("näme with ümläuts/and spaces", "");
@@ -205,7 +205,7 @@ test("discards entries from another host or an earlier boot", async () => {
 /** A weft bridge with an externally created link as its port. */
 const adoptedPort = wanted(bridge(), adopted("eth9"), port("eth9"), up("eth9"));
 
-test("detaches an adopted port and clears its journal entry before deleting the bridge", async () => {
+test("detaches a third-party link and clears its journal entries before deleting the bridge", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -249,7 +249,7 @@ test("leaves an adopted link alone if it was moved to another bridge externally"
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("detaches an adopted link on startup if it no longer has an owner", async () => {
+test("detaches a third-party link from the bridge on startup if nothing needs it anymore", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -264,7 +264,7 @@ test("detaches an adopted link on startup if it no longer has an owner", async (
 const replugNic = (world: ReturnType<typeof newWorld>) =>
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
 
-test("drops the entries of a deleted link and does not touch a new link with the same name", async () => {
+test("does not apply a deleted link's journal entries to a new link with the same name", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -277,7 +277,7 @@ test("drops the entries of a deleted link and does not touch a new link with the
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("treats the state of a replugged link as its new original state", async () => {
+test("restores a replugged link to the state it had when it reappeared", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -304,7 +304,7 @@ test("brings up a replugged NIC and brings it down again on teardown", async () 
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("drops the entry for an externally reset value that weft failed to reapply", async () => {
+test("drops a journal entry if the setting was reverted externally and could not be reapplied", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -330,7 +330,7 @@ test("drops the entries for objects on an adopted bridge that was deleted extern
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("restores a value on teardown even if the outcome of its write was unknown", async () => {
+test("restores a setting on teardown even if weft could not tell whether its write succeeded", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   const { apply, read } = world.kernel;

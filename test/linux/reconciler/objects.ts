@@ -23,9 +23,7 @@ import {
 } from "../../../src/linux/kernel/index.ts";
 import type { HeldObject, Wanted } from "../../../src/linux/reconciler/index.ts";
 
-/** The namespace directory used by test reconcilers. */
 export const netnsDir = "/run/test/netns";
-/** The directory where test reconcilers write files. */
 export const fileDir = "/run/test/files";
 /** The test sandbox's namespace. */
 export const sandbox: NetnsRef = `${netnsDir}/one`;
@@ -84,7 +82,7 @@ export const port = (link = "veth0", master = "br0"): PortObject => ({
 export const vxlan = (vni = 70_000): LinkObject =>
   bridge("vx0", { spec: { type: "vxlan", vni, local: parseAddress("192.0.2.1"), port: 4789 } });
 
-/** An FDB entry for a remote MAC: in the link's own table with `destination`, else in its bridge's. */
+/** An FDB entry for a remote MAC. With `destination` it is a VXLAN entry, otherwise a bridge entry. */
 export const fdb = (link: string, destination?: string): KernelObject => ({
   kind: "fdb",
   netns: hostNetns,

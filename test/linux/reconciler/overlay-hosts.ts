@@ -7,7 +7,7 @@ import { bridge, neighbor, port, up, wanted } from "./objects.ts";
 
 const macOf = (host: number) => parseMac(`02:57:00:00:00:0${host}`);
 
-/** Returns host `own`'s kernel objects for a two-host overlay network. */
+/** Returns the kernel objects for one side (host 1 or 2) of a two-host overlay network. */
 function overlayOn(own: number, underlay: string): readonly KernelObject[] {
   const vtep = (host: number) => parseAddress(`${underlay}${host}`);
   const other = 3 - own;
@@ -33,7 +33,6 @@ function overlayOn(own: number, underlay: string): readonly KernelObject[] {
   ];
 }
 
-/** A host on the overlay network, with its reconciler. */
 export interface OverlayHost {
   readonly host: TestNetns;
   readonly reconciler: Reconciler;

@@ -28,7 +28,7 @@ const flushedPorts = ({ kernel }: World) =>
   kernel.effects.splice(0).map((effect) => (effect.effect === "delete-flows" ? effect.originalPort : 0));
 
 for (const how of ["change", "tearDown"] as const) {
-  test(`${how}: runs removal effects once, and only for removed objects`, async () => {
+  test(`${how}() flushes conntrack entries once, and only for removed ports`, async () => {
     const world = newWorld();
     await world.reconciler.change(owned(1, 2, 3));
     assert.deepEqual(flushedPorts(world), []);
@@ -38,7 +38,7 @@ for (const how of ["change", "tearDown"] as const) {
     assert.deepEqual(flushedPorts(world), []);
   });
 
-  test(`${how}: runs removal effects for elements deleted with their table`, async () => {
+  test(`${how}() flushes conntrack entries for ports that are deleted along with their table`, async () => {
     const world = newWorld();
     await world.reconciler.change(owned(1, 2));
     operations(world);
@@ -49,7 +49,7 @@ for (const how of ["change", "tearDown"] as const) {
   });
 }
 
-test("skips removal effects while an object still has another owner", async () => {
+test("does not flush conntrack entries while another owner still uses the port", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   await world.reconciler.change(changeOf("b", portOf(1)));
@@ -61,7 +61,7 @@ test("skips removal effects while an object still has another owner", async () =
   assert.deepEqual(flushedPorts(world), [1]);
 });
 
-test("replacing an object's value runs the old value's removal effects", async () => {
+test("runs the old value's cleanup when an object's value is replaced", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   const object: NftElementObject = { ...element("p1"), element: { key: ["p1"], comment: "elsewhere" } };
@@ -73,14 +73,14 @@ test("replacing an object's value runs the old value's removal effects", async (
   assert.deepEqual(flushedPorts(world), [7, 1]);
 });
 
-test("rebuilding a table skips removal effects for the elements it keeps", async () => {
+test("does not flush conntrack entries for ports that survive a table rebuild", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   await world.reconciler.change(changeOf("a", { object: table(hostNetns, "second") }, portOf(1)));
   assert.deepEqual(flushedPorts(world), []);
 });
 
-test("runs removal effects only after a background deletion completes", async () => {
+test("runs a link's cleanup only after its background deletion completes", async () => {
   const world = newWorld();
   const link: Wanted = { object: bridge(), effectsWhenGone: [deleteFlows(1)] };
   await world.reconciler.change(changeOf("a", link));
@@ -95,7 +95,7 @@ test("runs removal effects only after a background deletion completes", async ()
   assert.deepEqual(flushedPorts(world), [1], "effects run even if the reconciler closes during the deletion");
 });
 
-test("skips removal effects for objects that survive a failed deletion or a rollback", async () => {
+test("does not flush conntrack entries for ports that remain after a failed deletion or a rollback", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1, 2));
   failWhen(world, ({ op, object }) => op === "delete" && identityOf(object) === identityOf(element("p1")));

@@ -72,7 +72,7 @@ test("keeps a route that moved to another link when its old link is removed", ()
   assert.deepEqual(remaining(cache), identities(netns()));
 });
 
-test("keeps a held object when its namespace is removed", () => {
+test("keeps an open socket in the cache when its namespace is removed", () => {
   const socket = held("socket", { within: [netnsIdentityOf(sandbox)] });
   const cache = cacheOf(netns(), socket);
   cache.remove(netnsIdentityOf(sandbox));
@@ -83,7 +83,7 @@ test("keeps a held object when its namespace is removed", () => {
   assert.deepEqual(remaining(cache), identities(bridge()));
 });
 
-test("removing an adopted link keeps the objects on it", () => {
+test("keeps a third-party link's addresses when the link is removed from the cache", () => {
   const own: KernelObject = address("eth9", "10.0.0.1/24");
   const cache = cacheOf(adopted("eth9"), own);
   cache.remove(linkIdentity(hostNetns, "eth9"));

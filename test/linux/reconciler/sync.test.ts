@@ -67,7 +67,7 @@ async function running() {
   return world;
 }
 
-test("the startup sync leaves matching objects untouched", async () => {
+test("leaves up-to-date kernel objects untouched after a restart", async () => {
   const before = await running();
   const world = before.restarted();
   world.reconciler.stage(new Map([["a", plan]]));
@@ -89,7 +89,7 @@ test("reports a modified rule once", async () => {
   );
 });
 
-test("rule repair does not remove a table that is waiting for its links to be deleted", async () => {
+test("syncRules() does not delete a table until pending link deletions have finished", async () => {
   const world = await running();
   const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   const { repaired } = await world.reconciler.syncRules();
@@ -100,14 +100,14 @@ test("rule repair does not remove a table that is waiting for its links to be de
   assert.ok(indexOf(bridge()) >= 0 && indexOf(bridge()) < indexOf(table()), deleted.join("\n"));
 });
 
-test("a sync with no drift neither releases nor reacquires held objects", async () => {
+test("leaves in-process resources such as the DNS listener alone when there is no drift", async () => {
   const world = await running();
   await world.reconciler.sync();
   assert.deepEqual(world.handler.log, ["acquire dns {}"]);
   assert.deepEqual(operations(world), []);
 });
 
-test("reruns each effect once for owners whose change may have been interrupted by a crash", async () => {
+test("repeats side effects, such as address announcements, that a crash may have skipped", async () => {
   const world = (await running()).restarted();
   world.reconciler.stage(new Map([["a", plan]]));
   world.kernel.removeForeign([up("eth0", sandbox)]);
@@ -171,7 +171,7 @@ test("keeps the cached kernel state if a read fails", async () => {
   assert.deepEqual(operations(world), []);
 });
 
-test("recognizes a moved link after a restart and returns it to the host on teardown", async () => {
+test("moves a container's link back to the host on teardown, even after a restart", async () => {
   const world = newWorld();
   const moved = bridge("eth0", { netns: sandbox, spec: { type: "moved", from: "tap7" } });
   world.kernel.addForeign([adopted("tap7")]);
@@ -198,7 +198,7 @@ test("reports a name collision with a third-party link and leaves that link alon
 });
 
 for (const when of ["after a start", "before a crash"] as const)
-  test(`keeps objects on a third-party link when a weft link with the same name is removed ${when}`, async () => {
+  test(`leaves a third-party link intact when a weft link with the same name is removed ${when}`, async () => {
     const world = newWorld();
     const plan = (own: KernelObject, name: string) =>
       wanted(own, sysctl(`k/${name}`, "1", name), address(name, "10.0.0.1/24"), up(name));
@@ -276,7 +276,7 @@ test("reports and repairs every kind of drift", async () => {
   assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}", "acquire dns {}"]); // its namespace was recreated
 });
 
-test("close() keeps releasing held objects after a failure and leaves kernel objects in place", async () => {
+test("close() releases the remaining resources if one fails, and leaves kernel objects in place", async () => {
   const world = await running();
   await world.reconciler.change(new Map([["b", wanted(held("other"))]]));
   const before = identitiesOn(world);

@@ -41,7 +41,7 @@ const plan = wanted(
   held("dns", { within: [netnsIdentityOf(sandbox)] }),
 );
 
-test("removes rules and held objects immediately and the rest in the background", async () => {
+test("removes firewall rules and listeners immediately, and everything else in the background", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(
@@ -154,7 +154,7 @@ test("emits an event for a failed removal even if it is not awaited", async () =
   );
 });
 
-test("a failed kernel batch fails only one of its removals", async () => {
+test("continues with the remaining removals after a kernel batch throws", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
   const apply = world.kernel.apply.bind(world.kernel);

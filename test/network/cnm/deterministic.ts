@@ -15,7 +15,7 @@ export function seededRandom(seed: string): Random {
   };
 }
 
-/** A fake clock that advances 1 ms per read. Sleeps resolve only on {@link wakeAll}. */
+/** A fake clock that advances 1 ms per read. sleep() blocks until {@link wakeAll} is called. */
 export class TestClock implements Clock {
   #now = 1_700_000_000_000;
   readonly #sleepers = new Set<() => void>();

@@ -16,7 +16,7 @@ const checks = {
   checkedJoinAnswer: parseJoinResult,
 };
 
-test("any answer of a driver is either accepted or refused with INVALID_DRIVER_RESPONSE", () => {
+test("either accepts an arbitrary driver response or rejects it with INVALID_DRIVER_RESPONSE", () => {
   const key = fc.constantFrom(
     "addresses",
     "macAddress",

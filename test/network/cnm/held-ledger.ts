@@ -19,7 +19,6 @@ export class HeldLedger {
   /** Called before each acquisition. If it throws, the acquisition fails. */
   onAcquire: (object: HeldObject) => void = () => {};
 
-  /** The currently held objects. */
   get all(): readonly HeldObject[] {
     return [...this.#held.values()];
   }
@@ -29,7 +28,7 @@ export class HeldLedger {
     this.#held.clear();
   }
 
-  /** Returns handlers that track held objects and delegate to the matching `real` handler, if any. */
+  /** Returns a tracking handler per resource type. Each delegates to its `real` counterpart, if any. */
   handlers(real: readonly HeldHandler[]): readonly HeldHandler[] {
     return Object.entries(ranks).map(([type, rank]) => {
       const inner = real.find((handler) => handler.type === type);

@@ -18,7 +18,7 @@ export interface HostAdmin {
   addBridge(name: string): void;
   /** Adds a veth pair, `name` and `name-far`. */
   addVeth(name: string): void;
-  /** Adds an orphaned bridge: marked as owned by weft, but without a record. */
+  /** Adds an orphaned bridge, which is tagged as weft's but belongs to no network. */
   addMarkedBridge(name: string): void;
   /** Simulates a physical uplink with a veth pair, `name` and `name-far`, with both ends up. */
   addUplink(name: string): void;

@@ -1,6 +1,6 @@
 import type { World } from "./world.ts";
 
-/** One API call in the create and delete lifecycle. */
+/** One API call in a test scenario that creates and then deletes networks and sandboxes. */
 export interface LifecycleStep {
   readonly name: string;
   readonly run: (world: World) => Promise<unknown>;

@@ -56,7 +56,7 @@ function maybe<K extends string, V>(key: K, value: V | undefined): { readonly [P
   return value === undefined ? {} : ({ [key]: value } as { readonly [P in K]: V });
 }
 
-/** Runs one scenario line and returns any output to print with the state dump. Errors propagate. */
+/** Runs one command from a test scenario and returns its output lines. */
 export async function runCommand(world: World, names: StableNames, line: string): Promise<readonly string[]> {
   const argv = parseLine(line);
   const [verb = "", ...rest] = argv.positional;
@@ -68,7 +68,7 @@ export async function runCommand(world: World, names: StableNames, line: string)
 
 type Command = (world: World, argv: Argv, names: StableNames) => Promise<readonly string[] | undefined>;
 
-/** Wraps a command that has no output because the state dump shows its effect. */
+/** Wraps a scenario command that prints nothing. */
 function silent(work: (world: World, argv: Argv, names: StableNames) => unknown): Command {
   return async (world, argv, names) => {
     await work(world, argv, names);
@@ -196,7 +196,7 @@ const commands: Readonly<Record<string, Command>> = {
     const failures = await world.controller.repair();
     return failures.map(({ what, error }) => `not repaired: ${what}: ${String(error)}`);
   },
-  // The state dump does not include sandbox sysctls.
+  // Print sandbox sysctls on request, because the state dump leaves them out.
   sysctl: async (world, argv) => {
     const netns = world.controller.sandbox(arg(argv, 0)).key;
     const lookUp = argv.positional

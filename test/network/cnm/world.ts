@@ -85,7 +85,7 @@ export class World {
     return this.#controller;
   }
 
-  /** The kernel and the store without the test's wrappers. */
+  /** The underlying kernel, store and other dependencies, bypassing wrappers such as fault injectors. */
   get bare(): WorldDeps {
     if (this.#deps === undefined) throw new Error("no controller was opened");
     return this.#deps;
@@ -179,7 +179,7 @@ export interface WorldDeps {
   die(): Promise<void>;
 }
 
-/** Host state that outlives a controller. */
+/** The parts of a test host that survive a controller restart. */
 export interface WorldBase {
   readonly root: string;
   readonly hostNetnsPath: string;
@@ -198,7 +198,7 @@ export async function withFakeHost(
   await inWorld(fakeHostBase(kernel, new FakeHostFacts(kernel, resolvConf)), body, options);
 }
 
-/** Creates the in-memory host state that outlives a controller. */
+/** Creates an in-memory host whose kernel and store survive controller restarts. */
 export function fakeHostBase(kernel: FakeHostKernel, facts: FakeHostFacts): WorldBase {
   let store = new MemoryStore();
   const sockets = new MemoryPortSockets();

@@ -51,7 +51,7 @@ suite("resolver under attack from a sandbox", () => {
       for (const [why, messages] of floods) await queryUnderFlood(rig, why, messages);
     }));
 
-  test("limits queries that the upstream never answers, without affecting another sandbox", () =>
+  test("caps one sandbox's unanswered upstream queries without affecting another sandbox", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       const before = openFdCount();
       const flooder = new UdpFlooder(red);
@@ -73,7 +73,7 @@ suite("resolver under attack from a sandbox", () => {
       await until("every socket is closed", () => openFdCount() === before);
     }));
 
-  test("keeps answering both sandboxes under 10,000 slow connections", () =>
+  test("keeps answering queries while a sandbox opens 10,000 slow TCP connections", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       await calm.checkDns("a.good.test", goodAddress);
       const fds = openFdCount();
@@ -242,7 +242,7 @@ suite("resolver under attack from a sandbox", () => {
     }));
 });
 
-/** Floods `red`'s resolver until the benign client has sent 90 queries and 500 flood messages arrive. */
+/** Checks that a well-behaved sandbox still gets answers while another one floods the resolver. */
 async function queryUnderFlood(
   rig: ResolverRig,
   why: string,

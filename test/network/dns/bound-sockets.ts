@@ -1,7 +1,7 @@
 import { readdirSync, readlinkSync } from "node:fs";
 import * as sys from "../../../src/linux/kernel/syscalls.ts";
 
-/** A pre-bound socket, like those that callers open in another network namespace. */
+/** A bound socket's file descriptor and port. */
 export interface BoundSocket {
   readonly fd: number;
   readonly port: number;
@@ -41,7 +41,6 @@ export function openSockets(): readonly string[] {
   return links.filter((link) => link.startsWith("socket:")).sort();
 }
 
-/** Counts this process's open file descriptors. */
 export function openFdCount(): number {
   return readdirSync("/proc/self/fd").length;
 }

@@ -4,10 +4,7 @@ import * as sys from "../../../src/linux/kernel/syscalls.ts";
 /** How long to wait for a response before failing the test. */
 const timeoutMs = 5000;
 
-/**
- * A UDP client that sends without yielding to the event loop, so a server on the same thread finds the whole
- * burst already queued.
- */
+/** A UDP client that sends synchronously, so a server on the same thread sees a single burst. */
 export class BurstClient {
   readonly #fd: number;
   #open = true;

@@ -1,6 +1,6 @@
 /**
- * A DNS worker that crashes on its first call. If it has already received an update, it takes ownership of
- * the call's file descriptors before crashing.
+ * A DNS worker that crashes on the first request that expects a reply. To make it take ownership of that
+ * request's sockets before it crashes, send it any one-way message first.
  */
 import { parentPort } from "node:worker_threads";
 import { DnsHost } from "../../../src/network/dns/dns-host.ts";

@@ -101,7 +101,7 @@ test("the service answers while the calling thread is blocked", async () => {
   });
 });
 
-test("isolates each sandbox's DNS view, and stop closes only that sandbox's sockets", async () => {
+test("serves each sandbox independently, so stopping one does not affect another", async () => {
   await withService(async (service) => {
     const [mine, theirs] = [boundPair(), boundPair()];
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });

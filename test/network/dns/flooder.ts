@@ -58,7 +58,6 @@ export class TcpFlooder {
     sys.connectNow(this.#fd, address, "resolver");
   }
 
-  /** Whether the connection is fully closed. */
   get isClosed(): boolean {
     return this.#closed;
   }

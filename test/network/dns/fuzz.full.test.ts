@@ -13,11 +13,11 @@ import { seeded } from "./samples.ts";
 import { findDefect } from "./well-formed.ts";
 import { measureMemory } from "./worker-memory.ts";
 
-/** Override with WEFT_FUZZ_SEED and WEFT_FUZZ_MESSAGES. The seed fixes content but not timing. */
+/** Set WEFT_FUZZ_SEED to replay the same fuzzed messages. Their timing still varies between runs. */
 const seed = Number(process.env.WEFT_FUZZ_SEED ?? 20_260_403);
 const messages = Number(process.env.WEFT_FUZZ_MESSAGES ?? 500_000);
 
-/** Messages per attacker per round, sized to fit in the resolver's socket buffers. */
+/** Limits what an attacker sends per round, to avoid overflowing the resolver's socket buffers. */
 const datagramsPerRound = 64;
 const bytesPerRound = 40_000;
 const framesPerRound = 400;
@@ -140,7 +140,7 @@ async function usage({ service }: ResolverRig) {
   return { ...(await measureMemory()), fds: openFdCount() };
 }
 
-/** Compares resource usage after a 20% warm-up with usage at the end of the run. */
+/** Runs the attack and checks that memory and file descriptor usage stay flat after a warm-up. */
 async function fuzz(rig: ResolverRig, attackers: readonly Attacker[], t: TestContext): Promise<void> {
   await attackWith(attackers, messages * 0.2, rig);
   const warm = await usage(rig);

@@ -85,7 +85,7 @@ const oddNames: readonly WriteName[] = [
   (random) => {
     for (let i = 0; i < 60; i++) writeLabels(random, 1, 63); // 2 to 4 KB of unterminated labels
   },
-  // Compression pointers: self, forward, into the header, to the question, two-step loop, truncated.
+  // Compression pointers, mostly invalid: loops, forward references, header offsets and truncations.
   () => writer.number16(0xc000 | writer.length),
   () => writer.number16(0xc000 | (writer.length + 2)),
   (random) => writer.number16(0xc000 | random(12)),
@@ -204,7 +204,7 @@ function writeFixed(random: RandomBelow, type: number, length: number): void {
   writer.number16(length);
 }
 
-/** Record writers. Names in the RDATA are pointers to the question name. */
+/** One writer per record type. Domain names in the RDATA point back to the queried name. */
 const answerRecords: readonly WriteAnswer[] = [
   (random) => {
     writeFixed(random, 1, 4);

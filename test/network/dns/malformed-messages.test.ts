@@ -39,7 +39,7 @@ async function withServer(use: (rig: Rig) => Promise<void>): Promise<void> {
 }
 
 const asked = question(web);
-/** 63 unterminated 63-byte labels, enough to fill a maximum-size query. */
+/** A name with no terminating root label, long enough to nearly fill a maximum-size query. */
 const unterminated = Buffer.concat(Array.from({ length: 63 }, () => Buffer.from(`\x3f${"x".repeat(63)}`)));
 const chain = Buffer.concat(Array.from({ length: 200 }, (_, i) => pointer(12 + 2 * (i + 1))));
 const roots = (count: number) => Buffer.concat(Array.from({ length: count }, () => question(Buffer.of(0))));

@@ -22,7 +22,6 @@ export class ManualTimers {
     };
   };
 
-  /** Number of running timers. */
   get running(): number {
     return this.#running.size;
   }

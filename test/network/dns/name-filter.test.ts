@@ -65,7 +65,7 @@ test("forwards only names that the rules allow", async () => {
   );
 });
 
-test("holds an answer until its addresses are allowed, and caps its TTL to expire first", async () => {
+test("delays a response until its IPs are allowed, and caps its TTL", async () => {
   let open = () => {};
   const { ask } = filterWith(
     "refuse",
@@ -98,7 +98,7 @@ test("queues a limited number of queries until the container's rules are known",
   assert.deepEqual([(await answers[0])?.rcode, (await answers[31])?.rcode], [0, 3]);
 });
 
-test("rate-limits reports of denied names without starving allowed ones", async () => {
+test("rate-limits lookup reports separately for denied and allowed names", async () => {
   const { ask, lookups, time } = filterWith("refuse");
   for (let at = 0; at < 300; at++) await ask(`${at}.test`);
   assert.equal((await ask("exact.test"))?.rcode, 0);

@@ -40,7 +40,7 @@ test("publish replaces the endpoint's previous names and addresses", () => {
   assert.equal(table.nameOf(net1, parseAddress("10.0.0.9")), "kept");
 });
 
-test("nameOf returns the first valid name of the first named endpoint", () => {
+test("reverse lookup returns the first valid name published for an address", () => {
   const table = new NameTable();
   const shared = addresses("10.0.0.1");
   table.publish(net1, web1, { names: [], addresses: shared });

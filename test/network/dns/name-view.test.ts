@@ -62,7 +62,7 @@ test("falls back to a later network if the first has no address of the requested
   assert.deepEqual(lookup(view, "front-only", 6), []);
 });
 
-test("the first network with an address wins", () => {
+test("resolves a name from the first network that has an address for it", () => {
   const view = createView(sampleTable(), { networks: [back, front] });
   assert.deepEqual(lookup(view, "web", 4), ["10.2.0.1"]);
 });
@@ -88,7 +88,7 @@ test("PTR records come from the first network that has the address", () => {
   assert.deepEqual(view.pointers(parseAddress("10.4.0.1")), []);
 });
 
-test("a link alias shadows a network name only for its own sandbox", () => {
+test("a link alias overrides a published name only in the sandbox that has the link", () => {
   const table = sampleTable();
   const networks = [front, back];
   const links = [
@@ -130,7 +130,7 @@ test("a link alias shadows a network name only for its own sandbox", () => {
   assert.deepEqual(lookup(view, "db", 4), ["10.1.0.9"], "follows the link target to a new endpoint");
 });
 
-test("a static address alias shadows the name even for the other address family", () => {
+test("an alias with only IPv4 addresses also hides the published name's IPv6 addresses", () => {
   const links = addresses("192.0.2.1", "192.0.2.2").map((address) => ({ alias: "Web", address }));
   const view = createView(sampleTable(), {
     networks: [back],

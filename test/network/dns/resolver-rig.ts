@@ -11,7 +11,6 @@ import { addresses, idOf } from "./samples.ts";
 import { SandboxClient } from "./sandbox-client.ts";
 import { measuredWorker } from "./worker-memory.ts";
 
-/** The network that all the sandboxes share. */
 const net = { id: idOf(1), name: "net" };
 
 /** A host with three sandboxes and their resolvers. */
@@ -25,7 +24,7 @@ export interface ResolverRig {
   readonly ids: Readonly<Record<"calm" | "red" | "blue", Id>>;
 }
 
-/** The address that the {@link withResolvers} upstream returns for any name under `good.test`. */
+/** The address that the test's upstream DNS server returns for any name under `good.test`. */
 export const goodAddress = "192.0.2.77";
 
 /**

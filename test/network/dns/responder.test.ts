@@ -31,7 +31,7 @@ async function ask(message: Buffer, transport: Transport = "udp") {
   return decodeResponse(await responder().respond(message, transport));
 }
 
-test("a response echoes the ID, question, RD and CD, and sets QR, RA and AA", async () => {
+test("echoes the query's ID and question and sets the correct header flags", async () => {
   const response = await ask(queryFor("wEb.NeT", "A", { flags: 0x0110 }));
   assert.equal(response.id, 4711);
   assert.equal(response.rcode, "NOERROR");
@@ -103,7 +103,7 @@ test("truncates responses to the client's size limit", async () => {
   }
 });
 
-test("the response's OPT record has weft's payload size, the client's DO bit and no options", async () => {
+test("replies to an EDNS query with weft's UDP payload size and the client's DNSSEC OK bit", async () => {
   const response = await ask(queryFor("web", "A", opt(4096, { flags: 0x8000 })));
   const [echoed] = response.additionals ?? [];
   assert.equal(echoed?.type, "OPT");
@@ -182,7 +182,7 @@ test("returns SERVFAIL and counts a failure when forwarding throws", async () =>
   }
 });
 
-test("drops responses and messages too short to contain an ID", () => {
+test("drops a message that is itself a response or is too short to contain an ID", () => {
   const { respond, counters } = responder();
   const response = queryFor("web");
   response.writeUInt16BE(0x8180, 2);
@@ -208,7 +208,7 @@ test("responses preserve the case of the query name", () => {
   );
 });
 
-test("20,000 corrupted messages each get a well-formed response or none", () => {
+test("never sends a malformed response to any of 20,000 fuzzed messages", () => {
   const { respond, counters } = responder();
   const random = seeded(20_251);
   for (let i = 0; i < 20_000; i++) {

@@ -21,7 +21,7 @@ class Rig {
   readonly resolver: RestartingResolver;
   /** Each sandbox's current UDP port. */
   readonly ports = new Map<string, number>();
-  /** If set, starting a service throws this error. */
+  /** If set, starting a DNS worker fails with this error. */
   startError: Error | undefined;
 
   constructor(worker = fragile) {
@@ -47,7 +47,6 @@ class Rig {
     };
   }
 
-  /** Crashes the current service. */
   async crash(): Promise<void> {
     const service = this.services.at(-1);
     assert.ok(service);
@@ -137,7 +136,7 @@ test("replays updates and calls made while the worker was down", () =>
     assert.equal((await rig.ask(other, "web")).rcode, "NXDOMAIN");
   }));
 
-test("backs off between restarts and resets after a minute of uptime", () =>
+test("backs off between restarts and resets the delay after a minute of uptime", () =>
   withResolver(async (rig) => {
     const { timers, services } = rig;
     const waits: number[] = [];

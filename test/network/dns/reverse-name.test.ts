@@ -32,7 +32,7 @@ test("returns no address for a malformed reverse name", () => {
   for (const name of names) assert.equal(addressOfReverseName(name), undefined, name);
 });
 
-test("private reverse zones match exactly the private prefixes", () => {
+test("treats a reverse DNS name as private only if its address is in a private range", () => {
   const table: readonly (readonly [address: string, isPrivate: boolean])[] = [
     ["10.255.0.1", true],
     ["11.0.0.1", false],

@@ -33,7 +33,6 @@ export function opt(udpPayloadSize: number, more: { flags?: number; ednsVersion?
 /** A decoded response. Adds `rcode`, which is missing from the dns-packet typings. */
 export type DecodedResponse = DecodedPacket & { readonly rcode: string };
 
-/** Decodes a response with dns-packet. */
 export function decodeResponse(reply: Uint8Array | undefined): DecodedResponse {
   if (reply === undefined) throw new Error("there was no reply");
   return decode(Buffer.from(reply)) as DecodedResponse; // decode() sets rcode

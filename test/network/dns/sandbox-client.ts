@@ -32,7 +32,6 @@ export class SandboxClient {
   readonly #fd: number;
   readonly #socket: Socket;
   #lastId = 0;
-  /** Number of answered queries. */
   answered = 0;
 
   constructor(netns: TestNetns) {

@@ -180,7 +180,7 @@ test("evicts a connection with a pending query only if none is idle", async () =
   });
 });
 
-test("at the global connection limit, evicts only from the same sandbox", async () => {
+test("never evicts another sandbox's connection at the global connection limit", async () => {
   let left = 1;
   const slots = {
     take: () => left > 0 && left-- > 0,
@@ -290,7 +290,7 @@ test("pipelined queries do not starve other clients", async () => {
   order.length = 0;
   const many = (message: string) =>
     Buffer.concat(Array.from({ length: 2000 }, () => framed(Buffer.from(message))));
-  // Zero-length messages are valid, and 32,768 of them fit in a single Node read.
+  // Empty messages make the densest flood: 32,768 of them fit in a single socket read.
   for (const [i, client] of clients.entries()) client.socket.write(Buffer.concat([many(""), many(`${i}`)]));
   bystander.socket.write(framed(Buffer.from("calm")));
   await bystander.take(1);

@@ -63,13 +63,13 @@ test("a flood delays other clients by at most one event-loop iteration", async (
       bystander.send("calm");
       await Promise.all([flooder.take(230), bystander.take(1)]);
       const before = order.indexOf("calm");
-      // Each iteration, weft reads 128 datagrams from the socket and Node reads another 32.
+      // In one event-loop iteration, weft reads up to 128 datagrams and Node.js reads 32 more.
       assert.ok(before <= 160, `${before} flood queries were answered first`);
     });
   });
 });
 
-test("answers fewer expensive queries per event-loop iteration without losing any", async () => {
+test("spreads expensive queries over several event-loop iterations without dropping any", async () => {
   const order: string[] = [];
   const long: Respond = (message) => {
     order.push(message.toString());

@@ -26,7 +26,7 @@ test("refills the budget every event-loop iteration and resumes waiters in order
   assert.deepEqual(log, ["a1", "a1", "a1", "b2", "b2", "b2", "a3", "b3"]);
 });
 
-test("a long wait schedules only one callback per event-loop iteration", async (t) => {
+test("waiting repeatedly does not accumulate setImmediate callbacks", async (t) => {
   const budget = new WorkBudget(1);
   const scheduled = t.mock.method(globalThis, "setImmediate");
   await new Promise<void>((resolve) => {

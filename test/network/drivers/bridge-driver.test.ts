@@ -109,14 +109,14 @@ const plain = [
   "pools4 10.0.0.0/24",
   "masq4 10.0.0.0/24",
 ];
-/** The expected plan for a bridge that has an underlay port. */
+/** The expected plan for a bridge that is connected to the physical network. */
 const uplinked = [
   ...plain.filter((one) => one !== "bridges4 10.0.0.1"),
   "table bridge",
   "uplinked br",
   "segment br,br",
 ];
-/** Objects that enable host forwarding and restrict it to weft's networks. */
+/** The plan entries that enable IP forwarding on the host and restrict it to weft's networks. */
 const egress = [
   "net/ipv4/ip_forward = 1",
   "guarded uplink0",
@@ -407,7 +407,7 @@ test("a network has an underlay if its bridge has a port that weft did not creat
   assert.equal(driver.underlay.of(await create({ internal: true }, theirs)), undefined);
 });
 
-test("refreshState reports only port and parent changes", async () => {
+test("refreshState returns new state only if the bridge's ports or parent interface changed", async () => {
   const options = { [bridgeOption.name]: "br", [bridgeOption.parent]: "eth2" };
   const parents = parentFacts({ links: [hostLink("eth2")] });
   const network = await create({ options }, { parents });
@@ -453,7 +453,7 @@ test("refreshState accepts older records that have no underlay ports", async () 
   assert.equal(new BridgeDriver(facts).refreshState({ ...(await create({})), answer: previous }), undefined);
 });
 
-/** Planning must not read host facts. */
+/** Replaces every host query, to prove that planning never inspects the host. */
 const fail = (): never => {
   throw new Error("a plan read facts");
 };
@@ -646,7 +646,7 @@ const links = [
   hostLink("tun0", { kind: "tun", mac: undefined }),
 ];
 
-/** Invalid parent interfaces, detected from host facts alone. */
+/** Test cases for parent interfaces that createNetwork must reject. */
 const parentRejections: readonly (readonly [
   string,
   Overrides,
@@ -763,7 +763,7 @@ test("checks for each address family whether the host was already forwarding", a
   assert.deepEqual(families, [4, 6]);
 });
 
-test("detects subnet overlap with other drivers' networks regardless of their driver state", async () => {
+test("rejects a subnet that overlaps another driver's network", async () => {
   const foreign = {
     ...request({ id: idOf("foreign"), name: "foreign", pools: [v4] }),
     answer: { tunnel: 7 },

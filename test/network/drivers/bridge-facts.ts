@@ -1,7 +1,7 @@
 import type { BridgeFacts } from "../../../src/network/drivers/index.ts";
 import { parentFacts } from "./parent/parent-facts.ts";
 
-/** Host facts for a clean host with forwarding disabled. */
+/** Describes a host with no existing bridges and with IP forwarding disabled. */
 export const plainHost: BridgeFacts = {
   linkKind: () => undefined,
   forwardedBefore: () => false,

@@ -20,7 +20,6 @@ export type PluginMethod =
   | "programExternalConnectivity"
   | "revokeExternalConnectivity";
 
-/** How a plugin can fail. */
 export type FailureMode =
   /** Throws before doing anything, as if the request never arrived. */
   | "throws"
@@ -52,7 +51,6 @@ export class FakePluginDriver extends ImperativeDriver {
   readonly state = new Set<string>();
   /** A one-shot failure to inject. */
   failure: { readonly verb: PluginMethod; readonly how: FailureMode } | undefined;
-  /** Called when the plugin hangs. */
   onHang: () => void = () => {};
   readonly #hand: HostAdmin;
 
@@ -141,7 +139,7 @@ export class FakePluginDriver extends ImperativeDriver {
     if (how === "throws") throw new TypeError("the plugin is not there");
     const answer = work(how);
     if (how === "rejects") return Promise.reject(new Error("the plugin fell over"));
-    // A real plugin's response is untyped too.
+    // The cast is deliberate: a real plugin can return a value of any type.
     if (how === "answers junk") return Promise.resolve("%%%" as T);
     return how === "hangs" ? this.#untilAborted(signal) : Promise.resolve(answer);
   }

@@ -57,7 +57,7 @@ test("suggests commands for each link type, and none for a link that is not on a
     assert.deepEqual(commandsIn(adviceFor(link, "172.18.0.0/16")), expected, link);
 });
 
-test("tailors the advice to the requested subnet and warns about what is not migrated", () => {
+test("suggests commands for the requested subnet and warns about manual steps", () => {
   const advice = adviceFor("eth0", "10.0.9.0/24");
   assert.deepEqual(commandsIn(advice), [
     "weft network create -d macvlan -o parent=eth0 --subnet 10.0.9.0/24 net",

@@ -32,12 +32,12 @@ function withPlugin(
   }
 }
 
-/** Only one variant also runs on Linux, since the two look the same to the kernel. */
+/** Picks the backends to test on. All variants make the same kernel calls, so only one uses Linux. */
 function kindsFor(variant: string): Readonly<Record<string, typeof withFakeHost>> {
   return variant === "via connect" ? { dryRun: withFakeHost, Linux: withLinux } : { dryRun: withFakeHost };
 }
 
-/** Dumps the kernel state, records, held objects and plugin state. */
+/** Dumps all kernel, controller and plugin state once pending work has finished. */
 async function snapshot(world: World, plugin: FakePluginDriver): Promise<readonly string[]> {
   await world.settle();
   return [...(await dumpState(world)), ...[...plugin.state].map((one) => `plugin ${one}`).sort()];

@@ -11,7 +11,6 @@ import {
   sizeOf,
 } from "../../../src/core/index.ts";
 
-/** Generates IP addresses of the given family. */
 export function anyAddress(family: Family): fc.Arbitrary<IpAddress> {
   const max = (1n << BigInt(bitsOf(family))) - 1n;
   return fc.bigInt({ min: 0n, max }).map((value) => addressFromBigInt(family, value));

@@ -6,13 +6,12 @@ import {
   type PoolLease,
 } from "../../../src/network/ipam/index.ts";
 
-/** Fault injection options for {@link faultyDriver}. */
 export interface Faults {
-  /** Fails the nth call (1-based). Releases are counted, but only requests fail. */
+  /** The 1-based index of the driver call to fail. Has no effect if that call is a release. */
   readonly failAt?: number;
   /** Fails the nth release (1-based). */
   readonly failReleaseAt?: number;
-  /** Ignores `exclude`, as a plugin would, since the plugin protocol has no such field. */
+  /** Ignores a request's excluded prefixes, as a plugin would: the protocol has no such field. */
   readonly ignoreExclude?: boolean;
   /** Driver data to return with each pool. */
   readonly data?: Readonly<Record<string, string>>;

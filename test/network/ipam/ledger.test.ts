@@ -37,7 +37,7 @@ describe("lease keys", () => {
     );
   });
 
-  it("produces unique, printable ASCII keys of at most 500 bytes for any plugin name and pool ID", () => {
+  it("produces a unique, valid store key for any plugin name and pool ID", () => {
     const name = fc.oneof(fc.string({ unit: "binary" }), fc.string({ minLength: 300, maxLength: 700 }));
     fc.assert(
       fc.property(name, name, name, (driver, one, other) => {
@@ -152,7 +152,7 @@ describe("restoreLeases", () => {
     );
   });
 
-  it("restores pools in an order that requestPool() would reject", () => {
+  it("restores a sub-pool that is listed before its parent pool", () => {
     const sub = "LocalDefault/10.0.0.0/16/10.0.1.0/24";
     const allocator = new BuiltinAllocator({ hostId: "host-1" });
     restoreLeases(allocator, new MemoryStore(), [sub, "LocalDefault/10.0.0.0/16"]);

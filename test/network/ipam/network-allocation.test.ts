@@ -40,7 +40,7 @@ const dualStack = [
 ];
 
 describe("allocateNetwork", () => {
-  it("allocates pools, gateways and auxiliary addresses, and returns their leases for the ledger", async () => {
+  it("allocates pools, gateways and auxiliary addresses and returns the leases", async () => {
     const allocator = builtin();
     const pools = await allocateNetwork(asIpamDriver(allocator), request(dualStack, { enableIpv6: true }));
     assert.deepEqual(
@@ -226,7 +226,7 @@ describe("automatic pool selection", () => {
     assert.equal(calls[1], "requestAddress ");
   });
 
-  it("retries until a pool avoids the host networks if the driver ignores `exclude`", async () => {
+  it("requests another pool when the driver returns one that overlaps a host network", async () => {
     const allocator = builtin();
     const { driver, calls } = faultyDriver(allocator, { ignoreExclude: true });
     const [pool] = await allocateNetwork(driver, request([], { reserved }));
@@ -250,7 +250,7 @@ describe("automatic pool selection", () => {
     assertEmpty(allocator);
   });
 
-  it("releases the other pools when releasing an overlapping pool fails", async () => {
+  it("keeps releasing candidate pools after one release fails", async () => {
     const allocator = builtin();
     const { driver } = faultyDriver(allocator, { ignoreExclude: true, failReleaseAt: 1 });
     await assert.rejects(allocateNetwork(driver, request([], { reserved })), /fault at releasePool/);

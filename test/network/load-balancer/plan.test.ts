@@ -19,7 +19,7 @@ test("maps each IPv6 address to a distinct loopback address for the proxy", () =
   assert.notEqual(one, other);
 });
 
-test("DNATs a VIP on the host only for local traffic, with client affinity per host", () => {
+test("translates a VIP only for the host's own traffic and treats each host as one client", () => {
   const targets = ["10.0.0.3", "10.0.0.4"].map((text) => ({ address: parseAddress(text), weight: 1 }));
   const planFor = (client: string) => planVip(hostNetns, parseAddress("10.0.0.2"), "client", targets, client);
   const [table] = planFor("one");

@@ -18,7 +18,7 @@ function shares(slots: readonly IpAddress[], targets: readonly BalancerTarget[])
   );
 }
 
-test("uses the minimum number of slots for small services and interleaves weighted backends", () => {
+test("interleaves a few weighted backends using as few slots as possible", () => {
   for (const [given, expected] of [
     [[], ""],
     [[7], "1"],
@@ -49,14 +49,14 @@ test("assigns slots in proportion to weight, regardless of backend order", () =>
   );
 });
 
-test("picks the smallest slot table that fits the tasks, since every sandbox holds a copy", () => {
+test("uses the smallest load-balancing table that fits all backends", () => {
   const filled = (length: number) => roundRobinSlots(targetsWith(Array.from({ length }, () => 1))).length;
   assert.deepEqual([6, 7, 31, 60, 61, 300, 421, 10_081].map(filled), [6, 56, 31, 60, 366, 300, 2105, 10_080]);
 });
 
 const keys = Array.from({ length: 420 }, (_, i) => String(i));
 
-test("keeps client affinity when a different backend is removed", () =>
+test("removing a backend does not remap the clients of other backends", () =>
   fc.assert(
     fc.property(weights, (given) => {
       const targets = targetsWith([1, ...given]);

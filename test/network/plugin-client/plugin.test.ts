@@ -147,7 +147,7 @@ test("discovers a plugin that starts late or changes its address", async () => {
   await late.call("NetworkDriver.Join", {});
 });
 
-test("reports a failed cleanup without retrying, and a missing plugin only on the final attempt", async () => {
+test("reports a leak if the plugin rejects a cleanup or is still missing on the final attempt", async () => {
   await assert.rejects(plugin().undo("NetworkDriver.Leave", {}), { code: "DRIVER_NOT_FOUND" });
   assert.equal(leftBehind.length, 0);
   await plugin({ isFinal: true }).undo("NetworkDriver.Leave", {});
@@ -162,7 +162,7 @@ test("reports a failed cleanup without retrying, and a missing plugin only on th
   );
 });
 
-test("times out on an unresponsive host before the kernel does", () =>
+test("gives up connecting to an unreachable plugin before the kernel's own timeout", () =>
   withNetns(1, ([host]) => {
     host.exec("ip", "link", "add", "silent", "type", "veth", "peer", "name", "peer");
     host.exec("ip", "address", "add", "10.0.0.1/24", "dev", "silent");

@@ -73,7 +73,7 @@ const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
   ],
 ];
 
-test("a policy test must hold for every matching peer and port, even in audit mode", () => {
+test("checks a policy's tests against every matching peer and port, even in audit mode", () => {
   for (const mode of ["enforce", "audit"] as const)
     for (const [one, failure] of cases)
       assert.deepEqual(
@@ -111,7 +111,7 @@ test("policy tests account for overlap between DNS names, CIDRs and containers",
   );
 });
 
-test("a policy test evaluates only the rules for its port and fails if there are too many", () => {
+test("fails a policy test as too broad only if too many rules match its port", () => {
   const failures = (portAt: (at: number) => number) => {
     const ingress = Array.from({ length: 2000 }, (_, at) => ({
       from: [{ cidr: `10.${at >> 7}.${2 * (at & 127)}.0/24` }],

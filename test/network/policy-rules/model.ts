@@ -18,7 +18,6 @@ export interface ModelPort {
   readonly port: number;
 }
 
-/** Whether the policies allow a connection. */
 export function modelAllows(
   all: readonly Policy[],
   client: ModelEnd,

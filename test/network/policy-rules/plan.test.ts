@@ -113,7 +113,7 @@ function keysOf(fixture: PolicyInput, set: string): readonly string[] {
     .sort();
 }
 
-/** Simulates the kernel: looks up a connection in the set elements, in the rule order of tables.ts. */
+/** Simulates the nftables rules in tables.ts. Returns a function that checks if a connection passes. */
 function kernelOf(elements: readonly NftElementObject[]) {
   const value = (part: unknown) =>
     typeof part === "string" ? addressToBigInt(parseAddress(part)) : Number(part);
@@ -153,7 +153,7 @@ function kernelOf(elements: readonly NftElementObject[]) {
     passes("egress", client, server, port) && passes("ingress", server, client, port);
 }
 
-test("nftables elements, policy decisions and allowed ports all match the reference model", () => {
+test("allows the same connections as the reference model for random policies", () => {
   const asEnd = ({ address, name, labels }: ModelEnd) => ({
     address: parseAddress(address),
     container: labels && { labels: digestsOf({ container: name, labels }) },
@@ -206,7 +206,7 @@ const tcp80 = { protocol: "tcp", port: 80 } as const;
 const [web, api, first, second] = containers.map((one) => endpointOf(one));
 assert.ok(web && api && first && second);
 
-test("isolates a container with unknown labels in both directions and never matches it as a peer", () => {
+test("blocks all traffic to and from a container whose labels are not known yet", () => {
   const all: Policy[] = [{ ...db, ingress: [{ from: [{}] }] }];
   const kernel = kernelOf(
     elementsOf(fixtureOf(all, { endpoints: [web, { ...api, labels: undefined }, first] })),
@@ -232,7 +232,7 @@ test("image labels can isolate a container but never grant access", () => {
   );
 });
 
-test("blocks broadcasts to ingress-isolated containers and adds anti-spoofing only for local ports", () => {
+test("exempts only unisolated containers from broadcast filtering, and checks local ones for spoofing", () => {
   const fixture = fixtureOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
   assert.deepEqual(keysOf(fixture, "open"), ["veth-c0"]);
   assert.deepEqual(keysOf(fixture, "own4"), [
@@ -242,7 +242,7 @@ test("blocks broadcasts to ingress-isolated containers and adds anti-spoofing on
   assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5"]);
 });
 
-test("additional addresses exclude other containers' IPs, and a floating IP inherits its owner's rules", () => {
+test("a container's extra addresses follow its policy and cannot include another container's IP", () => {
   const extra = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
   const fixture = fixtureOf([db], { endpoints: [api, { ...first, extra }] });
   assert.deepEqual(keysOf(fixture, "further4"), [
@@ -258,7 +258,7 @@ test("additional addresses exclude other containers' IPs, and a floating IP inhe
   );
 });
 
-test("isolates a container's address on Docker's gateway bridge without matching it to peer selectors", () => {
+test("enforces policies on traffic that uses Docker's gateway bridge", () => {
   const gateway = {
     link: "veth-gw",
     mac: parseMac("02:00:00:00:01:00"),
@@ -300,7 +300,7 @@ test("isolates a container's address on Docker's gateway bridge without matching
   );
 });
 
-test("only a single unused address in the subnet can float, and the first container to claim it wins", () => {
+test("plans a floating IP only once, and only for a single address inside the subnet", () => {
   const extra = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
   const fixture = fixtureOf([db], { endpoints: [first, second].map((one) => ({ ...one, extra })) });
   assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
@@ -316,7 +316,7 @@ test("assigns distinct numbers to groups with colliding hashes", () => {
   );
 });
 
-test("a proxied port allows the same clients as its backends, or none while their rules differ", () => {
+test("a proxied port admits the clients its backends allow, or none if the backends disagree", () => {
   const proxiedTo = (...servers: PolicyEndpoint[]) => {
     const port = {
       family: 4,
@@ -357,7 +357,7 @@ test("a proxied port allows the same clients as its backends, or none while thei
   );
 });
 
-test("keeps existing elements when a rule or container is added, and numbers groups uniquely across networks", () => {
+test("keeps nftables elements stable as rules are added, and distinct between networks", () => {
   const texts = (fixture: PolicyInput) =>
     elementsOf(fixture).map((one) => `${identityOf(one)} ${one.element.data}`);
   const before = texts(fixtureOf([db], { endpoints: [api, first] }));
@@ -375,7 +375,7 @@ test("keeps existing elements when a rule or container is added, and numbers gro
   );
 });
 
-test("stores resolved addresses in a group specific to the DNS rule", () => {
+test("gives each DNS rule its own group for resolved addresses", () => {
   const grants = (dns: string, ports?: number[]) =>
     planPolicies(fixtureOf([{ ...db, egress: [{ to: [{ dns }], ...(ports && { ports }) }] }])).nameGrants(
       first,

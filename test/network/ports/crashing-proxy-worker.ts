@@ -1,4 +1,4 @@
-/** A proxy worker that handles "serve" and crashes on any other request, leaving its descriptors open. */
+/** A proxy worker that crashes on any request other than "serve", without closing its sockets. */
 import { readSync } from "node:fs";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import * as sys from "../../../src/linux/kernel/syscalls.ts";

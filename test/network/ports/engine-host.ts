@@ -4,13 +4,13 @@ import { type ProxyLimits, proxyLimits } from "../../../src/network/ports/proxy-
 import { ProxyEngine } from "../../../src/network/ports/proxy-engine.ts";
 import { type ProxiedHost, withProxiedHost } from "./proxied-host.ts";
 
-/** How long to wait for the kernel before failing the test. */
+/** How long until() waits for a condition before it fails the test. */
 const timeoutMs = 60_000;
 
 /** A proxy engine that runs on the test's thread with a fake clock. */
 export interface EngineHost extends ProxiedHost {
   readonly engine: ProxyEngine;
-  /** Advances the clock by `ms` and runs one step. Returns the number of events. */
+  /** Advances the clock by `ms`, polls the engine's sockets once, and returns the event count. */
   pass(ms: number): number;
   /** Runs the engine until the condition is true. */
   until(what: string, condition: () => boolean): Promise<void>;

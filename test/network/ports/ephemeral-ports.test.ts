@@ -42,7 +42,7 @@ test("ephemeralSettings reads the host's sysctls", () => {
   );
 });
 
-test("portsAfter yields each unreserved port once, ending with the previous port", () => {
+test("portsAfter yields each unreserved port once, wrapping around to the given port", () => {
   const part = fc.tuple(fc.integer({ min: 990, max: 1060 }), fc.nat({ max: 9 }));
   const reserved = fc.array(
     part.map(([first, more]) => ({ first, last: first + more })),

@@ -204,7 +204,7 @@ test("treats ports set aside for other owners as taken", () => {
   ports.close();
 });
 
-test("reserves both IP families with one socket and replaces it when one family is released", () => {
+test("keeps the IPv6 port reserved when the IPv4 half of a dual-stack socket is released", () => {
   const { ports, sockets } = setup();
   const [v4, v6] = ports.allocate("owner", [request("80:80")]);
   assert.ok(v4 !== undefined && v6 !== undefined);
@@ -269,7 +269,7 @@ test("batch calls onReserve once, before it enters the namespace", () => {
   assert.equal(ports.size, 3);
 });
 
-test("release throws if it cannot rebind the port for the remaining IP family", () => {
+test("releasing the IPv4 half of a dual-stack port throws if the IPv6 half cannot be rebound", () => {
   const { ports, sockets } = setup();
   const [v4, v6] = ports.allocate("owner", [request("80:80")]);
   assert.ok(v4 !== undefined && v6 !== undefined);

@@ -190,7 +190,7 @@ test("a reserved TCP port queues connections before its proxy starts", async () 
   });
 });
 
-test("SCTP ports need no socket if the kernel does not support SCTP", async () => {
+test("reserves SCTP ports whether or not the kernel supports SCTP", async () => {
   await withHost((ports) => {
     const request = { spec: specOf("80:80/sctp"), hostAddresses: addresses("0.0.0.0", "::1") };
     const bindings = ports.allocate("owner", [request]);
@@ -247,7 +247,7 @@ test("throws if the network namespace does not exist", async () => {
   );
 });
 
-test("batch enters the namespace once for multiple owners and restores the original namespace", () =>
+test("stays in the host namespace during a batch and switches back afterward", () =>
   withHost((ports, host) => {
     const own = readlinkSync("/proc/thread-self/ns/net");
     const binding = (hostPort: number): PortBinding => ({

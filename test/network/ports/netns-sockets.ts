@@ -6,7 +6,6 @@ import { socketAddress } from "../../../src/linux/kernel/index.ts";
 import * as sys from "../../../src/linux/kernel/syscalls.ts";
 import type { TestNetns } from "../../support/netns-fixture.ts";
 
-/** The network namespace in which a socket is opened. */
 type Netns = Pick<TestNetns, "run">;
 
 // Node opens sockets on a later event-loop iteration, when the thread is back in its original namespace.
@@ -55,7 +54,7 @@ export async function serveTcp(
   return server;
 }
 
-/** Connects from a namespace, with half-open allowed. Throws KernelError if refused immediately. */
+/** Opens a TCP connection from a namespace. Throws KernelError if it is refused immediately. */
 export function connectTcp(host: Netns, address: string, port: number): TcpSocket {
   const fd = openIn(host, address, sys.SOCK_STREAM, (opened, at) =>
     sys.connect(opened, socketAddress(at, port), `${address}:${port}`),
@@ -73,7 +72,6 @@ export async function bindUdp(host: Netns, address: string, port = 0): Promise<U
   return socket;
 }
 
-/** Closes a server or UDP socket and waits for its "close" event. */
 export async function closed(one: Server | UdpSocket): Promise<void> {
   const gone = once(one, "close");
   one.close();

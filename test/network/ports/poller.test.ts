@@ -54,7 +54,7 @@ test("does not deliver stale events to a reused descriptor number", () => {
   for (const fd of [...fds, poller.fd]) sys.close(fd);
 });
 
-test("a second ledger can close the tracked descriptors through shared memory", () => {
+test("a DescriptorLedger closes descriptors that another instance recorded in shared memory", () => {
   const memory = newLedgerMemory();
   const ledger = new DescriptorLedger(memory);
   const isOpen = (fd: number) => existsSync(`/proc/self/fd/${fd}`);

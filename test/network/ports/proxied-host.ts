@@ -8,7 +8,6 @@ import {
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { addresses, specOf } from "./samples.ts";
 
-/** The sandbox's only address. */
 export const sandboxAddress = "10.9.0.2";
 
 /** A host with several addresses, its port allocator, and a sandbox connected over a veth pair. */

@@ -28,7 +28,7 @@ function open(fixture: EngineHost, port: number): Client {
   return { socket, seen };
 }
 
-/** Shrinks the socket buffers toward the target so that they fill up predictably. */
+/** Shrinks the socket buffers between the proxy and the server so that they fill up predictably. */
 function shrinkBuffers({ host, sandbox }: EngineHost): void {
   host.exec("sysctl", "-qw", "net.ipv4.tcp_wmem=4096 16384 16384");
   sandbox.exec("sysctl", "-qw", "net.ipv4.tcp_rmem=4096 8192 8192");
@@ -141,7 +141,7 @@ test("does not busy-loop on a stalled reader after both sides have sent FIN", as
     assert.ok(target !== undefined);
     target.end("that is all from here");
     await fixture.until("the client reads EOF", () => seen.end === "end");
-    // More than the target can buffer, but within the 64 KiB initial receive window of Linux 6.1.
+    // Send more than the server can buffer, but less than Linux 6.1's initial 64 KiB receive window.
     socket.end(Buffer.alloc(length));
     // The target has already closed, so the client's FIN moves the connection to TIME_WAIT.
     await fixture.until("the client's FIN arrives", () =>

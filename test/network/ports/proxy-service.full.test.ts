@@ -203,7 +203,7 @@ test("supports TCP half-close from either side", async () => {
   });
 });
 
-test("propagates a refused connection and resets from either side", async () => {
+test("resets one side of a connection when the other side refuses or resets it", async () => {
   await withService(async (fixture) => {
     await fixture.service.serve(fixture.publish("8080:80"));
     const refused = connectTcp(fixture.host, "::1", 8080);
@@ -316,7 +316,7 @@ test("forwards datagrams of all sizes, including empty ones", async () => {
   });
 });
 
-test("closes a UDP session on port unreachable and opens a new one for the next datagram", async () => {
+test("recreates a UDP session after an ICMP port unreachable error", async () => {
   await withService(async (fixture) => {
     await fixture.service.serve(fixture.publish("5353:53/udp"));
     const client = await bindUdp(fixture.host, "::1");
@@ -332,7 +332,7 @@ test("closes a UDP session on port unreachable and opens a new one for the next 
   });
 });
 
-test("stop closes only the given port's connections, and the port can be published again", async () => {
+test("stopping a proxy closes only its own connections and allows republishing the port", async () => {
   await withService(async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
@@ -452,7 +452,7 @@ test("close resets all connections and rejects later calls", async () => {
   });
 });
 
-test("a worker crash emits a failure, leaks no descriptors, and keeps the ports reserved", async () => {
+test("reports a worker crash without leaking descriptors or losing port reservations", async () => {
   await withProxiedHost(async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
@@ -502,7 +502,7 @@ test("start rejects if the worker cannot start or cannot enter the namespace", a
   assert.equal(openFdCount(), before);
 });
 
-test("an idle service does not keep the process alive and does not delay process.exit", async () => {
+test("an idle proxy service does not prevent or delay process exit", async () => {
   await withProxiedHost(async (fixture) => {
     const url = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
     const netns = JSON.stringify(fixture.host.path);

@@ -112,7 +112,7 @@ test("handles concurrent requests in order and settles each independently", asyn
   await proxies.close();
 });
 
-test("retries requests interrupted by a crash on the new service", async () => {
+test("retries in-flight requests after restarting a crashed proxy service", async () => {
   const services: CrashingProxies[] = [];
   const proxies = new RestartingProxies(async () => {
     const service = new CrashingProxies(services.length === 0);
@@ -128,7 +128,7 @@ test("retries requests interrupted by a crash on the new service", async () => {
   await proxies.close();
 });
 
-/** If `noListeners` is set, serve calls hang until crash() rejects them. */
+/** Fake proxies whose serve() calls can be made to hang until crash() rejects them. */
 class CrashingProxies extends MemoryPortProxies {
   readonly bothPending: Promise<void>;
   readonly #isSilent: boolean;

@@ -31,7 +31,6 @@ const anyHostAddress = fc
   .map(addressFromBytes)
   .filter((address) => !address.startsWith("::ffff:") && !(address.includes(":") && isLinkLocal(address)));
 
-/** Generates arbitrary port specs. */
 export const anySpec: fc.Arbitrary<PortSpec> = fc
   .record(
     {

@@ -6,7 +6,7 @@ import { recordLookup } from "../../../src/network/cnm/policies/lookups.ts";
 import { FlowSampler, type SamplerDeps } from "../../../src/policy/flows/flow-sampler.ts";
 import { RecordFixture } from "../../network/cnm/policies/record-fixture.ts";
 
-/** Sets up a sampler where `web` is isolated and `db` is open. `sample` returns new reports as text. */
+/** Creates a flow sampler for two containers, `web` and `db`. A policy isolates only `web`. */
 function setUp(max?: number) {
   const fixture = new RecordFixture();
   const { context } = fixture;
@@ -30,7 +30,7 @@ function setUp(max?: number) {
   return { scene: fixture, web, sample };
 }
 
-test("omits connections blocked by policy and IGMP or MLD traffic", async () => {
+test("omits IGMP, MLD and policy-blocked traffic from the connection report", async () => {
   const { scene: fixture, sample } = setUp();
   const flows = (
     [

@@ -27,7 +27,7 @@ function reader({ scene: fixture }: Fixture, query: Partial<FlowQuery> = {}, on 
   return { end: () => end.abort(), taken: () => fixture.pass(3).then(() => lines.splice(0).sort()) };
 }
 
-test("a manager reports each flow once with names and policy, and a worker reports only local flows", async () => {
+test("a manager reports the whole cluster's flows, and a worker only its own", async () => {
   const world = await policyFixture();
   const { scene: fixture, apply, flow, address } = world;
   await apply([
@@ -86,7 +86,7 @@ test("follow mode streams new flows and enables bridge conntrack only while acti
   assert.equal(isTracked(), false);
 });
 
-test("attributes a denial to the address's owner at the time, and reports unreachable nodes", async () => {
+test("attributes a denied flow to the container that had the IP at the time", async () => {
   const world = await policyFixture();
   const { scene: fixture, apply, address, sandboxes, during } = world;
   await apply([dbPolicy]);

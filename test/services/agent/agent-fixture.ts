@@ -91,7 +91,7 @@ class ScriptedContainer {
   healthStatus = 0;
   isOomKilled = false;
   isConnected = true;
-  /** Separate from `status` because an engine removes endpoints before it reports the exit. */
+  /** Whether the endpoints still exist. Docker and Podman remove them before reporting an exit. */
   hasEndpoints = true;
   backend: Backend | undefined;
   lines: readonly string[] = [];
@@ -145,13 +145,13 @@ class ScriptedContainer {
   }
 }
 
-/** Runs a real agent and node records in virtual time, against a fake manager and executor. */
+/** Runs a real task agent in virtual time, against a fake manager and a fake container executor. */
 export class AgentFixture {
   readonly time = new VirtualTime();
   readonly clock = new DaemonLife(this.time).clock;
   readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
   readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
-  /** Lets tests query this node as its local daemon would. */
+  /** Lets tests send RPCs, such as log requests, to the agent. */
   readonly questions = new Questions({
     ...{ records: this.records, clock: this.clock, random: systemRandom, hostname: () => "" },
     ...{ manager: () => assert.fail(), managers: () => assert.fail() },
@@ -165,7 +165,6 @@ export class AgentFixture {
   readonly secretFiles = new Map<string, readonly string[]>();
   /** The tasks passed to the executor's `start`. */
   readonly started: FilledTask[] = [];
-  /** Called for each image pull. */
   onPull: Executor["pull"] = async () => {};
   unusedImages: readonly UnusedImage[] = [];
   /** Whether the fake manager reports images as still needed. */

@@ -27,7 +27,7 @@ function endpoint(number: number, weight?: number, service = web): RemoteRecord 
   };
 }
 
-/** Validates a node's endpoints. By default it has two serving `web` tasks and one stopping. */
+/** Validates the endpoints a node announces. By default the node has 2 serving and 1 stopping task. */
 async function validate(
   endpoints: readonly RemoteRecord[],
   { counts = { serving: 2, stopping: 1 }, previous = [] as RemoteRecord[], shutdownNotice = "" } = {},
@@ -51,7 +51,7 @@ async function validate(
   return { kept, reasons, weights: kept.map(({ backend }) => backend?.weight) };
 }
 
-test("limits a node's backends to its task count and applies the recorded weight", async () => {
+test("caps a node's serving backends at its task count and overrides the weights it claims", async () => {
   const claimed = (weights: readonly number[], service = web) =>
     weights.map((weight, i) => endpoint(i + 10, weight, service));
   assert.deepEqual((await validate(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);

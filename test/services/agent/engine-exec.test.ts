@@ -17,7 +17,7 @@ const execConfig = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
 const frame = (stream: number, text: string) =>
   Buffer.from([stream, 0, 0, 0, 0, 0, 0, text.length, ...Buffer.from(text)]);
 
-/** Starts a fake engine with one exec in `state`. `serve` receives the upgraded connection. */
+/** Starts a fake Docker API that reports `state` for every exec and passes its stream to `serve`. */
 async function engineWith(t: TestContext, state: object, serve: (connection: Duplex) => void) {
   const posts = new Map<string, unknown>();
   const server = createServer(async (request, response) => {

@@ -10,7 +10,7 @@ function configOf(spec: Partial<ServiceSpecInput>) {
   return JSON.parse(JSON.stringify(containerConfig(taskRecord({}, spec))));
 }
 
-test("defaults to the image's command and stop signal and the engine's log config", () => {
+test("leaves the command, stop signal and log config unset so that the defaults apply", () => {
   const { Cmd, StopSignal, Entrypoint, Healthcheck, HostConfig } = configOf({
     Container: { Command: { Image: "box" }, NetworkMode: "host" },
   });

@@ -56,7 +56,7 @@ function executorAt(podmanSocket: string): EngineExecutor {
   }); // only these members are used
 }
 
-test("lists no tasks and fails to start one when no engine is installed", async () => {
+test("without Docker or Podman, the task list is empty and starting a task fails", async () => {
   const executor = executorAt("/not/there");
   assert.deepEqual([await executor.tasks(), await executor.find(task.id)], [[], undefined]);
   await assert.rejects(executor.start(task), { code: "ENGINE_NOT_FOUND" });
@@ -150,7 +150,7 @@ test("a running container inherits the image health check and supports exec, log
   ]);
 });
 
-test("wait returns immediately with the exit code, or null if the container never ran", async (t) => {
+test("waiting on a stopped container returns its exit code, or null if it never ran", async (t) => {
   for (const [Status, expected] of [
     ["exited", 4],
     ["created", null],

@@ -24,7 +24,7 @@ test("routes traffic to a task as soon as it listens on its published port", asy
   assert.deepEqual(await fixture.after(100_000), ["5100 weight 1", "5100 running"]);
 });
 
-test("warns about a loopback-only listener, runs the task after 30 s and keeps the warning current", async () => {
+test("marks a task running after 30 s, with a warning, if it listens only on loopback", async () => {
   const fixture = await starting();
   fixture.listeners = listening("127.0.0.1");
   assert.deepEqual(await fixture.after(40_000), [
@@ -40,7 +40,7 @@ test("warns about a loopback-only listener, runs the task after 30 s and keeps t
   ]);
 });
 
-test("routes no traffic to a mustListen task until its port is open", async () => {
+test("withholds traffic past the 30 s timeout if the task is required to listen on its port", async () => {
   const fixture = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
   fixture.listeners = listening("127.0.0.1");
   assert.deepEqual(await fixture.after(100_000), [
@@ -51,7 +51,7 @@ test("routes no traffic to a mustListen task until its port is open", async () =
   assert.deepEqual(await fixture.after(10_000), ["102000 weight 1", "102000 running"]);
 });
 
-test("waits only the default 30 s for a port that was already closed before the update", async () => {
+test("marks a task running after 30 s if its closed port is exempt from the listening requirement", async () => {
   const fixture = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
   assert.deepEqual(await fixture.after(40_000), [
     "30000 weight 1",

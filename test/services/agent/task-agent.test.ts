@@ -12,7 +12,6 @@ import { AgentFixture, ids, type TaskFields, taskRecord } from "./agent-fixture.
 const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
 const Health = { Args: ["check"], Interval: 2, Retries: 2 };
 
-/** Starts an agent with one task. */
 async function started(task = taskRecord(), prepare = (_scene: AgentFixture) => {}, service = {}) {
   const fixture = await AgentFixture.create(service);
   await fixture.putTask(task);
@@ -22,10 +21,10 @@ async function started(task = taskRecord(), prepare = (_scene: AgentFixture) => 
   return { scene: fixture, task, container };
 }
 
-/** Reports made during an RPC are coalesced, so only the last one is guaranteed to be sent. */
+/** The agent may skip intermediate status reports, so tests can rely only on the last one. */
 const lastOf = (events: readonly string[]) => events.at(-1);
 
-test("starts a task, routes traffic to it, drains it before stopping and removes it when deleted", async () => {
+test("takes a task through its lifecycle: start, serve, drain, stop and remove", async () => {
   const { scene: fixture, task } = await started();
   const events = await fixture.after(10_000);
   assert.deepEqual(
@@ -148,7 +147,7 @@ for (const step of ["start", "catchUp"] as const)
     assert.equal(lastOf(await fixture.after(60_000)), `0 rejected: ${"x".repeat(500)}`);
   });
 
-test("retries a task indefinitely while no manager is reachable, and lists it as failing until it runs", async () => {
+test("keeps trying to start a task while no manager is reachable", async () => {
   const { scene: fixture } = await started(taskRecord(), (one) => {
     one.faults.start = unreachable;
   });
@@ -174,7 +173,7 @@ test("retries on a full disk and fails the task after 20 errors", async () => {
   ]);
 });
 
-test("retries a report until a manager is reachable, and resends it after a manager restore", async () => {
+test("resends a task's status until the manager has recorded it", async () => {
   const { scene: fixture, task } = await started(taskRecord(), (one) => {
     one.faults.manager = unreachable;
   });
@@ -236,7 +235,7 @@ test("writes secrets before a task starts, removes them on exit and cleans up st
   assert.deepEqual([...fixture.secretFiles.keys()], [other.id]);
 });
 
-test("uses an added engine only for image-based tasks not already in the built-in runtime", async () => {
+test("runs only new image-based tasks on a configured external engine", async () => {
   for (const [Command, isAdded, isStarted, expected] of [
     [{ Image: "box" }, true, false, "engine"],
     [{ Image: "box" }, false, false, "runtime"],
@@ -259,7 +258,7 @@ test("uses an added engine only for image-based tasks not already in the built-i
   }
 });
 
-test("pulls with the task's credentials, and a hung pull does not block other images or shutdown", async () => {
+test("a hung image pull does not block other pulls or task shutdown", async () => {
   const fixture = await AgentFixture.create();
   const withImage = (Image: string, fields: TaskFields = {}) =>
     taskRecord(fields, { Container: { Command: { Image }, Networks: [{ Network: "front" }] } });

@@ -64,7 +64,7 @@ test("reports an image volume as unmounted unless its exact path is mounted", ()
   assert.equal(unmountedVolumes(taskWith(volume()), ["/data"]), undefined);
 });
 
-test("reports which volume copies are empty and which engine would use them", async (t) => {
+test("lists each engine's copy of a volume and whether the copy is empty", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
   t.after(() => rmSync(root, { recursive: true }));
   mkdirSync(join(root, "empty"));

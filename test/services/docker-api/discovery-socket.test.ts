@@ -82,7 +82,7 @@ test("exposes services, tasks, networks and nodes, but not commands or environme
   await assert.rejects(call("/tasks?filters=[1"), { code: "INVALID_REQUEST" });
 });
 
-test("adds the matching lbswarm label so that Traefik uses the service VIP", async () => {
+test("adds the lbswarm label for the client's Traefik version so that it routes to the VIP", async () => {
   const { swarm } = await twoServices();
   const [web, db] = ["web", "db"].map(
     (name) => swarm.services.find(({ Spec }) => Spec.Name === name) ?? assert.fail(),
@@ -111,7 +111,7 @@ test("adds the matching lbswarm label so that Traefik uses the service VIP", asy
   }
 });
 
-test("the socket is accessible to any container user and suggests a manager constraint on workers", async (t) => {
+test("on a worker, the socket answers pings but rejects service queries with a placement hint", async (t) => {
   const fixture = await ServiceFixture.create(2);
   const run = mkdtempSync(join(tmpdir(), "weft-discovery-"));
   const socket = new DiscoverySocket({

@@ -20,7 +20,7 @@ test("connects to a port on whichever address it is bound to, and explains failu
         fd: inNetnsAt(path, () => listeningSocket(parseAddress(address), port, 10_000)),
       }),
     );
-    // With two listeners on one port, loopback wins even though the kernel lists the IPv4 one first.
+    // Add a second listener on port 2. The kernel lists it first, but loopback must be preferred.
     servers.push(
       createServer((socket) => socket.end("another")).listen({
         fd: inNetnsAt(path, () => listeningSocket(parseAddress("192.0.2.7"), 2, 10_000)),

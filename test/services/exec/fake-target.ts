@@ -35,7 +35,7 @@ export class FakeProcess implements AttachedProcess {
   }
 }
 
-/** Returns the daemon side of a stream to a partial target. Unimplemented methods reject. */
+/** Serves exec, attach and port-forward requests from `target`. Any method it omits rejects. */
 export function channelTo(
   target: Partial<ChannelTarget>,
   peer = "task web.1 on east",

@@ -20,7 +20,7 @@ function connectTo({ peer, take }: UpgradeHandler) {
   return { channel: new Channel(clientSide, peer), daemonSide };
 }
 
-test("opens exec streams to local and remote tasks, and closes them when the task's daemon stops", async (t) => {
+test("opens exec streams to local and remote tasks and closes them on daemon shutdown", async (t) => {
   const fixture = await ServiceFixture.create(2);
   await fixture.serve("web", { Replicas: 2 });
   const [[localTask = ""] = [], [remoteTask = ""] = []] = fixture.tasks();

@@ -130,7 +130,7 @@ test("doesn't block client writes after the process closes stdin", async (t) => 
   await once(input.end(Buffer.alloc(2 * channelOptions.settings.initialWindowSize)), "finish");
 });
 
-test("continues after a control message fails, but rejects an invalid one", async (t) => {
+test("ignores a failed terminal resize but rejects an invalid size", async (t) => {
   const fake = new FakeProcess();
   fake.resize = () => assert.fail("the terminal has closed");
   const process = open(t, { exec: async () => fake }).channel.exec(shell);

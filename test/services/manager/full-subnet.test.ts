@@ -1,4 +1,4 @@
-// Invariant: a subnet is reported as full only if no node holds a spare address in it.
+// Nodes reserve spare IPs in advance. These must be reclaimed before a subnet is reported as full.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
@@ -20,7 +20,7 @@ const commands: Readonly<Record<string, (services: Services) => Promise<unknown>
 };
 
 for (const subnet of ["10.50.0.0/28", "fd50::/124"])
-  test(`allocates a VIP in ${subnet} even when nodes hold all free addresses as spares`, async () => {
+  test(`reclaims the nodes' spare addresses to allocate a VIP in ${subnet}`, async () => {
     for (const [name, command] of Object.entries(commands)) {
       const fixture = await ServiceFixture.create();
       const { cluster } = fixture;

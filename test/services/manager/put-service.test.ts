@@ -58,7 +58,7 @@ test("rejects an invalid service without changing any state", async () => {
   for (const [fields, message] of cases) await assert.rejects(world.services.create(specOf(fields)), message);
   assert.equal(world.store.revision, revision);
 
-  // A full subnet triggers a recall of the nodes' spare addresses, so ignore the recall counter.
+  // Ignore the `recalls` counter, which increases when the manager reclaims spare IPs from nodes.
   const records = () => JSON.stringify([...world.store.range("")]).replaceAll(/"recalls":\d+/g, "");
   const before = records();
   await assert.rejects(world.services.create(specOf({ Container: on("app", "tiny") })), /no free address/);
@@ -82,7 +82,7 @@ test("keeps VIPs and auto-assigned ports across updates and rollbacks", async ()
   assert.deepEqual(virtualTable.list(world.store), [first]);
 });
 
-test("attaches a service to ingress if it has no network or none that can publish its ports", async () => {
+test("adds the ingress network to a service that has no other suitable network", async () => {
   const world = await worldWithNetworks();
   for (const [given, Ports, expected] of [
     [[], [], "ingress"],
@@ -101,7 +101,7 @@ test("attaches a service to ingress if it has no network or none that can publis
   }
 });
 
-test("creates ingress with ICC disabled, and with IPv6 only if the smallest node MTU allows it", async () => {
+test("enables IPv6 on the ingress network only if every node's MTU is large enough", async () => {
   for (const [vtep, mtu, families] of [
     ["192.0.2.1", 1500, [4, 6]],
     ["192.0.2.1", 1330, [4, 6]],
@@ -124,7 +124,7 @@ test("creates ingress with ICC disabled, and with IPv6 only if the smallest node
   }
 });
 
-test("pauses instead of rolling back if another service now uses the previous port", async () => {
+test("pauses a failed update if the rollback needs a port that another service has taken", async () => {
   const world = await worldWithNetworks();
   await world.put({ Ports: [port], Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -173,7 +173,7 @@ for (const [before, after, during, final] of [
   [["app", "back"], ["app"], "app* back", "app*"],
   [[], ["app"], "app* ingress*", "app*"],
 ] as const)
-  test(`keeps old ports and VIPs until old tasks stop when networks change from [${before}] to [${after}]`, async () => {
+  test(`keeps old tasks reachable while a service moves from networks [${before}] to [${after}]`, async () => {
     const world = await worldWithNetworks();
     await world.put({
       Replicas: 2,

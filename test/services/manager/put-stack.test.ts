@@ -86,7 +86,7 @@ for (const [change, message] of rejections)
     assert.deepEqual(records(), before);
   });
 
-test("warns about a DNS name collision only with services outside the stack on a shared network", async () => {
+test("warns when a DNS name collides with a service outside the stack on a shared network", async () => {
   const { services } = await deployed();
   const warningsOf = async (name: string, Network: string, ...Aliases: string[]) => {
     const Container = { Command: { Args: ["serve"] }, Networks: [{ Network, Aliases }] };
@@ -104,7 +104,7 @@ test("warns about a DNS name collision only with services outside the stack on a
   ]);
 });
 
-test("warns when a name resolves to another stack because the stack's own service shares no network", async () => {
+test("warns when a service alias would resolve to another stack's service", async () => {
   const { services } = await deployed();
   const on = (Name: string, alias: string, ...networks: string[]) => {
     const Networks = networks.map((Network) => ({ Network, Aliases: [alias] }));
@@ -124,7 +124,7 @@ test("warns when a name resolves to another stack because the stack's own servic
   }
 });
 
-test("warns when tasks with readiness checks use tasks.NAME instead of peers.NAME for peer discovery", async () => {
+test("recommends peers.NAME over tasks.NAME for peer discovery if a service has readiness checks", async () => {
   const { services } = await deployed();
   const Health = { Args: ["true"] };
   for (const [fields, Command, isWarned] of [

@@ -25,7 +25,7 @@ for (const [failedSlot, Replicas, isSettled, problems] of [
   [2, 1, true, 0],
   [1, 0, false, 0],
 ] as const)
-  test(`status immediately reflects scaling to ${Replicas} replicas after slot ${failedSlot} of 2 fails`, async () => {
+  test(`updates the status immediately when scaling from 2 to ${Replicas} with replica ${failedSlot} failed`, async () => {
     const world = await worldOf(1);
     await world.put({ Replicas: 2 });
     await world.run(2000);

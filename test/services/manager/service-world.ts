@@ -26,14 +26,13 @@ export class ServiceWorld {
   readonly nodes: NodeRecord[] = [];
   /** Nodes that are down and unreachable. */
   readonly silent = new Set<Id>();
-  /** Nodes that ignore their tasks for any other reason, mapped to the status the manager sees. */
+  /** Overrides the status the manager sees for a node. Nodes listed here stop processing tasks. */
   readonly statuses = new Map<Id, NodeStatus>();
   /** Returns an error message to fail a task on startup, or undefined to let it run. */
   fault: (task: FilledTask) => string | undefined = () => undefined;
   /** Returns why a task is not listening on its published ports, or "" if it is. */
   listenFault: (task: FilledTask) => string = () => "";
   faultState: "failed" | "rejected" = "failed";
-  /** Called after every step. */
   onStep = () => {};
   now = 1_800_000_000_000;
   readonly #random;
@@ -74,7 +73,7 @@ export class ServiceWorld {
     this.#orchestrator = new Orchestrator(this.store, this.parts, { slice: this.#slice });
   }
 
-  /** Runs all pending reconciliation work and returns the time at which more is due. */
+  /** Runs the orchestrator until it is idle and returns the time when it next needs to run. */
   decide(): Promise<number> {
     return this.#orchestrator.reconcile();
   }
@@ -140,7 +139,7 @@ export class ServiceWorld {
     return this.#tasks.filter(({ status }) => status.state === "running");
   }
 
-  /** Cached by revision, because reading all tasks is slow and most steps change nothing. */
+  /** All tasks, cached per store revision because listing them on every step is slow. */
   get #tasks(): readonly FilledTask[] {
     const { revision } = this.store;
     if (revision !== this.#cache.revision)
@@ -198,7 +197,6 @@ export class ServiceWorld {
   }
 }
 
-/** Returns a cluster with `count` nodes. */
 export async function worldOf(count: number): Promise<ServiceWorld> {
   const world = new ServiceWorld();
   for (let i = 0; i < count; i++) await world.addNode();

@@ -11,7 +11,6 @@ export const volume = (Source = "data", more = {}) => ({
 export const nfs = volume("data", { Volume: { Options: { type: "nfs", device: "nas:/export" } } });
 export const directory = { Type: "bind", Source: "/mnt/shared", Target: "/data" };
 
-/** Returns a service spec with the given mounts. */
 export function specWith(Name: string, Mounts: readonly object[], fields = {}): ServiceSpec {
   return ServiceSpec.parse({ Name, Container: { Command: { Image: "db:1", Mounts } }, ...fields });
 }

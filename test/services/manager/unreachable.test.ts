@@ -51,7 +51,7 @@ test("a service that has never listened on its port runs with a warning and can 
   assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["deaf2", "deaf2"]]);
 });
 
-test("once an update has completed, a restarted task runs even if it does not open its port", async () => {
+test("marks a restarted task as running despite a closed port if no update is in progress", async () => {
   const world = await serving("good");
   await world.put(version("better"));
   await world.run(60_000);
@@ -61,7 +61,7 @@ test("once an update has completed, a restarted task runs even if it does not op
   assert.equal(world.running.length, 2);
 });
 
-test("status message changes are capped, can always be cleared and do not reset the monitor period", async () => {
+test("limits how many times a running task's status message can change", async () => {
   const world = await serving("good");
   const {
     id,
@@ -78,7 +78,7 @@ test("status message changes are capped, can always be cleared and do not reset 
   assert.equal((await report("")).status.message, "");
 });
 
-/** Reports a listener check of TCP `port` for every running task. */
+/** Simulates each running task's node reporting the result of checking TCP `port`. */
 async function reportPorts(world: ServiceWorld, port: number, closed: string[] = []): Promise<void> {
   const Listeners = { checked: digestOf([{ protocol: "tcp", port }]), closed };
   for (const { id, node = assert.fail() } of world.running)
@@ -87,7 +87,7 @@ async function reportPorts(world: ServiceWorld, port: number, closed: string[] =
     });
 }
 
-test("a newly closed port pauses an update even if another port was already closed", async () => {
+test("pauses an update if the new task does not listen on a port that the old task did", async () => {
   const world = await serving("good");
   await reportPorts(world, 80, ["443/udp"]);
   await world.put(version("deaf"));
@@ -95,7 +95,7 @@ test("a newly closed port pauses an update even if another port was already clos
   assert.equal(statusOf(world).update?.state, "paused");
 });
 
-test("a port change converges only after the nodes have checked the new ports", async () => {
+test("reports a port change as complete only after the nodes have checked the new port", async () => {
   const world = await serving("good");
   await reportPorts(world, 80);
   assert.equal(statusOf(world).isSettled, true);

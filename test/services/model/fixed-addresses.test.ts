@@ -44,7 +44,7 @@ const vipsOf = ({ manager }: ServiceFixture) =>
 const fixedIn = ({ manager }: ServiceFixture) =>
   [...fixedTable.entries(manager.store).keys()].map((key) => key.slice(65));
 
-test("assigns a requested VIP, even from a node's spare addresses, and releases the previous one", async () => {
+test("assigns a requested VIP even if a node holds that address as a spare", async () => {
   const fixture = await ServiceFixture.create(2);
   assert.equal(await fixture.run(2, "box"), "10.0.0.1");
   await fixture.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
@@ -87,7 +87,7 @@ test("rejects invalid or conflicting static IPs without changing any state", asy
   assert.deepEqual([vipsOf(fixture), fixedIn(fixture)], [["web 10.0.0.80"], ["10.0.0.53"]]);
 });
 
-test("a static IP follows its task off a drained or lost node and stays reserved for it", async () => {
+test("moves a static IP with its task when the node is drained or fails", async () => {
   const fixture = await ServiceFixture.create(3);
   const drain = (number: number) =>
     fixture.cluster.during(fixture.manager.updateNode(fixture.idOf(number), { availability: "drain" }));
@@ -136,7 +136,7 @@ test("does not auto-assign an address that a later service in the stack requests
   assert.deepEqual(vipsOf(fixture), ["s0 10.0.0.3", "s1 10.0.0.4", "s2 10.0.0.2"]);
 });
 
-test("denies a worker a static IP unless it runs the task, even if it claims to hold the address", async () => {
+test("gives a service's static IP only to the worker that runs the task", async () => {
   const fixture = await ServiceFixture.create(2);
   await fixture.serve("db", { ...at("10.0.0.53"), Constraints: ["node.hostname==host1"] });
   await fixture.serve("other", { Constraints: ["node.hostname==host2"] });
@@ -153,7 +153,7 @@ test("denies a worker a static IP unless it runs the task, even if it claims to 
   }
 });
 
-test("a task revived after a partition reclaims its static IP from its replacement", async () => {
+test("returns a static IP to the original task when a network partition heals", async () => {
   const fixture = await ServiceFixture.create(3);
   await fixture.serve("db", {
     ...at("10.0.0.53"),
@@ -209,7 +209,7 @@ test("moves in-use static IPs between a stack's services in a single deployment"
   });
 });
 
-test("starts a task with a static IP on a node that needs the subnet's last free address", async () => {
+test("schedules tasks with static IPs in a subnet that has no addresses to spare", async () => {
   const fixture = await ServiceFixture.create(2);
   await fixture.cluster.during(
     fixture.host(1).node.networks.create({ ...front, name: "tiny", subnets: [{ subnet: "10.82.0.0/29" }] }),

@@ -47,7 +47,7 @@ const liveHosts: Readonly<Record<string, NodeStatus>> = {
 
 for (const [move, act] of Object.entries(moves))
   for (const [condition, status] of Object.entries(liveHosts))
-    test(`${move} does not start a second writer if the old node's daemon ${condition}`, async () => {
+    test(`${move} waits for the old task to release shared storage if its daemon ${condition}`, async () => {
       for (const mount of [nfs, directory]) {
         const world = await runningOnFirstNode([mount], { Failover: "auto" });
         world.statuses.set(nodeAt(world, 1).id, status);
@@ -102,7 +102,7 @@ for (const [what, mounts, fields, failsOver] of [
     );
   });
 
-test("enabling failover or force-removing the node unblocks a task waiting for a down node", async () => {
+test("reschedules a task from a down node once failover is enabled or the node is removed", async () => {
   for (const removes of [false, true]) {
     const world = await runningOnFirstNode([nfs]);
     const node = nodeAt(world, 1);
@@ -120,7 +120,7 @@ test("enabling failover or force-removing the node unblocks a task waiting for a
   }
 });
 
-test("scaling to zero does not succeed while a writer may still be running", async () => {
+test("scaling to zero stays incomplete while a task on a down node may still be using its volume", async () => {
   const world = await runningOnFirstNode([volume()]);
   world.silent.add(nodeAt(world, 1).id);
   await world.put({ Replicas: 0 });

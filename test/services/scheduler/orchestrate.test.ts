@@ -150,7 +150,7 @@ test("restarts a completed task according to the restart condition", async () =>
   }
 });
 
-test("paces a rolling update correctly when the manager that accepted it has a fast clock", async () => {
+test("keeps the pace of a rolling update despite clock skew between managers", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 4 });
   await world.run(2000);
@@ -161,7 +161,7 @@ test("paces a rolling update correctly when the manager that accepted it has a f
   assert.equal(world.running.filter(({ spec }) => spec.version === 1).length, 3);
 });
 
-test("a mistyped constraint leaves tasks running and can be rolled back even after scaling", async () => {
+test("keeps tasks running through an update with an unsatisfiable constraint and its rollback", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3 });
   await world.run(2000);
@@ -181,7 +181,7 @@ test("a mistyped constraint leaves tasks running and can be rolled back even aft
 });
 
 for (const successor of ["runs", "fails", "fails for good"])
-  test(`evicts a task when its node loses a label during a paused update (replacement ${successor})`, async () => {
+  test(`enforces placement constraints while an update is paused (replacement task ${successor})`, async () => {
     const world = new ServiceWorld();
     const labels = { trusted: "yes" };
     for (let i = 0; i < 2; i++) await world.addNode({ labels });
@@ -202,7 +202,7 @@ for (const successor of ["runs", "fails", "fails for good"])
     assert.equal(world.running.length, successor === "runs" ? 2 : 0);
   });
 
-test("reschedules a replacement whose node loses a label while the old task keeps serving", async () => {
+test("reschedules a replacement task without downtime when its node loses a required label", async () => {
   const world = new ServiceWorld();
   const labels = { trusted: "yes" };
   const [first, second] = [await world.addNode({ labels }), await world.addNode({ labels })];

@@ -55,7 +55,7 @@ test("schedules all tasks on the only node that accepts them", async () => {
   }
 });
 
-test("schedules all tasks on the only node that accepts them, even if it rejected some earlier", async () => {
+test("schedules all tasks on the one node that recovers after every node rejected them", async () => {
   for (const nodes of [2, 3, 4])
     for (const Replicas of [2, 4, 7]) {
       const world = await worldOf(nodes);

@@ -42,7 +42,7 @@ test("a leader change alone does not delay failover", async () => {
   assert.equal((await afterOutage({ isClusterWide: false })).nodes(), "111");
 });
 
-test("reschedules replicas after the recovery window and reports the imbalance until a forced update", async () => {
+test("reschedules replicas whose nodes return too late after an outage, and reports the imbalance", async () => {
   const { world, boot, nodes } = await afterOutage({ isClusterWide: true });
   const crowded = () => world.services.status()[0]?.crowdedNode;
   world.now += recoveryMs;

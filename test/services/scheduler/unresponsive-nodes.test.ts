@@ -18,7 +18,7 @@ async function oneTask(isPinned: boolean) {
   return { world, first, node, id, task };
 }
 
-test("an orphaned task can be revived unless it is replaced, updated, scaled down or drained", async () => {
+test("keeps an orphaned task when its node returns, unless the task is no longer wanted", async () => {
   const reasons: Readonly<
     Record<string, (fixture: Awaited<ReturnType<typeof oneTask>>) => Promise<unknown>>
   > = {
@@ -50,7 +50,7 @@ test("an orphaned task can be revived unless it is replaced, updated, scaled dow
   }
 });
 
-test("ignores a down node's report that an orphan is running, and any self-reported orphaned state", async () => {
+test("a node's own report cannot orphan a task, or revive one while the node is down", async () => {
   const { world, node, id, task } = await oneTask(true);
   const report = (State: TaskRecord["status"]["state"]) =>
     world.services.report(node.id, { Tasks: [{ Task: id, State, Message: "" }] });
@@ -93,7 +93,7 @@ test("reschedules a task that a ready node has not accepted within 30 s, and rec
   );
 });
 
-test("gives a node three heartbeat timeouts to accept a task if that exceeds 30 s", async () => {
+test("extends the 30 s deadline for accepting a task when the heartbeat timeout is long", async () => {
   const { world, first } = await oneTask(false);
   const keyring = newKeyring("key", 0);
   const setTimeoutTo = (heartbeatTimeout: number) =>
@@ -112,7 +112,7 @@ test("gives a node three heartbeat timeouts to accept a task if that exceeds 30 
   assert.equal(world.running.length, 2);
 });
 
-test("a task that its node fails to stop loses traffic immediately and delays the update by 40 s", async () => {
+test("continues an update after 40 s if a node fails to stop the old task", async () => {
   const { world, node, task } = await oneTask(false);
   const counts = () =>
     [...world.store.range(backendTable.keyPrefix)].find(({ key }) => key.endsWith(node.id))?.value;
@@ -129,7 +129,7 @@ test("a task that its node fails to stop loses traffic immediately and delays th
 });
 
 for (const State of ["preparing", "starting"] as const)
-  test(`a task stuck in ${State} pauses the update with a reason and leaves the old task running`, async () => {
+  test(`pauses an update and keeps the old task if the new task is stuck in ${State}`, async () => {
     const { world, first, node } = await oneTask(false);
     await world.changeNode(first, { availability: "pause" });
     world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // the test reports for this node
@@ -153,7 +153,7 @@ for (const State of ["preparing", "starting"] as const)
     );
   });
 
-test("the start timeout runs only while the node is ready, and is extended for image health checks", async () => {
+test("extends a task's start timeout if its node was offline or its image may have a health check", async () => {
   const hour = 3_600_000;
   for (const [fields, isOffline, waitMs, expected] of [
     [{}, false, hour, "rejected"],

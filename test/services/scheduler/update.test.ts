@@ -48,7 +48,7 @@ for (const [remedy, more] of Object.entries({
   "stop-first and --force": { ForceUpdate: 1 },
 }))
   for (const Replicas of [1, 2])
-    test(`an update of ${Replicas} tasks blocked by their host ports suggests a fix and resumes with ${remedy}`, async () => {
+    test(`${remedy} unblocks an update of ${Replicas} tasks that is stuck on a host port conflict`, async () => {
       const world = await worldOf(Replicas);
       const Ports = [{ Published: 8088, Target: 80, Mode: "host" }] as const;
       await world.put({ Replicas, Ports: [...Ports], Update: { Order: "start-first" } });
@@ -79,7 +79,7 @@ test("changing the update options resumes a paused update, but scaling does not"
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [3, "completed"]);
 });
 
-/** States a task can end in just before an update, so the manager sees both events in one pass. */
+/** Terminal task states, each with a sample status message. */
 const endStates = { failed: "killed", rejected: "no such program", shutdown: "" } as const;
 
 for (const [State, Message] of Object.entries(endStates) as [keyof typeof endStates, string][]) {
@@ -94,14 +94,14 @@ for (const [State, Message] of Object.entries(endStates) as [keyof typeof endSta
     return world;
   };
 
-  test(`an update right after a task reports ${State} starts the new task immediately and monitors it`, async () => {
+  test(`an update skips the restart delay if the old task has just ended (${State})`, async () => {
     const world = await endAndUpdate(undefined);
     await world.run(500);
     assert.deepEqual([world.services.all()[0]?.update?.state, problemsOf(world)], ["updating", []]);
     assert.equal(updated(world), 1);
   });
 
-  test(`an update right after a task reports ${State} pauses with the new task's error`, async () => {
+  test(`a paused update reports the new task's error, not the old task's (${State})`, async () => {
     const world = await endAndUpdate("cannot pull image");
     await world.run(2000);
     const { state, message } = world.services.all()[0]?.update ?? assert.fail();
@@ -119,7 +119,7 @@ async function exitNewTasks(world: ServiceWorld, State: "failed" | "complete"): 
       await world.services.report(node, { Tasks: [{ Task: id, State, Message: "it has exited" }] });
 }
 
-/** Failed slot scenarios when an update resumes: [restart policy, ms since the failure]. */
+/** Test cases for a replica that fails during an update: [restart policy, ms until the resume]. */
 const failedSlots = {
   "is waiting to restart": [{ Delay: 60 }, 1000],
   "runs again": [{ Delay: 1 }, 2000],
@@ -127,7 +127,7 @@ const failedSlots = {
 } as const;
 
 for (const [what, [Restart, ms]] of Object.entries(failedSlots))
-  test(`a resumed update does not advance to the next task while the failed slot ${what}`, async () => {
+  test(`a resumed update retries the failed replica first (replica ${what})`, async () => {
     const world = await worldOf(1);
     await world.put({ Replicas: 2, Restart });
     await world.run(2000);
@@ -165,7 +165,7 @@ for (const [Condition, FailureAction, state] of [
     assert.equal(updateOf(world).state, state);
   });
 
-test("a rollback waits for the restart of an old task that crashed while the update was paused", async () => {
+test("a rollback does not complete until a crashed task has restarted", async () => {
   const world = await worldOf(1);
   await world.put({ Update: { Order: "start-first" } });
   await world.run(2000);
@@ -195,7 +195,7 @@ test("restarts the monitor period after a leader change", async () => {
   assert.equal(updateOf(world).state, "completed");
 });
 
-test("after a rollback, a no-op update has a newer version than the recorded failure", async () => {
+test("does not attribute a rolled-back update's failure to the next service version", async () => {
   const world = await worldOf(1);
   await world.put({ Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -214,7 +214,7 @@ const idsOf = ({ running }: ServiceWorld) => running.map(({ id }) => id).sort();
 
 for (const Mode of ["replicated", "global"] as const)
   for (const FailureAction of ["pause", "continue", "rollback"] as const)
-    test(`${Mode} tasks survive a mistyped image and its correction (failure action ${FailureAction})`, async () => {
+    test(`keeps ${Mode} tasks running when an update names a missing image (failure action ${FailureAction})`, async () => {
       const world = await worldOf(2);
       await world.put({ ...image("app:1"), Mode, Update: { FailureAction, Parallelism: 0 } });
       await world.run(2000);
@@ -227,7 +227,7 @@ for (const Mode of ["replicated", "global"] as const)
       assert.deepEqual([idsOf(world), world.services.status()[0]?.isSettled], [before, true]);
     });
 
-test("after an update that failed everywhere, the next one still replaces one task at a time", async () => {
+test("replaces one task at a time even if the previous update failed for every replica", async () => {
   const world = await worldOf(1);
   await world.put({ ...image("app:1"), Replicas: 3, Update: { FailureAction: "continue" } });
   await world.run(2000);
@@ -258,7 +258,7 @@ for (const cause of ["a crash", "a dead host", "a drain"])
     );
   });
 
-test("replaces a task in place even if it uses up the node's host port, memory and replica limit", async () => {
+test("replaces a task on the same node even if the node has capacity for only one", async () => {
   const world = await worldOf(0);
   for (let i = 0; i < 2; i++)
     await world.addNode({ machine: { architecture: "amd64", memory: 1000, cpus: 1 } });
@@ -275,7 +275,7 @@ test("replaces a task in place even if it uses up the node's host port, memory a
 });
 
 for (const absence of ["paused", "away", "unready", "down"] as const)
-  test(`a global update skips a node that is ${absence} and updates it when it returns`, async () => {
+  test(`defers a global service's update on a node while that node is ${absence}`, async () => {
     const world = await worldOf(3);
     await world.put({ Mode: "global" });
     await world.run(2000);

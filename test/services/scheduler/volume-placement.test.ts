@@ -169,7 +169,7 @@ for (const [what, [services, copies, expected]] of Object.entries(deployments))
     }
   });
 
-test("neither a copy on another node nor a constraint overrides a volume binding", async () => {
+test("keeps a volume bound to its node despite a conflicting constraint or a copy elsewhere", async () => {
   const world = await worldOf(2);
   await world.services.create(specWith("web", [a]));
   await world.run(2000);

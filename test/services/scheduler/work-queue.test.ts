@@ -133,7 +133,7 @@ async function applyEvent(world: ServiceWorld, event: Event): Promise<unknown> {
   }
 }
 
-/** Returns the writes a fresh manager would make by reconciling all slots on a copy of the store. */
+/** Runs a full reconciliation on a copy of the store and returns the resulting writes. */
 async function fullPassWrites(world: ServiceWorld, leadsSince: number) {
   const copy = new MemoryStore();
   await writeBatched(copy, [...world.store.range("")]);
@@ -184,7 +184,7 @@ for (const [title, slice] of [
   ["default batches", defaultBatchLimits],
   ["tiny batches", { slots: 2, nodeVisits: 1, retries: 1 }],
 ] as const)
-  test(`a full reconciliation changes nothing after incremental reconciliation in ${title}`, async () => {
+  test(`incremental reconciliation gives the same result as a full pass (${title})`, async () => {
     const scenario = fc.array(fc.tuple(event, fc.constantFrom(0, 500, 500, 1500)), {
       minLength: 10,
       maxLength: 40,
@@ -375,7 +375,7 @@ test("keeps retrying pending tasks after a commit is applied but reported as fai
   );
 });
 
-test("a rolling update waits for the service's last batch so that it counts newly added replicas", async () => {
+test("does not stop old tasks for an update until all newly added replicas are scheduled", async () => {
   const world = new ServiceWorld("late update", { slots: 1, nodeVisits: 1, retries: 1 });
   await world.addNode();
   await world.put({ Replicas: 2 });

@@ -120,7 +120,7 @@ test("mounts each secret and config as a separate file", async () => {
     await assert.rejects(world.services.create(service("bad", fields)), reason);
 });
 
-test("deploying new secret data adds a version, replaces tasks and keeps the old one for rollback", async () => {
+test("redeploying with new secret data updates the tasks and keeps the old data for rollback", async () => {
   const { world, deploy, secrets, versions } = await secretWorld();
   const read = () => {
     const {
@@ -195,7 +195,7 @@ test("skips the restart delay once missing registry credentials are supplied", a
   assert.equal(world.running.length, 1);
 });
 
-test("rolls back to a spec with a removed secret only after the secret is recreated", async () => {
+test("rejects a rollback that needs a removed secret until the secret is recreated", async () => {
   const { world, secrets } = await secretWorld();
   await secrets.create(secret("key"));
   await world.services.create(service("db", { Secrets: [{ Name: "key" }] }));

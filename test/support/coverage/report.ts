@@ -43,7 +43,7 @@ export function coverageOf(
   };
 }
 
-/** Reads record.ts output from `records` for every file under `compiled` (dist/src). */
+/** Loads the V8 coverage dumps in `records` and returns line coverage for each file in `compiled`. */
 export function readCoverage(records: string, compiled: string): readonly FileCoverage[] {
   const runs = new Map<string, Profiler.ScriptCoverage[]>();
   for (const name of readdirSync(records)) {

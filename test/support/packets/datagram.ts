@@ -64,7 +64,7 @@ function setOptions(
   if (link !== undefined) sys.setsockoptBytes(fd, sys.SOL_SOCKET, sys.SO_BINDTODEVICE, Buffer.from(link));
   if (segment !== undefined) sys.setsockopt(fd, SOL_UDP, UDP_SEGMENT, segment);
   if (mark !== undefined) sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
-  // Both variants contain only padding (RFC 791 §3.1, RFC 8200 §4.2).
+  // The IPv4 options and IPv6 extension header hold only padding (RFC 791 §3.1, RFC 8200 §4.2).
   const padding = isV4 ? Buffer.of(1, 1, 1, 1) : Buffer.of(0, 0, 1, 4, 0, 0, 0, 0);
   if (hasOptions) sys.setsockoptBytes(fd, level, isV4 ? IP_OPTIONS : IPV6_DSTOPTS, padding);
   if (source !== undefined) sys.setsockopt(fd, level, isV4 ? IP_TRANSPARENT : IPV6_TRANSPARENT, 1);

@@ -8,7 +8,6 @@ import {
 
 export const broadcastMac = macFromBytes(Buffer.alloc(6, 0xff));
 
-/** The link-layer addressing of a frame. */
 export interface FrameHeader {
   readonly from: MacAddress;
   readonly to: MacAddress;

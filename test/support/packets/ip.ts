@@ -20,7 +20,7 @@ export function packet(route: IpHeader, message: IpPayload): Buffer {
   return make(source, target, message.protocol, payload, route);
 }
 
-/** RFC 791 §3.1. */
+/** Builds an IPv4 packet (RFC 791 §3.1). */
 function ipv4Packet(
   source: IpAddress,
   target: IpAddress,
@@ -41,7 +41,7 @@ function ipv4Packet(
   return Buffer.concat([whole, payload]);
 }
 
-/** RFC 8200 §3. */
+/** Builds an IPv6 packet (RFC 8200 §3). */
 function ipv6Packet(
   source: IpAddress,
   target: IpAddress,
@@ -119,7 +119,7 @@ function ipv4Fragment(packet: Buffer, from: number, to?: number): Buffer {
   return Buffer.concat([header, part]);
 }
 
-/** RFC 8200 §4.5. */
+/** Builds one fragment of an IPv6 packet (RFC 8200 §4.5). */
 function ipv6Fragment(packet: Buffer, from: number, to?: number): Buffer {
   const header = Buffer.from(packet.subarray(0, 40));
   const part = packet.subarray(40 + from, to === undefined ? undefined : 40 + to);

@@ -3,7 +3,7 @@ import type { Family } from "../../../src/core/index.ts";
 /** An IP payload. Its checksum is filled in when the packet is built. */
 export interface IpPayload {
   readonly kind: "udp" | "tcp" | "icmp" | "other";
-  /** IPPROTO_*. */
+  /** The IP protocol number (IPPROTO_*). */
   readonly protocol: number;
   readonly bytes: Uint8Array;
   /** Byte offset of the checksum field. If unset, the bytes are sent unchanged. */

@@ -15,7 +15,7 @@ export const allNodes = {
   mac: macFromBytes(Buffer.from("333300000001", "hex")),
 } as const;
 
-/** Builds an unsolicited advertisement that `target` is at `mac`, with the Override flag (§4.4). */
+/** Builds an unsolicited neighbor advertisement with the Override flag set (RFC 4861 §4.4). */
 export function neighborAdvertisement(target: string, mac: MacAddress): IpPayload {
   const override = 0x20;
   return icmp(
@@ -26,22 +26,21 @@ export function neighborAdvertisement(target: string, mac: MacAddress): IpPayloa
   );
 }
 
-/** Builds a solicitation for `target`, with `mac` as the source link-layer address (§4.3). */
+/** Builds a neighbor solicitation for `target`, sent from `mac` (RFC 4861 §4.3). */
 export function neighborSolicitation(target: string, mac: MacAddress): IpPayload {
   return icmp(6, 135, 0, Buffer.concat([Buffer.alloc(4), bytesOf(target), linkAddress(1, mac)]));
 }
 
-/** The contents of a router advertisement. */
 export interface RouterAdvert {
   /** How long the sender may be used as a default router. 0 means it is not one. */
   readonly lifetimeSeconds: number;
-  /** A /64 prefix for address autoconfiguration (§4.6.2). */
+  /** A /64 prefix for address autoconfiguration (RFC 4861 §4.6.2). */
   readonly prefix?: string;
   /** A recursive DNS server (RFC 8106 §5.1). */
   readonly nameServer?: string;
 }
 
-/** A router advertisement (§4.2). */
+/** Builds a router advertisement (RFC 4861 §4.2). */
 export function routerAdvertisement({ lifetimeSeconds, prefix, nameServer }: RouterAdvert): IpPayload {
   const head = Buffer.alloc(12);
   head[0] = 64; // hop limit
@@ -56,7 +55,7 @@ export function routerAdvertisement({ lifetimeSeconds, prefix, nameServer }: Rou
   return icmp(6, 134, 0, Buffer.concat([head, ...options]));
 }
 
-/** Builds a redirect that makes `nextHop`, at `mac`, the next hop for `destination` (§4.5). */
+/** Builds an ICMPv6 redirect that sends traffic for `destination` to `nextHop` (RFC 4861 §4.5). */
 export function redirect(destination: string, nextHop: string, mac: MacAddress): IpPayload {
   return icmp(
     6,
@@ -66,7 +65,7 @@ export function redirect(destination: string, nextHop: string, mac: MacAddress):
   );
 }
 
-/** Builds a link-layer address option (§4.6.1): type 1 for the source, 2 for the target. */
+/** Builds a source (type 1) or target (type 2) link-layer address option (RFC 4861 §4.6.1). */
 function linkAddress(type: 1 | 2, mac: MacAddress): Buffer {
   return Buffer.concat([Buffer.from([type, 1]), macToBytes(mac)]);
 }

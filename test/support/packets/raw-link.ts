@@ -17,7 +17,6 @@ const frameBytes = 65_536;
 
 /** A promiscuous packet socket that sends arbitrary frames and captures all incoming ones. */
 export class RawLink {
-  /** The interface's MAC address. */
   readonly mac: MacAddress;
   readonly #fd: number;
   readonly #name: string;
@@ -80,7 +79,6 @@ export class RawLink {
   }
 }
 
-/** Returns an interface's index and MAC address. */
 export function linkOf(netns: string, name: string): { readonly index: number; readonly mac: MacAddress } {
   const socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_ROUTE));
   try {

@@ -122,7 +122,6 @@ export const shopImage = (version: number) =>
     },
   );
 
-/** Returns an image with conda-forge's Traefik. */
 export const traefikImage = () =>
   debianImage(
     [],

@@ -24,8 +24,8 @@ export function debianDir(suite: string, ...packages: readonly string[]): string
 const skipped = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
 
 /**
- * Returns a cached directory with one tarball, named after the package, for each given Debian 12 package and
- * its dependencies. Runs no maintainer scripts. Throws if the download fails.
+ * Downloads Debian 12 packages and their dependencies, and returns a cached directory with one tarball per
+ * package. Runs no maintainer scripts. Throws if the download fails.
  */
 export function debianArchives(...packages: readonly string[]): string {
   return cachedDir(path.join(cacheDir(), ["archives", ...packages].join("+")), (empty) => {

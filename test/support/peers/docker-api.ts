@@ -10,7 +10,6 @@ export class DockerApi {
     this.#socketPath = socketPath;
   }
 
-  /** Sends a GET request and parses the JSON response. */
   async get<T>(path: string): Promise<T> {
     return JSON.parse(await this.#call("GET", path)) as T; // the caller knows the API
   }
@@ -26,7 +25,6 @@ export class DockerApi {
     return this.#call("POST", path, "application/json", body === undefined ? "" : JSON.stringify(body));
   }
 
-  /** Posts a tar archive. */
   upload(path: string, tar: Uint8Array): Promise<string> {
     return this.#call("POST", path, "application/x-tar", tar);
   }
@@ -66,7 +64,7 @@ export class DockerApi {
 /** An error response from the Docker Engine, including its message. */
 class DockerError extends Error {}
 
-/** Well above the slowest call: publishing 100 ports takes 6 s. */
+/** Request timeout, set well above the slowest call (publishing 100 ports takes 6 s). */
 const timeoutMs = 120_000;
 
 function messageOf(content: string): string {

@@ -94,7 +94,6 @@ export class DockerEngine {
     await this.api.postForText(`/containers/${id}/start`);
   }
 
-  /** Creates and starts a container. */
   async run(options: ContainerOptions): Promise<Container> {
     const container = await this.createContainer(options);
     await this.start(container);

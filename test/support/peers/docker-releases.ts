@@ -11,7 +11,7 @@ export interface DockerRelease {
   dirs(): readonly string[];
 }
 
-/** Omits the release's runc, which needs a newer libc. Debian 12's runc works in its place. */
+/** Unpacks Docker from a Debian release. Keeps Debian 12's runc, as newer ones need a newer libc. */
 function unpacked(suite: string): DockerRelease {
   return {
     suite,
@@ -28,7 +28,7 @@ export const oldestDocker: DockerRelease = {
   dirs: () => ["../sbin", "../bin"].map((dir) => path.join(path.dirname(findProgram("dockerd")), dir)),
 };
 
-/** Docker 26. */
+/** Docker 26, from Debian 13 (trixie). */
 export const trixieDocker = unpacked("trixie");
 
 /** Tracks Debian testing, so the Docker version changes over time. */
@@ -42,7 +42,6 @@ function pathWith(release: DockerRelease): string {
   return [...release.dirs(), process.env.PATH].join(path.delimiter);
 }
 
-/** Returns the path of the newest release's `docker`. */
 export function newestDockerClient(): string {
   return path.join(newestDocker.dirs().at(-1) ?? "", "docker");
 }

@@ -9,7 +9,7 @@ import { Dockerd, withDockerd } from "./dockerd.ts";
 import { runProgram } from "./programs.ts";
 
 suite("dockerd test harness", { concurrency: false }, () => {
-  test("runs in the given namespace, and its containers reach each other by name", () =>
+  test("starts dockerd in a test namespace, where containers can reach each other by name", () =>
     withNetns(1, async ([host]) => {
       await withDockerd(host.path, {}, async (dockerd) => {
         const { engine } = dockerd;

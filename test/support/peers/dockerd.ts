@@ -145,7 +145,7 @@ export class Dockerd {
     this.engine.api.close();
     const init = this.#init();
     try {
-      // Prefer killing PID 1, so that its parent exits only after the PID namespace is empty.
+      // Kill the namespace's init process if possible, so that `unshare` outlives all the other processes.
       if (init === undefined) this.#child.kill("SIGKILL");
       else process.kill(init, "SIGKILL");
     } catch {
@@ -184,7 +184,7 @@ export async function withDockerd<T>(
   }
 }
 
-/** Parent-death signals kill the whole process tree, no matter how this process exits. */
+/** Spawns dockerd with a parent-death signal, so that it never outlives the test process. */
 function spawnDaemon(netns: string, dir: string, release: DockerRelease): ChildProcess {
   const namespaces = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
   const args = ["--pdeathsig", "KILL", findProgram("unshare"), ...namespaces, "sh", "-c", setUp, "dockerd"];
@@ -193,7 +193,7 @@ function spawnDaemon(netns: string, dir: string, release: DockerRelease): ChildP
   });
 }
 
-/** Whether process `name` has PID `inner` in a child PID namespace, and mount namespace `mounts`. */
+/** Whether a /proc entry is the container process with the given namespaced PID and mount namespace. */
 function isProcess(name: string, inner: number, mounts: string): boolean {
   if (!/^\d+$/.test(name)) return false;
   try {

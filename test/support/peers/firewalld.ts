@@ -1,6 +1,6 @@
 import type { AllowedPorts } from "./ufw.ts";
 
-/** The interfaces assigned to the `public` zone. Others use the default zone, which is also `public`. */
+/** Settings for the simulated firewalld. `uplinks` are the interfaces in the `public` zone. */
 export interface Zones extends AllowedPorts {
   readonly uplinks: readonly string[];
   /** The firewalld major version whose forward chains to mimic. Defaults to 1. */
@@ -65,7 +65,7 @@ function input(uplinks: readonly string[]): readonly string[] {
   ];
 }
 
-/** firewalld 2 evaluates policies and the zone per interface pair, then rejects unmatched packets. */
+/** Builds the forward chains of firewalld 2, which has rules per input and output interface pair. */
 function pairs(uplinks: readonly string[]): readonly string[] {
   const links = (match: string) => [...uplinks.map((link) => `${match} "${link}" `), ""];
   const conditions = links("iifname").flatMap((from) => links("oifname").map((to) => from + to));

@@ -61,7 +61,7 @@ function startAgent(where: TestNetns): Promise<Agent> {
 }
 
 suite("simulated ufw rules", () => {
-  test("forward only pings and accept only allowed inbound traffic", () =>
+  test("ufw forwards only pings and blocks inbound ports that are not allowed", () =>
     withNeighbors(async ({ host, near }) => {
       await loadUfw(host.path);
       for (const family of families) {
@@ -80,7 +80,7 @@ suite("simulated ufw rules", () => {
 });
 
 suite("simulated firewalld rules", () => {
-  test("forward only to uplinks and accept only allowed inbound traffic", () =>
+  test("firewalld forwards only to uplinks and blocks inbound ports that are not allowed", () =>
     withNeighbors(async ({ host, near, far }) => {
       await loadFirewalld(host.path, { uplinks: ["up0"], tcpPorts: [22, agentPort] });
       for (const family of families) {

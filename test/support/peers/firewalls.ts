@@ -44,7 +44,7 @@ function savedRules(family: string, saved: string): readonly string[] {
   });
 }
 
-/** Prefixes each line with its table and chain, since many rules are otherwise identical. */
+/** Flattens `nft list ruleset` output, prefixing each rule with its table and chain. */
 function nftRules(listed: string): readonly string[] {
   const tables = listed.split(/^(?=table )/m).filter((table) => table.startsWith("table "));
   return tables

@@ -88,8 +88,8 @@ test("weft sends a plugin the same requests as Docker does", async () => {
       await plugin.discard();
     }
   });
-  // Known differences: weft doesn't request endpoint details that it doesn't display, sends enable_ipv4 like
-  // newer Docker versions, and passes the network's IPAM options with every request.
+  // Ignore the known differences from Docker 20.10: weft skips EndpointOperInfo, sends enable_ipv4 as newer
+  // Docker versions do, and includes the network's IPAM options in address requests.
   const expected = docker.filter((call) => !/^Plugin|EndpointOperInfo/.test(call));
   const more = /"com\.docker\.network\.enable_ipv4":true,|(?<=RequestAddress.*)"c":"d",/g;
   const sent = weft.filter((call) => !call.startsWith("Plugin")).map((call) => call.replace(more, ""));

@@ -20,7 +20,7 @@ import { type RunningProgram, startServer } from "./programs.ts";
 export interface PluginFault {
   /** The method to fail, such as `NetworkDriver.Join`. */
   readonly method: string;
-  /** If set, the plugin also skips the operation itself. */
+  /** If set, the plugin does not perform the requested operation before it fails. */
   readonly idle?: true;
   /** Hang or exit instead of responding. */
   readonly how?: "hangs" | "dies";
@@ -42,7 +42,6 @@ export interface PluginState {
   readonly pools: Record<string, string[]>;
 }
 
-/** A request that the plugin received. */
 export interface PluginCall {
   readonly method: string;
   readonly message: Readonly<Record<string, unknown>>;
@@ -73,8 +72,8 @@ export class TestPlugin {
   }
 
   /**
-   * Starts the plugin and waits until it is listening. With "forgets", it drops its pools and asks weft to
-   * replay the requests.
+   * Starts the plugin and waits until it is listening. Pass "forgets" to simulate an IPAM driver that loses
+   * its pools on restart and needs weft to replay the allocations.
    */
   async start(memory: "remembers" | "forgets" = "remembers"): Promise<void> {
     rmSync(this.socketPath, { force: true }); // left by a killed process
@@ -97,7 +96,6 @@ export class TestPlugin {
     writeFileSync(join(this.#dir, "misdeed.json"), JSON.stringify(fault));
   }
 
-  /** Whether an injected fault has yet to fire. */
   get hasPendingFault(): boolean {
     return existsSync(join(this.#dir, "misdeed.json"));
   }

@@ -38,7 +38,7 @@ function isExecutable(file: string): boolean {
   }
 }
 
-/** Looks up a binary in the package list that scripts/install-test-tools.mjs installs from. */
+/** Returns the Debian package that provides a binary, according to test/debian-packages.json. */
 function debianPackage(program: string): string | undefined {
   const sets = JSON.parse(
     readFileSync(path.join(repositoryDir(), "test/debian-packages.json"), "utf8"),

@@ -27,9 +27,9 @@ const maskedUnits = [
 ];
 
 /**
- * Boots a host named after its namespace. Writes go to a tmpfs mounted on `dir`, which must not exist yet.
- * `publicKey` is authorized for root, `admin` (with sudo) and `guest` (without). If `packageRoot` is set,
- * weft's files from there and its dependencies are preinstalled.
+ * Boots a Debian host in `netns`, with its file changes on a tmpfs at `dir`, which must not exist yet.
+ * `publicKey` grants SSH access as root, `admin` (with sudo) and `guest` (without). Set `packageRoot` to an
+ * unpacked weft package to preinstall weft and its dependencies.
  */
 export async function bootSystemdHost(
   netns: TestNetns,

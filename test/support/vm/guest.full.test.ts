@@ -91,7 +91,7 @@ import { test } from "node:test";
 test("fails", () => { throw new Error("as it should"); });
 `;
 
-test("a guest test failure fails the run with full output, and guest writes never reach the host", async () => {
+test("reports test failures from the VM and keeps the VM's file writes off the host", async () => {
   const marker = `weft-guest-${process.pid}`;
   await inCheckout({ passing: passing(marker), failing }, async (dir) => {
     const { child, closed } = runTests(dir, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });

@@ -8,7 +8,6 @@ import { findProgram, programDirs } from "../peers/programs.ts";
 import { type DebianKernel, moduleFiles } from "./debian-kernel.ts";
 import { type CpioEntry, initramfs } from "./initramfs.ts";
 
-/** A command to run in a guest VM. */
 export interface GuestCommand {
   /** The executable and its arguments. Host paths work because the guest mounts the host's root. */
   readonly command: readonly string[];
@@ -51,7 +50,7 @@ export async function runInGuest(kernel: DebianKernel, command: GuestCommand): P
   }
 }
 
-/** QEMU 7.2 occasionally hangs in early boot with multiple vCPUs, before the command starts. */
+/** A boot timeout. It is retried because QEMU 7.2 occasionally hangs in boot with multiple vCPUs. */
 class BootHang extends Error {}
 
 async function bootAndRun(kernel: DebianKernel, command: GuestCommand): Promise<number> {
@@ -170,7 +169,7 @@ function commandScript({ dir: kernel }: DebianKernel, { command, dir, env = {} }
   ].join("\n");
 }
 
-/** A kernel panic prints its cause before 60 or more lines of registers and stack trace. */
+/** Console lines to show on failure. A kernel panic's cause can be over 60 lines from the end. */
 const lastLineCount = 120;
 
 function lastLines(text: string): string {

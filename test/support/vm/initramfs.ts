@@ -23,7 +23,7 @@ export function initramfs(files: readonly CpioEntry[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** Header fields: ino, mode, uid, gid, nlink, mtime, size, dev (2), rdev (2), namesize, checksum. */
+/** Encodes a cpio entry. Fields: ino, mode, uid, gid, nlink, mtime, size, dev, rdev, namesize, check. */
 function entry(name: string, mode: number, content: Buffer, inode: number): Buffer[] {
   const fields = [inode, mode, 0, 0, 1, 0, content.length, 0, 0, 0, 0, Buffer.byteLength(name) + 1, 0];
   const numbers = fields.map((field) => field.toString(16).padStart(8, "0")).join("");

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { findProgram } from "../peers/programs.ts";
 import { type CpioEntry, initramfs } from "./initramfs.ts";
 
-test("cpio extracts the archive correctly for every name and content alignment", () => {
+test("builds an initramfs that cpio can extract, regardless of file name and content lengths", () => {
   const files: readonly CpioEntry[] = [
     { name: "folder", content: "folder" },
     ...["", "a", "ab", "abc", "abcd", "\0\n".repeat(4000)].map((content, i) => ({

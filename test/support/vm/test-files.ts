@@ -62,12 +62,12 @@ export function divide(
   return { host: files.filter((file) => !needsGuest(file)), guest: files.filter(needsGuest) };
 }
 
-/** Directories whose tests depend on the kernel, usually in ways that their imports do not show. */
+/** Every test in these directories counts as kernel-dependent, regardless of its imports. */
 const kernelDirs = ["linux/kernel", "containers/runtime", "e2e"].map((dir) =>
   path.join("test", dir, path.sep),
 );
 
-/** Selects the files that are in `kernelDirs`, declare kernel needs or import the netns fixture. */
+/** Returns the test files whose results depend on the kernel they run on. */
 export function kernelTests(root: string, files: readonly TestFile[]): readonly TestFile[] {
   const fixture = path.join("test", "support", "netns-fixture.ts");
   return files.filter(
@@ -79,8 +79,8 @@ export function kernelTests(root: string, files: readonly TestFile[]): readonly 
 }
 
 /**
- * Whether any file imports the given module from test/support/peers. Guests have no network, so anything that module
- * downloads must be fetched beforehand.
+ * Whether any file imports the given module from test/support/peers. Guests have no network, so anything that
+ * module downloads must be fetched beforehand.
  */
 export function usesPeer(root: string, files: readonly TestFile[], peer: string): boolean {
   return files.some(({ source }) => importsOf(root, source).has(path.join("test", "support", "peers", peer)));

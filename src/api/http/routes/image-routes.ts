@@ -10,7 +10,7 @@ import {
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
-/** Slashes in an image name must be percent-encoded in the path. */
+/** Image routes. Clients must percent-encode any slashes in the `{image}` path parameter. */
 export const imageRoutes: readonly AnyRoute[] = [
   route({
     method: "GET",

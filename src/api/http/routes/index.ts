@@ -26,7 +26,6 @@ const openApiRoute = route({
   run: () => openApi(),
 });
 
-/** All routes of the daemon's HTTP API. */
 export const routes: readonly AnyRoute[] = [
   ...hostRoutes,
   ...explainRoutes,

@@ -43,7 +43,7 @@ export function matchesOf(
   return new Set([...found, ...items.filter(({ service = "" }) => found.has(service)).map(({ id }) => id)]);
 }
 
-/** Expands `ids` to include every item that they exchange traffic with. */
+/** Returns `ids` plus the IDs of all items that exchange traffic with them. */
 export function withPeers({ traffic }: Fabric, ids: ReadonlySet<string>): ReadonlySet<string> {
   return new Set([
     ...ids,

@@ -6,7 +6,7 @@ import type { Group } from "./groups.ts";
 
 /** The order in which groups and cards are laid out. */
 export interface FlowOrder {
-  /** Runs of groups that should be placed side by side, such as a stack's networks. */
+  /** Each chain lists groups to place side by side, such as a stack's networks. */
   readonly chains: readonly (readonly Group[])[];
   readonly cards: readonly Card[];
 }
@@ -50,7 +50,7 @@ export function inFlowOrder(graph: Graph): FlowOrder {
   return { cards, chains: chainsOf({ ...graph, groups }) };
 }
 
-/** Lays out only the most important edges, because dagre scales poorly with the edge count. */
+/** Computes card positions with dagre, using only the busiest edges because it is slow on large graphs. */
 function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
   const drawing = new graphlib.Graph().setGraph({ rankdir: "LR" });
   const passing = lines.filter(({ kind }) => kind === "allowed" || kind === "audited");
@@ -65,10 +65,10 @@ function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
   );
 }
 
-/** Networks shared by more groups than this, like a common proxy network, do not make groups related. */
+/** When looking for related groups, ignore networks used by more groups than this (e.g. a proxy network). */
 const maxSharingGroups = 3;
 
-/** Chains each group to one that it sends traffic to or, failing that, shares a network with. */
+/** Finds groups to place side by side: those that exchange traffic or, failing that, share a network. */
 function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
   const groupOf = new Map(cards.map(({ id, group }) => [id, group]));
   const talks = new Set(lines.map(({ from, to }) => `${groupOf.get(from)} ${groupOf.get(to)}`));

@@ -7,13 +7,13 @@ import { type Card, isFailing, itemsOn, type Line } from "./graph.ts";
 const limits = { cards: 120, cardsAside: 8, lines: 60 } as const;
 const minGroupCards = 3;
 
-/** Collapses each large group's overflow into one card. Keeps `mustStay` cards, then failing ones. */
+/** Replaces a large group's excess cards with an "N more" card. `mustStay` and failing cards get priority. */
 export function foldCards(cards: readonly Card[], mustStay: (card: Card) => boolean): readonly Card[] {
   const groups = groupBy(cards, ({ group }) => group);
   const share = shareOf(Array.from(groups.values(), ({ length }) => length));
   return [...groups].flatMap(([group, all]) => {
-    // Collapse these groups early: many nodes would fill the first screen, and a crawler can contact any
-    // number of servers.
+    // Use a lower limit for nodes, which would fill the first screen, and external servers, whose number is
+    // unbounded.
     const isCrowded = (group === "nodes" || group === "servers") && all.length > limits.cardsAside;
     const limit = isCrowded ? minGroupCards : share;
     const failing = all.filter(isFailing);
@@ -44,7 +44,7 @@ function shareOf(sizes: readonly number[]): number {
   return share;
 }
 
-/** Keeps the top lines in their original order, favoring `selected` cards, then failures, then volume. */
+/** Picks which lines to draw, preferring those on `selected` cards, then failures, then the busiest. */
 export function mainLines(lines: readonly Line[], selected: ReadonlySet<string>): readonly Line[] {
   const rank = ({ from, to, kind }: Line) =>
     2 * Number(selected.has(from) || selected.has(to)) + Number(kind !== "allowed");

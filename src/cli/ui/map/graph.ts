@@ -28,7 +28,7 @@ export interface Line {
   readonly bytesPerSecond: number;
 }
 
-/** Groups and cards are sorted by name. */
+/** Everything drawn on the map. Groups and cards are sorted by name. */
 export interface Graph {
   readonly groups: readonly Group[];
   readonly cards: readonly Card[];
@@ -57,7 +57,7 @@ const maxNetworkGroups = 100;
 /** Every host has these networks. They are drawn only when they are in use. */
 const predefined = ["bridge", "host", "none", "ingress"];
 
-/** An item, the group it is drawn in, and the item whose card it appears on. */
+/** Where an item is drawn. `owner` is the item itself or, for a collapsed task, its service. */
 interface Placement {
   readonly item: Item;
   readonly owner: Item;
@@ -110,7 +110,8 @@ function cardsOf(places: readonly Placement[], fabric: Fabric, view: View): read
   return Array.from(byCard, ([id, same]): Card => {
     const [{ owner, group }] = same;
     const own = same.map(({ item }) => item);
-    // If a service has waiting tasks, show its problems only on the cards that contain them.
+    // If some of a service's tasks aren't running, show the service's problems only on the cards for those
+    // tasks.
     const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
     return { id, group: group.id, problems, ...contentOf(owner, own, view) };
   });

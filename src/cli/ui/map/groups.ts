@@ -1,6 +1,6 @@
 import { type Item, itemId, outsideClients } from "../fabric.ts";
 
-/** The cards for a network, set of networks or node. Nodes and external hosts get special groups. */
+/** A labeled area of the map that holds related cards, such as those on the same network or node. */
 export interface Group {
   readonly id: string;
   readonly kind: "nodes" | "clients" | "network" | "node" | "servers";
@@ -27,7 +27,7 @@ export function grouping(
   };
 }
 
-/** When grouping by network, each combination of networks is a group, so every item has one card. */
+/** Returns an item's group. An item on several networks goes in a combined group, so it is drawn once. */
 function groupFor(
   item: Item,
   by: "network" | "node",

@@ -11,7 +11,7 @@ export interface Cell {
   readonly row: number;
 }
 
-/** A rectangle of cells owned by one group. A group gets another frame when it has no space to grow. */
+/** A rectangle of cells that holds a group's cards. If it can't grow, the group gets an additional frame. */
 export interface Frame extends Cell {
   readonly group: string;
   readonly columns: number;
@@ -92,7 +92,7 @@ function growFrame(frames: Frame[], group: string, count: number): boolean {
   return false;
 }
 
-/** Sizes a frame for `count` cards. Node frames split the width, so they can be compared side by side. */
+/** Sizes a frame for `count` cards. When grouping by node, frames are narrowed to fit side by side. */
 function newFrame({ id, kind }: Group, count: number, gridColumns: number, groupCount: number): Frame {
   const widest =
     kind === "node" && count <= 4 * cardsPerColumn
@@ -116,7 +116,6 @@ function addSideBySide(frames: Frame[], wanted: readonly Frame[], gridColumns: n
     }
 }
 
-/** Whether a cell lies within a frame. */
 export function hasCell(frame: Frame, cell: Cell): boolean {
   return overlap(frame, { ...cell, columns: 1, rows: 1 });
 }

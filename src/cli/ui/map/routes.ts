@@ -43,7 +43,8 @@ export function routesOf(
     const [from, to] = [cells.get(line.from), cells.get(line.to)];
     return from === undefined || to === undefined ? [] : { line, from, to };
   });
-  // Only connect vertically within a frame. Between frames, the line would cross a title.
+  // Adjacent cards get a straight vertical line only within one frame. Otherwise it would cross a frame
+  // title.
   const isStacked = ({ from, to }: Span) =>
     from.column === to.column &&
     Math.abs(from.row - to.row) === 1 &&
@@ -111,7 +112,7 @@ function gutterRoutes(spans: readonly Span[], grid: Grid): readonly LineRoute[] 
   });
 }
 
-/** Picks the side facing the other card. Within a column, uses the right side (left in column 0). */
+/** Picks the side of a card that a line attaches to, normally the one facing the card at the other end. */
 function endAt(cell: Cell, other: Cell): End {
   const usesRight = cell.column === other.column ? cell.column > 0 : cell.column < other.column;
   return { cell, gutter: cell.column + Number(usesRight), otherRow: other.row };
@@ -131,7 +132,7 @@ function spreadEnds(ends: readonly End[], grid: Grid): (end: End) => number {
   };
 }
 
-/** Returns a function that assigns each segment to the gutter track with the fewest overlaps. */
+/** Returns a function that offsets parallel line segments within a gutter to minimize overlap. */
 function trackChooser(): (kind: keyof typeof tracks, gutter: number, from: number, to: number) => number {
   const segments: {
     readonly gutter: string;

@@ -13,7 +13,7 @@ interface TraceMark {
   readonly look: "passed" | "last" | "last failed";
 }
 
-/** Numbers the cards along a traced path. Once `result` is known, the last one shows the outcome. */
+/** Returns a card's badge: its position on the traced path, plus the outcome if it is the last card. */
 export function traceMarkOf({ id }: Card, path: TracePath, result: Trace | undefined): TraceMark | undefined {
   const number = path.cards.indexOf(id) + 1;
   if (number === 0) return undefined;
@@ -36,7 +36,6 @@ interface CardProps {
   readonly onClick: () => void;
 }
 
-/** A single card on the map. */
 export function CardButton({
   card,
   box,

@@ -81,7 +81,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   );
 }
 
-/** Picks the item for a clicked card. When tracing by node, a service means its task on that node. */
+/** Returns the ID of the clicked item. For a trace in the "By node" view, this is the card's running task. */
 function clickedItemId({ item, members }: Card, { groupBy }: Settings, { isOpen }: Tracer): string {
   const task = isOpen && groupBy === "node" ? members.find(({ isWaiting }) => !isWaiting) : undefined;
   return (task ?? item)?.id ?? "";

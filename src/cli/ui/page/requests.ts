@@ -42,7 +42,6 @@ function useIsWatched(): boolean {
   return isWatched;
 }
 
-/** The state of an asynchronous request. */
 export type RequestState<T> =
   | { readonly state: "waiting" }
   | { readonly state: "done"; readonly value: T }

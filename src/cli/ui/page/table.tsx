@@ -13,7 +13,6 @@ interface TableProps<T> {
 /** Long tables are paginated because the page re-renders every second. */
 const pageSize = 100;
 
-/** A paginated table with one row per item. */
 export function Table<T>({ header, items, keyOf, cellsOf, whenEmpty }: TableProps<T>) {
   const [rows, setRows] = useState(pageSize);
   if (items.length === 0) return <p class="quiet">{whenEmpty}</p>;

@@ -7,7 +7,7 @@ import { type RequestState, request } from "./requests.ts";
 interface TraceState {
   readonly isOpen: boolean;
   readonly form: TraceForm;
-  /** A manually entered port is kept for the next trace. */
+  /** Whether the user entered the port manually, in which case it is kept for the next trace. */
   readonly isPortTyped: boolean;
   /** IDs of the items selected as source and target. */
   readonly chosen: readonly string[];
@@ -22,7 +22,7 @@ export interface Tracer extends TraceState {
   readonly result: Trace | undefined;
   readonly open: (start: Item | undefined) => void;
   readonly close: () => void;
-  /** The first call sets the source, the second sets the target and probes, and a third starts over. */
+  /** Handles map clicks. The first sets the source, and the second sets the target and runs the trace. */
   readonly choose: (item: Item) => void;
   readonly edit: (fields: Partial<TraceForm>) => void;
   readonly send: () => void;
@@ -36,7 +36,6 @@ const closed: TraceState = {
   answer: undefined,
 };
 
-/** Hook that manages the trace panel's state. */
 export function useTracer(fabric: Fabric): Tracer {
   const [state, setState] = useState(closed);
   const { form, isPortTyped, chosen, answer } = state;

@@ -19,7 +19,7 @@ export interface PageServer {
   readonly listener: RequestListener;
   /** The page's URL path, including the access token. */
   readonly path: string;
-  /** One-time redirect to `path`, for the browser's command line, which other local users can read. */
+  /** Single-use redirect to `path`. Keeps the token off the browser's command line, which others can read. */
   readonly ticketPath: string;
 }
 
@@ -96,7 +96,7 @@ async function relay(
 /** Each open tab adds load on the nodes and holds one of the browser's six connections per host. */
 const maxPages = 4;
 
-/** Ties each SSE stream to its socket, since the abort signal never fires for a pipelined request. */
+/** Serves map updates over SSE. Cleans up on socket close, because pipelined requests are never aborted. */
 function fabricStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
   const pages = new Set<Socket>();
   return (context) => {

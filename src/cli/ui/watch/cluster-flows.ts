@@ -24,7 +24,7 @@ export class ClusterFlows {
     for await (const report of reports) {
       if (report.Type === "complete") complete.add(report.Node);
       const { table } = this.#add(report, complete.has(report.Node) ? "delta" : "total");
-      // A restarted node resends its byte totals before reporting the gap, so discard the inflated rates.
+      // The node may have restarted and resent byte totals that were counted as deltas, so discard its rates.
       if (report.Type === "missing") table.resetRates();
     }
   }

@@ -102,7 +102,7 @@ export class FabricWatch {
   }
 }
 
-/** Streams are reopened when this key changes, since their node set and names are fixed at the start. */
+/** Returns a key that changes on a daemon restart or membership change, when streams must be reopened. */
 function sessionOf({ scope, info, nodes }: DaemonRecords): string {
   return [scope, info.Name, info.StartedAt, ...nodes.map(nodeName)].join(" ");
 }

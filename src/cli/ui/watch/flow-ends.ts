@@ -4,7 +4,7 @@ import { nodeName } from "./items.ts";
 import type { DaemonRecords } from "./records.ts";
 
 /**
- * Reclassifies addresses that a node reported as `outside` only because it has no record of them. Node
+ * Reclassifies addresses that a node reported as `external` only because it has no record of them. Node
  * addresses become nodes, and addresses in an overlay subnet become (exited) containers. Bridge subnets are
  * left alone, since they may be a real LAN.
  */

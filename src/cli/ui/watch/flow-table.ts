@@ -35,7 +35,7 @@ export class FlowTable {
     this.#startedAt = clock.monotonic();
   }
 
-  /** Adds a report whose counters are deltas (`news`) or totals. Returns false if the table is full. */
+  /** Adds a flow report whose counters are deltas or totals. Returns false if the table is full. */
   add(flow: Flow, mode: "delta" | "total"): boolean {
     if (flow.Outdated) return true;
     const now = this.#clock.monotonic();

@@ -46,7 +46,7 @@ interface PlacedContainer {
   readonly isStale: boolean;
 }
 
-/** Omits containers of finished tasks. The manager's view is fresher, even if the node is down. */
+/** Pairs each container with its node and task, omitting those whose task has already finished. */
 function placedContainers(
   lists: readonly NodeList<ContainerSummary>[],
   tasks: readonly Task[],
@@ -66,7 +66,7 @@ function placedContainers(
     );
 }
 
-/** Trusts the service label only if the name matches the task: images can set labels but not names. */
+/** Returns a task container's service. Also checks the name, because an image can fake the label. */
 function serviceOf({
   Name,
   Labels: { [serviceLabel]: service, [taskLabel]: task = "" },
@@ -151,7 +151,7 @@ function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: Netw
 function containerItem({ container, node, task, isStale }: PlacedContainer, networkIdOf: NetworkIdOf): Item {
   const { Name, Engine, State, Status, Image, Ports, Labels } = container;
   const service = task?.Service ?? serviceOf(container);
-  // weft doesn't run an external engine's containers, so its own state for them is meaningless.
+  // weft doesn't track the process state of Docker or Podman containers, so assume that they are running.
   const state = task?.State ?? (Engine === undefined ? State : "running");
   return {
     ...plainItem("container", Name, node),
@@ -191,7 +191,7 @@ function taskItem(
   };
 }
 
-/** Infers networks and services that the daemon can't list from the containers that use them. */
+/** Creates placeholder items for a container's networks and service, in case the daemon can't list them. */
 function inferredItems(container: ContainerSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
   const networks = networksOf(container).map((name) => ({
     ...plainItem("network", name, node),

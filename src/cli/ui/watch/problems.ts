@@ -25,7 +25,7 @@ const finding = defineFindings({
 
 /**
  * Collects problems, most severe first. `weft doctor` checks are slow and infrequent, so node and service
- * status come from the records instead, and packet loss between nodes from the pings.
+ * status come from the API listings instead, and packet loss from node-to-node pings.
  */
 export function problemsOf(
   { info, nodes, services }: DaemonRecords,
@@ -73,7 +73,7 @@ export function problemsOf(
   })).sort((a, b) => urgencyOf(b, info.Name) - urgencyOf(a, info.Name));
 }
 
-/** Ranks quorum loss first, since it blocks other fixes, but only if the connected daemon reports it. */
+/** Returns a sort priority. Quorum loss on the connected daemon is highest, as it blocks other fixes. */
 function urgencyOf({ Level, Code, about }: Problem, host: string): number {
   return Level === "problem"
     ? 1 + Number(Code === "cluster-quorum" && about.includes(itemId("node", host)))
@@ -135,7 +135,7 @@ function isIssue({ Level }: Finding): boolean {
   return Level === "problem" || Level === "warning";
 }
 
-/** Whether a doctor finding duplicates one that the records or pings provide sooner. */
+/** Whether the UI already detects this doctor finding from node status, service status or pings. */
 function isRedundant({ Code }: Finding): boolean {
   const codes: Finding["Code"][] = [
     "cluster-node-state",

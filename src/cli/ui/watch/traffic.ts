@@ -106,7 +106,7 @@ const clientsItem: Item = {
   ],
 };
 
-/** Disambiguates same-named containers, which can even share an IP on different nodes' local networks. */
+/** Finds a flow's container among several with the same name, using its network, address and node. */
 function findContainer(
   candidates: readonly Item[],
   { Address, Network = "" }: FlowEnd,

@@ -29,7 +29,7 @@ export function readProcFiles(netns: string, paths: readonly string[]): readonly
   return inNetnsAt(netns, () => paths.map(read));
 }
 
-/** Snapshots the counters and returns a function listing those that grew. Both throw KernelError. */
+/** Returns a function that lists the drop counters increased since this call. Throws KernelError. */
 export function watchCounters(netns: string): () => readonly KernelCounter[] {
   const before = readCounters(netns);
   return () => {

@@ -44,7 +44,7 @@ export async function lookUp(
       ),
     );
   const search = (family: Family) => firstAddresses(candidates(name, conf).map((one) => query(one, family)));
-  // weft resolves the container's own name locally, so this separates resolver and upstream failures.
+  // Also query the container's own name, to tell a dead embedded resolver from a dead upstream server.
   const ownName =
     sandbox && queried.includes(parseAddress(resolverAddress)) ? query(sandbox.containerId, 4) : undefined;
   const replies = { 4: search(4), 6: search(6) };
@@ -67,7 +67,7 @@ export async function lookUp(
   return { result, addresses: [], queried, ...(isResolverAlive && { upstream: upstreamOf(sandbox) }) };
 }
 
-/** Reads files through a container process, since the container or Docker may have replaced weft's. */
+/** Returns a reader for files as the container sees them, which may differ from what weft wrote. */
 function filesOf(sandbox: Sandbox | undefined): (path: string) => string {
   const pid =
     sandbox?.info().hostNetns === false ? containerProcesses().get(statSync(sandbox.key).ino) : undefined;

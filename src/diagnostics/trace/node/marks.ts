@@ -1,4 +1,4 @@
-// Tables that set `nftrace` on probes. Veths and tunnels clear the flag, so every hook sets it again.
+// nftables rules that set `nftrace` on probe packets, at every hook since veths and tunnels clear it.
 
 import { familyOf, protocolNumbers } from "../../../core/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
@@ -33,7 +33,7 @@ const neighborDiscovery = { from: 135, to: 136 } as const;
 /** Rate limit for sampled ESP and neighbor discovery packets. */
 const samplesPerSecond = 20;
 
-/** Returns the marks for a table family. Hosts pass `tunnels` to also match encapsulated probes. */
+/** Returns the rules that match probe packets. With `tunnels`, they also match inside VXLAN. */
 export function marksFor(
   round: ProbeRound,
   family: nftables.TableFamily,

@@ -28,7 +28,7 @@ export class NamespaceTracer {
   /** Cached rules of the chains that appear in events. */
   readonly #chains = new Map<string, readonly nftables.Rule[]>();
 
-  /** Set `host` to trace the host's bridges and tunnels too. Cleans up and throws on KernelError. */
+  /** Set `host` to also trace bridges and tunnels. Throws KernelError after cleaning up. */
   constructor(netns: string, round: ProbeRound, host?: { readonly tunnels: TunnelPorts | undefined }) {
     this.#table = traceTablePrefix + round.id.slice(0, 12);
     this.#socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER));
@@ -52,7 +52,7 @@ export class NamespaceTracer {
     }
   }
 
-  /** Returns the events so far, with only decisive rules unless `isVerbose`. Throws KernelError. */
+  /** Reads trace events. Lists only drop, queue and NAT rules unless `isVerbose`. Throws KernelError. */
   traceEvents(
     linkName: (index: number | undefined) => string | undefined,
     isVerbose: boolean,
@@ -129,7 +129,7 @@ export class NamespaceTracer {
   }
 }
 
-/** Returns the links with other `ingress` chains, which see packets before `prerouting`. */
+/** Returns the interfaces with an nftables `ingress` chain, which runs before `prerouting`. */
 function filteredDevices(socket: NetlinkSocket): readonly string[] {
   const chains = nftables.listAllChains(socket).filter(({ table }) => !table.startsWith(traceTablePrefix));
   return [...new Set(chains.flatMap(({ hook }) => (hook?.hook === "ingress" ? (hook.devices ?? []) : [])))];

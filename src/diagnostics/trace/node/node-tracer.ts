@@ -199,7 +199,7 @@ function ownersOf(
     .slice(0, 2 * limits.items);
 }
 
-/** The proxy for a routing mesh port connects to the same port locally; see cnm/balancing/mesh.ts. */
+/** Returns where the userland proxy forwards the probed port. For mesh ports, see balancing/mesh.ts. */
 function proxyTargetOf(deps: TraceDeps, round: ProbeRound): NodeReport["proxyTarget"] {
   const { protocol, port, probes } = round;
   if (port === undefined) return undefined;

@@ -1,4 +1,4 @@
-// The kernel trace only shows that a policy dropped a probe. This finds which one, and a rule to allow it.
+// Works out which network policy dropped a probe, and suggests a rule that would allow it.
 
 import { maxMessageLength } from "../../../cluster/index.ts";
 import { familyOf, matchesName, protocolNumbers } from "../../../core/index.ts";
@@ -41,7 +41,7 @@ export function decisionsOf(
       isForwarded: seen.hook === "forward",
     });
     const { client, server, verdict, decision } = evaluation;
-    // Both hosts evaluate both ends. Each reports only its local container, to avoid listing a rule twice.
+    // Report rules only for the local container, since the other host reports those for its own.
     const passed = directions.flatMap((direction) => {
       const end = direction === "egress" ? client : server;
       const text =

@@ -39,7 +39,7 @@ const headerBytes = { tcp: 32, datagram: 8 } as const;
 /** Fallback ports, above both Linux's default ephemeral range and weft's resolver port. */
 const sparePorts = { from: 61_100, count: 4400 } as const;
 
-/** Assigns each probe a tag. Uses ephemeral ports, so that firewalls treat it like real traffic. */
+/** Picks each probe's source port or ICMP echo ID. Ports are ephemeral, to look like real traffic. */
 export function assignTags(
   netns: string,
   sender: Sender,
@@ -56,7 +56,7 @@ export function assignTags(
     sockets.push(fd);
     if (errnoOf(() => sys.bind(fd, socketAddress(families[familyOf(address)].any, 0), "probe")) === undefined)
       return sys.getsockname(fd).readUInt16BE(2);
-    // No port is free to bind. Ports can be shared across destinations, so connect to confirm exhaustion.
+    // bind() found no free port, but connect() may still reuse one, so try it to confirm exhaustion.
     const errno =
       at === 0
         ? errnoOf(() => sys.connectNow(fd, socketAddress(address, sender.port ?? 0), address))
@@ -124,13 +124,13 @@ async function probeTcp(
   if (state === "closed" || (size === undefined && (await until(hasEnded, closeMs)))) return "closed";
   const isAcknowledged = () => segmentsOf(fd).unacknowledged === 0;
   if (size === undefined) {
-    // A firewall may allow only the handshake. Test for that with a FIN, which no server can misinterpret.
+    // Check that packets still pass after the handshake. A FIN is safe to send to any server.
     if (errnoOf(() => sys.shutdown(fd, sys.SHUT_WR)) !== undefined) return "closed";
     return (await until(isAcknowledged)) ? "answered" : "stalled";
   }
   // Send at most one MSS. More would travel as a GSO packet, which veths and bridges pass regardless of MTU.
   const bytes = Math.min(size - families[familyOf(address)].ipBytes - headerBytes.tcp, segmentsOf(fd).mss);
-  // Most servers ignore empty lines.
+  // Use newlines as the payload, since most servers ignore empty lines.
   if (errnoOf(() => sys.sendNow(fd, Buffer.alloc(bytes, "\n"), bytes)) !== undefined) return "closed";
   return (await until(isAcknowledged)) ? "answered" : "silent";
 }

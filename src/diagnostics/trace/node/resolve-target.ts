@@ -58,8 +58,8 @@ export async function resolveTarget(
 }
 
 /**
- * Returns the nodes with one of `addresses`. Records list only one or two addresses per node, so this falls
- * back to every node on the same subnet.
+ * Returns the nodes that have one of `addresses`. Falls back to all nodes on the same subnet, since node
+ * records don't list every address.
  */
 function hostsAt({ node }: TraceDeps, addresses: readonly IpAddress[]): readonly Id[] {
   const { nodes } = node.records;

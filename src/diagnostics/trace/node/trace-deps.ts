@@ -26,7 +26,7 @@ export interface TraceDeps {
   readonly random: Random;
 }
 
-/** Returns the services with a VIP in `addresses`, or else those publishing the port on the mesh. */
+/** Finds the services that a probe targets, first by VIP and then by routing mesh port. */
 export function servicesAt(
   { controller }: Pick<TraceDeps, "controller">,
   sender: Sender,
@@ -37,7 +37,7 @@ export function servicesAt(
   return withVip.length > 0 ? withVip : meshServicesAt({ controller }, sender, addresses);
 }
 
-/** Returns the services that may publish the probed port at `addresses`, preferring local matches. */
+/** Finds the services that may publish the probed port on `addresses` via the routing mesh. */
 export function meshServicesAt(
   { controller }: Pick<TraceDeps, "controller">,
   sender: Sender,

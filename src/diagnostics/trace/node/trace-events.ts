@@ -12,11 +12,11 @@ import { type Mark, markChain } from "./marks.ts";
 
 /** Per-namespace lookups that {@link traceEventsOf} uses to decode kernel events. */
 export interface EventDecoder {
-  /** Name of the trace tables. */
+  /** Name of the temporary nftables tables created for this trace. */
   readonly table: string;
-  /** Returns the mark for a rule in the trace tables. */
+  /** Returns the probe, direction and layer that one of the trace's own rules matches. */
   readonly markOf: (event: nftables.NftTraceEvent) => Omit<Mark, "clauses"> | undefined;
-  /** Describes an event from any other table, or returns undefined to omit it. */
+  /** Describes a rule match in a regular firewall table, or returns undefined to omit it. */
   readonly matchOf: (event: nftables.NftTraceEvent) => RuleMatch | undefined;
   readonly linkName: (index: number | undefined) => string | undefined;
 }
@@ -69,7 +69,7 @@ function traceEventAt(
   decoder: EventDecoder,
 ): TraceEvent | undefined {
   const [hook, edge] = chain.split(" ") as [TraceEvent["hook"], TraceEvent["edge"]]; // named by markTable()
-  // NAT can rewrite the port that identifies a probe, so carry its mark over to the end of the hook.
+  // NAT can rewrite the port that identifies a probe, so reuse the match from the start of the hook.
   const known = mark ?? (edge === "end" && last?.hook === hook ? last : undefined);
   if (known === undefined || headers === undefined) return undefined;
   const { probe, direction, layer } = known;

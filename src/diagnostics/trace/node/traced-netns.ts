@@ -173,7 +173,7 @@ export class TracedNetns {
       });
   }
 
-  /** Ignores default qdiscs, which drop only under overload and wouldn't drop every retry. */
+  /** Finds a user-configured qdisc on the link that dropped or delayed packets during the trace. */
   #busyQdisc(qdiscs: readonly rtnetlink.Qdisc[], { index }: rtnetlink.Link): TraceLink["qdisc"] {
     return qdiscs
       .filter(({ link, handle }) => link === index && handle !== 0)

@@ -31,7 +31,7 @@ export function dropAfter({ rules }: TraceEvent): RuleMatch | undefined {
   return last?.verdict === "drop" || last?.verdict === "queue" ? last : undefined;
 }
 
-/** Explains why `rule` dropped the packet at `step`. `forward` is the forward path. */
+/** Explains why `rule` dropped the packet at `step`. `forward` is the path from source to target. */
 export function explainDrop(
   ctx: TraceContext,
   forward: readonly PathStep[],

@@ -17,7 +17,7 @@ import {
 
 type HopText = readonly [step: TraceHop["Step"], text: string];
 
-/** Condenses a path into user-facing hops. With `isVerbose`, each lists the rules matched before it. */
+/** Condenses a packet's path into hops for display. `isVerbose` adds the matching firewall rules. */
 export function hopsOf(
   ctx: TraceContext,
   steps: readonly PathStep[],
@@ -47,7 +47,6 @@ export function ruleLine({ table, chain, handle, text }: RuleMatch): string {
   return `${table} ${chain}${handle === undefined ? "" : `, handle ${handle}`}: ${text}`;
 }
 
-/** Whether a rule is in one of weft's tables. */
 export function isOwnRule({ table }: RuleMatch): boolean {
   return isOwnTable(table.slice(table.indexOf(" ") + 1));
 }

@@ -1,4 +1,4 @@
-// Explains why a packet left one hook but never reached the next, blaming only what lies between them.
+// Diagnoses packets lost between two netfilter hooks, such as on a link, bridge or tunnel.
 
 import type { IpAddress } from "../../../core/index.ts";
 import type { TraceLink } from "../evidence.ts";
@@ -175,7 +175,7 @@ export function missingAddress(ns: NetnsView, address: IpAddress): TraceFailure 
   };
 }
 
-/** Detects a packet that policy routing diverted, since other evidence covers only the usual route. */
+/** Detects a tunnel packet that policy routing sent out of an unexpected interface. */
 function divertedTunnel({ sender }: Frame): TraceFailure | undefined {
   const { ns, layer, out, destination } = sender;
   const usual = routeOf(ns, destination)?.link;
@@ -282,7 +282,7 @@ function tooLarge(
   };
 }
 
-/** Upper bound on probes plus retries. A higher drop count may consist entirely of other traffic. */
+/** The most packets a trace sends. If a qdisc dropped more, it may just be busy with other traffic. */
 const maxProbePackets = 20;
 
 function busyQdisc({ last, isUnresolved }: Frame, links: readonly PathLink[]): TraceFailure | undefined {

@@ -9,7 +9,7 @@ export interface NameOwner {
   readonly networks: readonly { readonly name: string; readonly isReachable: boolean }[];
 }
 
-/** The trace source, as described in the verdict. */
+/** The container or host that a trace starts from. */
 export interface TraceOrigin {
   readonly name: string;
   readonly node: string;

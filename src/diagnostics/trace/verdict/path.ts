@@ -111,7 +111,7 @@ function isSame(one: TraceEvent, other: TraceEvent): boolean {
   return sourceText(one) === sourceText(other) && destinationText(one) === destinationText(other);
 }
 
-/** NAT happens only within a hook. An address change elsewhere is another flow on the same port. */
+/** Whether two events are the start and end of one hook, the only place NAT can change addresses. */
 function isTranslated(one: TraceEvent, next: TraceEvent): boolean {
   return one.edge === "start" && next.edge === "end" && one.hook === next.hook && one.level === next.level;
 }

@@ -13,7 +13,7 @@ import {
   type TraceFailure,
 } from "./trace-context.ts";
 
-/** Explains why `steps` ends at `last` without reaching its destination. `forward` is the forward path. */
+/** Explains why a packet got no further than `last`. `forward` is the path from source to target. */
 export function explainStop(
   ctx: TraceContext,
   forward: readonly PathStep[],
@@ -204,7 +204,7 @@ function unexplained({ isLarge, namespaces }: TraceContext, last: PathStep): Tra
   };
 }
 
-/** Describes a step's position within its namespace. */
+/** Describes where a packet was last seen, such as "in the forward hook". */
 export function positionText({ level, hook, edge, out, ...step }: PathStep): string {
   if (hook === "postrouting" && edge === "end" && !step.isBridged)
     return `after leaving via ${out ?? "a deleted interface"}`;

@@ -20,7 +20,7 @@ export interface Evidence {
   readonly outcome: ProbeOutcome;
   /** Set for a large probe, which is sent only after a small one succeeds. */
   readonly isLarge: boolean;
-  /** The container that sent the probe, on the first of `nodes`. Empty for the host. */
+  /** The container that sent the probe, or empty if the host did. The sender is on `nodes[0]`. */
   readonly container: string;
   /** Each queried node, with either its report or the error. */
   readonly nodes: readonly {
@@ -52,7 +52,7 @@ export interface PathStep extends TraceEvent {
   readonly isBridged: boolean;
 }
 
-/** A probe's evidence, with each namespace linked to its node. */
+/** The trace data for one probe, cross-linked so that each namespace refers to its node. */
 export interface TraceContext extends Evidence {
   readonly namespaces: readonly NetnsView[];
   /** Undefined if the source node didn't return a report. */
@@ -80,9 +80,9 @@ export interface TraceFailure {
   readonly advice: string;
   /** Overrides the default text of the last hop. */
   readonly detail?: string;
-  /** The node that the advice says to repair. Its drift is not listed again. */
+  /** The node that `advice` says to repair, so that its drift isn't reported a second time. */
   readonly repairNode?: Id;
-  /** The node error that the verdict quotes. It is not listed again. */
+  /** A node error already included in `verdict`, so that it isn't reported a second time. */
   readonly quotedError?: string | undefined;
 }
 
@@ -153,13 +153,12 @@ export function destinationText({ destination, destinationPort }: TraceEvent): s
   return destinationPort === undefined ? destination : formatSocketAddress(destination, destinationPort);
 }
 
-/** Returns the phrase that a verdict uses for a step's packet. */
+/** Names a packet for use in messages, such as "the probe" or "the reply". */
 export function packetText({ direction: path, layer }: TraceEvent): string {
   const packet = path === "there" ? "the probe" : "the reply";
   return layer === "inner" ? packet : `the tunnel packet carrying ${packet}`;
 }
 
-/** Returns the advice for weft-managed state that other software has modified. */
 export function repairAdvice({ node }: NetnsView): Pick<TraceFailure, "advice" | "repairNode"> {
   const advice = `Run \`weft drift --repair\` on ${node.name}, and stop the process that changed the configuration.`;
   return { advice, repairNode: node.id };

@@ -73,7 +73,7 @@ interface Stop {
   readonly failure: TraceFailure;
 }
 
-/** Returns undefined for a delivered but unanswered datagram, since many UDP servers don't reply. */
+/** Finds where a probe failed. A delivered UDP probe with no reply doesn't count as a failure. */
 function stopOf(
   ctx: TraceContext,
   forward: readonly PathStep[],
@@ -253,7 +253,7 @@ function lastHop({ nodes, container }: TraceContext, { last, failure }: Stop, is
   return { ...locationOf(last), Step: PathStep, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
 }
 
-/** Returns any further problems that the probe would have hit at its target. */
+/** For a probe lost in transit, also reports if the target isn't listening on the port. */
 function laterProblems(ctx: TraceContext, forward: readonly PathStep[]): readonly string[] {
   const last = forward.findLast(({ layer }) => layer === "inner");
   const target = last && !hasArrived(last) ? netnsWith(ctx, last.ns, last.destination) : undefined;

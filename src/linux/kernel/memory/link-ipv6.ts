@@ -20,7 +20,7 @@ export function initialSetting(key: string): string | undefined {
   return name === undefined ? undefined : (initialSettings.get(name) ?? "0");
 }
 
-/** Returns the link on which the object needs IPv6, or undefined if it doesn't depend on IPv6. */
+/** Returns the link that an IPv6 sysctl, address, neighbor or route is on, otherwise undefined. */
 export function ipv6LinkOf(object: KernelObject): Identity | undefined {
   switch (object.kind) {
     case "sysctl": {

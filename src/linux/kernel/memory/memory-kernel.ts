@@ -48,9 +48,9 @@ const forwardingKeys: ReadonlyMap<string, "ipv4" | "ipv6"> = new Map([
 const initialSysctls: ReadonlyMap<string, string> = new Map([[acceptRedirects, "1"]]);
 
 /**
- * An in-memory kernel simulation. It stores objects, tracks containment, and rejects the same operations as
- * Linux, but doesn't process packets. Kernel state tests run against both this and Linux, and the results
- * must match. `weft plan` uses it for dry runs.
+ * An in-memory kernel for tests and `weft plan` dry runs. It stores objects, cascades deletions, and rejects
+ * the same operations as Linux, but doesn't process packets. Kernel state tests run against both
+ * implementations to keep them consistent.
  */
 export class MemoryKernel implements Kernel {
   readonly #found = new Map<Identity, FoundObject>();
@@ -62,7 +62,7 @@ export class MemoryKernel implements Kernel {
   /** Test hook called before each operation. Returning an error makes the operation fail with it. */
   onOperation: OperationHook = () => undefined;
 
-  /** Simulates another process adding or changing objects. Existing objects keep weft's mark. */
+  /** Simulates another process adding or changing objects. Ownership marks are preserved. */
   addForeign(objects: readonly KernelObject[]): void {
     for (const object of objects) {
       const identity = identityOf(object);
@@ -130,8 +130,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Applies an nftables transaction or a single operation of another kind. Like Linux, it skips over a
-   * rejected operation and keeps validating the rest of the transaction.
+   * Applies one nftables transaction or one non-nftables operation. As in Linux, a failed transaction is
+   * rolled back and reports all of its invalid operations, not just the first.
    */
   #applyRun(run: readonly Operation[]): readonly OpResult[] {
     const before = new Map(run.length > 1 ? this.#found : []);
@@ -209,8 +209,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Creates or replaces a table. Replacing a table clears its elements. If it has an existing `kept` chain,
-   * however, sets that aren't in the new definition are preserved with their elements.
+   * Creates or replaces a table. Replacing a table clears its set elements. If the table has a user-managed
+   * (`kept`) chain, user-defined sets and their elements are preserved.
    */
   #putTable(object: NftTableObject): void {
     const previous = this.#found.get(identityOf(object))?.object;
@@ -323,8 +323,8 @@ export class MemoryKernel implements Kernel {
 }
 
 /**
- * Returns a weft object as it would be read back from the kernel. Sysctls, adopted or moved links, and the
- * `up` state of those links and lo are unmarked.
+ * Returns an object as the kernel would report it after weft applied it. weft's ownership mark is not set on
+ * sysctls, on links that weft didn't create, or on the `up` state of those links.
  */
 function foundOf(object: KernelObject, adopted: ReadonlySet<Identity>): FoundObject {
   switch (object.kind) {
@@ -384,7 +384,7 @@ function ruleSetOf({ object }: Operation): NetnsRef | undefined {
   return kind === "nft-table" || kind === "nft-element" || kind === "accept-rule" ? object.netns : undefined;
 }
 
-/** Returns an object as the kernel would report it, which omits a namespace's origin. */
+/** Returns an object as the kernel would report it: namespaces have no `from` path. */
 function asRead(object: KernelObject): KernelObject {
   return object.kind === "netns" ? { kind: "netns", netns: object.netns } : object;
 }

@@ -44,7 +44,6 @@ export interface Inventory {
   /** Whether the object exists, either directly or implicitly (as a veth peer). */
   provides(identity: Identity): boolean;
   all(): readonly FoundObject[];
-  /** Whether the given third-party base chain exists. */
   hasForeignChain(chain: Omit<AcceptRuleObject, "kind">): boolean;
 }
 
@@ -138,7 +137,7 @@ function checkLink(
   return checkParent(inventory, spec);
 }
 
-/** A link can have only one receive handler: bridge, macvlan or ipvlan. VLAN links don't need one. */
+/** Checks for conflicts on the parent link, which can serve only one of bridge, macvlan or ipvlan. */
 function checkParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undefined {
   if (spec.type !== "vlan" && spec.type !== "macvlan" && spec.type !== "ipvlan") return undefined;
   const siblings = childrenOf(inventory, hostNetns, spec.parent);

@@ -25,8 +25,8 @@ import { type AcceptRuleObject, isForwardFamily, type NetnsRef } from "../object
 import { findCatchAll, type RulePosition, type RulesOf } from "./catch-all.ts";
 
 /**
- * The rule exactly as iptables-nft 1.8.9 writes it (see `nft --debug=netlink list ruleset`), including the
- * counter that iptables adds to every rule.
+ * weft's accept rule, encoded exactly as iptables-nft 1.8.9 would (see `nft --debug=netlink list ruleset`),
+ * including the counter that iptables adds to every rule.
  */
 const definition = rule("ip", [match(masked(meta("mark"), acceptMark), "==", acceptMark), counter(), accept]);
 
@@ -65,9 +65,9 @@ export function foreignAcceptRules(socket: NetlinkSocket, netns: NetnsRef): read
 }
 
 /**
- * Returns the changes, if any, needed to add, reposition or delete the accept rule. A chain that no longer
- * has a catch-all gets no rule. If the chain doesn't exist, committing the added rule fails with ENOENT.
- * Throws KernelError.
+ * Returns the changes needed to add, move or delete weft's accept rule. The rule is removed if the chain no
+ * longer drops packets by default. If the chain doesn't exist, the commit fails with ENOENT. Throws
+ * KernelError.
  */
 export function acceptRuleChanges(
   socket: NetlinkSocket,
@@ -94,7 +94,7 @@ function isSameTable(a: TableName, b: TableName): boolean {
   return a.family === b.family && a.table === b.table;
 }
 
-/** Returns the rule's correct position in its chain. `chains` lists every chain in the namespace. */
+/** Returns where the accept rule belongs in its chain. `chains` is every chain in the namespace. */
 function positionOf(
   socket: NetlinkSocket,
   object: AcceptRuleObject,
@@ -115,7 +115,7 @@ function isAt(socket: NetlinkSocket, object: AcceptRuleObject, position: RulePos
   return nextHandles.length === 1 && nextHandles[0] === position.before;
 }
 
-/** Reads chains lazily and caches them, since chains on other hooks may have thousands of rules. */
+/** Returns a lazy, cached lookup of a chain's non-weft rules. A table may have thousands of rules. */
 function foreignRulesOf(socket: NetlinkSocket, table: TableName): RulesOf {
   const read = new Map<string, readonly Rule[]>();
   return (chain) => {

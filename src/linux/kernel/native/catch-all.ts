@@ -21,7 +21,7 @@ interface Step {
   readonly position: RulePosition;
 }
 
-/** The rules traversed by a packet that matches no conditional rule, and where it exits the chain. */
+/** The default path through a chain, taken by packets that match none of its conditional rules. */
 interface Traversal {
   readonly steps: readonly Step[];
   readonly end: RulePosition;
@@ -34,7 +34,7 @@ interface Traversal {
  */
 export function findCatchAll(base: Chain, rulesOf: RulesOf): RulePosition | undefined {
   const isFirewalld = base.table === "firewalld";
-  // firewalld jumps to zone chains both per interface and by default, but they aren't helper chains.
+  // Skip helper chain detection for firewalld, whose zone chains would be mistaken for helpers.
   const helpers = isFirewalld ? new Set<string>() : helperChains(base.chain, rulesOf);
   const { steps, end } = traverse(base.chain, rulesOf, helpers);
   const last = steps.find(isFinal);
@@ -52,8 +52,8 @@ function isFinal({ effect }: Step): boolean {
 }
 
 /**
- * Walks a chain, following unconditional jumps. Steps inside `helpers` are assigned the position of the jump.
- * The recursion terminates because the kernel forbids loops.
+ * Walks a chain, following unconditional jumps. A rule inside one of the `helpers` chains is reported at the
+ * position of the jump to that chain. The kernel forbids loops, so the recursion terminates.
  */
 function traverse(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string>): Traversal {
   const steps: Step[] = [];
@@ -76,9 +76,8 @@ function traverse(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string>)
 }
 
 /**
- * Whether a final drop in this chain should not be treated as a catch-all. That applies to chains with a
- * conditional return, and to DOCKER-USER, whose admin-defined container rules should apply to weft's
- * containers too.
+ * Whether weft must respect a final drop in this chain instead of bypassing it. True for chains with a
+ * conditional return, and for DOCKER-USER, whose rules should apply to weft's containers too.
  */
 function isSpecific(chain: string, rulesOf: RulesOf): boolean {
   const returnsSome = (rule: Rule) => verdictOf(rule)?.verdict === "return" && !matchesAll(rule);
@@ -86,9 +85,8 @@ function isSpecific(chain: string, rulesOf: RulesOf): boolean {
 }
 
 /**
- * Returns helper chains: those that conditional rules jump to in place of a verdict, such as a log-and-drop
- * chain. Adding an accept rule to one would override its callers. Chains that can accept packets are not
- * helpers.
+ * Returns the helper chains, such as a shared log-and-drop chain: those that conditional rules jump to and
+ * that never accept a packet. Adding an accept rule to a helper would defeat every rule that jumps to it.
  */
 function helperChains(base: string, rulesOf: RulesOf): ReadonlySet<string> {
   const specific = rulesFrom(base, rulesOf).filter((rule) => !matchesAll(rule));
@@ -111,8 +109,8 @@ function rulesFrom(first: string, rulesOf: RulesOf): readonly Rule[] {
 }
 
 /**
- * Returns the chain for firewalld 2's default zone, which weft's bridges belong to. firewalld 2 repeats its
- * catch-all for each pair of zones, matching on their interfaces, but always jumps to the zone's chain first.
+ * Returns the chain for firewalld 2's default zone, which weft's bridges belong to. firewalld 2 has a
+ * separate catch-all rule for each pair of zones, but always runs the zone's chain first.
  */
 function defaultZone(rulesOf: RulesOf): string | undefined {
   const called = rulesOf("filter_FORWARD_POLICIES").filter(matchesAll).map(calledChain);

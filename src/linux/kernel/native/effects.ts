@@ -70,8 +70,8 @@ function runOne(session: NetlinkSession, effect: Exclude<Effect, DeleteFlowsEffe
 }
 
 /**
- * Renews each element with add, delete, add. On Linux 6.1, re-adding an element doesn't reset its timeout,
- * and deleting a missing one fails.
+ * Resets each element's timeout by deleting and re-adding it, since an add alone has no effect on Linux 6.1.
+ * Each delete is preceded by an add, because deleting a missing element fails.
  */
 function renewElements(session: NetlinkSession, { deleted, renewed }: RenewElementsEffect): void {
   const add = (one: NftElementObject) => addElements(one, one.type, [one.element]);
@@ -97,7 +97,7 @@ function announce(session: NetlinkSession, { netns, link, mac, addresses }: Anno
   }
 }
 
-/** The flow fields that an effect can match on. */
+/** The conntrack fields that a flow deletion can filter on. */
 type Field = "protocol" | "originalSource" | "originalAddress" | "originalPort" | "replySource";
 const fields: readonly Field[] = [
   "protocol",
@@ -108,9 +108,8 @@ const fields: readonly Field[] = [
 ];
 
 /**
- * Deletes the conntrack entries that match any of the effects, which must share a namespace and family.
- * Regardless of the number of effects, this makes a single pass over a single dump, filtered by the values
- * they all have in common. Rejects with KernelError.
+ * Deletes the conntrack entries that match any of the effects, using a single table dump. The effects must
+ * share a namespace and address family. Rejects with KernelError.
  */
 async function deleteMatchingFlows(
   session: NetlinkSession,
@@ -211,7 +210,7 @@ export class FlowDeletionQueue {
     this.#deleteFlows = deleteFlows;
   }
 
-  /** Queues the effects for the next batch to start, and resolves with a result for each. */
+  /** Queues flow deletions for the next batch, and resolves with a result for each. */
   async add(effects: readonly DeleteFlowsEffect[]): Promise<readonly EffectResult[]> {
     if (effects.length === 0) return [];
     this.#waiting.push(...effects);

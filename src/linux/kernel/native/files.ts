@@ -62,8 +62,8 @@ export function readSysctl(key: string): string | undefined {
 }
 
 /**
- * Read limit for sandbox files, which a container can grow without bound. A prefix is enough to detect that
- * the file differs from what weft wrote.
+ * Maximum bytes to read from a file that a container can write to, since it may be arbitrarily large. This is
+ * enough to detect that the file was modified.
  */
 const maxReadBytes = 65_536;
 

@@ -31,7 +31,7 @@ export const ipvlanFlags: Readonly<Record<IpvlanSpec["flag"], number>> = {
 export const vxlanSettings = {
   learning: false,
   df: VXLAN_DF_INHERIT,
-  // Some kernels treat `high` as inclusive, so the source port guard must cover it too.
+  // Some kernels treat `high` as inclusive, so it must stay within the range the firewall checks.
   sourcePorts: { low: tunnelSourcePorts.from, high: tunnelSourcePorts.to },
 } as const;
 

@@ -68,7 +68,7 @@ function channelOf({ op, object }: Operation): Channel {
   }
 }
 
-/** Maximum number of idle host socket sets to pool. There are rarely more concurrent sessions. */
+/** Max idle entries in the host socket pool. More concurrent sessions than this are rare. */
 const maxIdle = 3;
 
 /**
@@ -92,7 +92,7 @@ export class LinuxKernel implements Kernel {
   #deletions = 0;
   #closed = false;
   readonly #hostFlows = new FlowDeletionQueue((effects) => this.#runEffects(effects));
-  /** Separate from the host queue, which changes wait on: scanning hundreds of sandboxes takes seconds. */
+  /** Sandboxes get their own queue, so that slow conntrack scans there don't delay host changes. */
   readonly #sandboxFlows = new FlowDeletionQueue((effects) => this.#runEffects(effects));
 
   /** Opens the namespace at `path` as the host namespace. Throws KernelError. */
@@ -158,7 +158,7 @@ export class LinuxKernel implements Kernel {
     }
   }
 
-  /** Applies operations that share a mechanism and namespace. Throws if the kernel doesn't respond. */
+  /** Applies a batch of operations in one namespace. Throws if the kernel doesn't respond. */
   async #applyRun(session: NetlinkSession, run: readonly Operation[]): Promise<readonly OpResult[]> {
     const [first] = run;
     if (first === undefined) return [];
@@ -191,7 +191,7 @@ export class LinuxKernel implements Kernel {
     return run.map((): OpResult => undefined);
   }
 
-  /** Sends the operations in one datagram. One that needs a missing link fails, and the rest are skipped. */
+  /** Sends the operations in one datagram, stopping at the first that refers to a missing link. */
   async #rtnetlink(
     session: NetlinkSession,
     run: readonly RouteFamilyOperation[],
@@ -280,7 +280,7 @@ export class LinuxKernel implements Kernel {
   }
 }
 
-/** Returns the longest prefix of `operations` that fits in one message, transaction or file operation. */
+/** Returns the leading operations that can be applied together as one batch. */
 function nextRun(operations: readonly Operation[]): readonly Operation[] {
   const [first] = operations;
   if (first === undefined) return [];
@@ -313,9 +313,8 @@ function isGone({ op, object }: Operation, failure: KernelError): boolean {
 }
 
 /**
- * Whether the only failure was the IPv6 setting on a new veth, which happens if the kernel has no IPv6 or the
- * MTU is too small for it. This is harmless: the setting only suppresses an IPv6 address that the link can't
- * get anyway.
+ * Whether the error came from disabling IPv6 address generation on a new veth that doesn't support IPv6 (no
+ * kernel support, or the MTU is too small). This error is safe to ignore.
  */
 function isIpv6Unsupported(operation: RouteFamilyOperation | undefined, failure: KernelError): boolean {
   const { object } = operation ?? {};

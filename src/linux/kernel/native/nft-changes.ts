@@ -14,12 +14,11 @@ import type { NetlinkSocket } from "../netlink/socket.ts";
 import type { AcceptRuleObject, NftElementObject, NftTableObject } from "../objects.ts";
 import { acceptRuleChanges } from "./accept-rules.ts";
 
-/** An operation on nftables rules. */
 export type NftOperation = Operation & {
   readonly object: NftTableObject | NftElementObject | AcceptRuleObject;
 };
 
-/** A group of messages in a transaction, and the (first) operation they implement. */
+/** The netlink messages for a group of merged operations, with the first operation in the group. */
 interface Part {
   readonly operation: NftOperation;
   readonly changes: readonly Change[];
@@ -81,9 +80,8 @@ function commitParts(socket: NetlinkSocket, parts: readonly Part[]): CommitError
 }
 
 /**
- * Builds the messages for a transaction, merging elements of the same set into one message even if they are
- * interleaved with other sets. Merging only happens within a run of additions or a run of deletions, where
- * order doesn't matter.
+ * Builds the messages for a transaction, with one message per set where possible. Only consecutive additions
+ * or consecutive deletions are merged, because their order doesn't matter.
  */
 function mergedParts(socket: NetlinkSocket, operations: readonly NftOperation[]): readonly Part[] {
   const parts: Part[] = [];
@@ -96,8 +94,8 @@ function mergedParts(socket: NetlinkSocket, operations: readonly NftOperation[])
 }
 
 /**
- * Returns the end of the run of element additions, or element deletions, that starts at `from`. Any other
- * operation is a run of length one.
+ * Returns the index just past the consecutive element additions (or deletions) that start at `from`. For any
+ * other operation, returns `from + 1`.
  */
 function endOfRun(operations: readonly NftOperation[], from: number): number {
   const first = operations[from];
@@ -133,7 +131,6 @@ function isSameSet(a: NftOperation | undefined, b: NftOperation): boolean {
   return one.set === other.set && one.table === other.table && one.family === other.family;
 }
 
-/** Returns one part for a group of merged operations, or nothing if the group is empty. */
 function partsOf(socket: NetlinkSocket, run: readonly NftOperation[]): readonly Part[] {
   const [operation] = run;
   return operation === undefined ? [] : [{ operation, changes: changesOf(socket, operation, run) }];

@@ -48,7 +48,8 @@ export async function readHost(session: NetlinkSession, query: KernelQuery): Pro
     const isOrphan = () => !query.namespaces.includes(netns) || query.abandoned?.has(netns) === true;
     if (netns !== hostNetns && (identity !== undefined || isOrphan()))
       found.push({ object: { kind: "netns", netns }, marked: isBelow(query.netnsDir, netns) });
-    // Read a namespace mounted at two paths only once. Under the second path its objects would look orphaned.
+    // If a namespace is mounted at two paths, read it only once. Otherwise its objects would look orphaned
+    // under the second path.
     if (identity === undefined || identities.has(identity)) continue;
     identities.add(identity);
     dumps.push(readLinks(session, netns));
@@ -99,7 +100,7 @@ function readLinks(session: NetlinkSession, netns: NetnsRef): NetnsDump {
   return { netns, links: listLinks(socket), hostId };
 }
 
-/** Avoids push(...more), which throws on huge lists, and a container can create any number of objects. */
+/** Appends in a loop, because push(...more) throws on very large arrays. */
 function append(found: FoundObject[], more: readonly FoundObject[]): void {
   for (const one of more) found.push(one);
 }
@@ -228,11 +229,11 @@ function tablesOf(session: NetlinkSession, netns: NetnsRef): FoundObject[] {
     const definition = { ...rest, family };
     const { table } = definition;
     found.push({ object: { kind: "nft-table", netns, definition }, marked: true });
-    // In a sandbox, only the service tables have sets. Any other table with sets has already drifted, so
-    // don't read its (possibly many) elements.
+    // In a sandbox, weft only creates sets in the service tables. Skip the elements of other tables, which
+    // could be numerous.
     if (netns !== hostNetns && table !== serviceTableName) continue;
     for (const [set, type] of Object.entries(definition.sets)) {
-      // Dynamic sets hold temporary elements added by rules or users, which are never part of a plan.
+      // Skip dynamic sets: their elements are temporary and not part of the desired state.
       if (type.dynamic) continue;
       for (const element of permanent(listElements(socket, { family, table, set }, type)))
         found.push({

@@ -65,8 +65,8 @@ export type RouteFamilyObject =
 export type RouteFamilyOperation = Operation & { readonly object: RouteFamilyObject };
 
 /**
- * Returns the namespace to send an operation's requests in. Moved links and sub-interfaces are created from
- * the host namespace, where the original link or the parent lives.
+ * Returns the namespace in which to send an operation's requests. To move a host link or create a
+ * subinterface, that is the host namespace.
  */
 export function netnsOfRequest({ op, object }: RouteFamilyOperation): NetnsRef {
   if (object.kind !== "link" || op !== "create") return object.netns;
@@ -193,7 +193,7 @@ function newSubinterface(
   const index = session.newIndex(netns, name);
   const target = netns === hostNetns ? {} : { netnsFd: session.netnsFd(netns) };
   const aliased = alias === undefined || netns !== hostNetns ? [] : [changeLink(index, { alias })];
-  // Don't mark handed-over links: once the engine moves and renames one, it would look like an orphan.
+  // Don't mark links handed to a container engine: once renamed, they would look like orphans.
   const mark = handedOver ? {} : { group: linkGroup };
   return [
     createLink({ name, kind: subinterfaceKind(spec), lower, index, mtu, mac, ...mark, ...target }),
@@ -269,7 +269,7 @@ function setPort(
 ): readonly NetlinkRequest[] {
   const index = session.index(netns, link);
   const enslave = changeLink(index, { master: session.index(netns, master) });
-  // When restoring a link, its original master may be something like a bond, with no bridge port settings.
+  // The master may be a bond rather than a bridge when restoring a link's original state.
   const isBridge = op === "create" || session.link(netns, master)?.kind?.kind === "bridge";
   const settings = { hairpin, isolated, ...(tunnel ? tunnelSettings(floods === true) : {}) };
   return isBridge ? [enslave, setBridgePort(index, settings)] : [enslave];
@@ -287,7 +287,7 @@ function address(session: NetlinkSession, { netns, link, address: value }: Addre
   return { link: session.index(netns, link), address: value, protocol: protocolNumber, ...familyAttrs };
 }
 
-/** Returns the broadcast address, which applications query. A /31 or /32 has none (RFC 3021). */
+/** Returns the subnet's broadcast address, or undefined for a /31 or /32 (RFC 3021). */
 function broadcastOf(address: InterfaceAddress): IpAddress | undefined {
   return lengthOf(address) < 31 ? lastAddress(networkOf(address)) : undefined;
 }

@@ -7,7 +7,7 @@ import { probeFrame } from "./frames.ts";
 /** How often to poll for received frames. */
 export const framePollMs = 10;
 
-/** Defends successfully probed addresses until they are assigned to a link that can respond itself. */
+/** Watches for IP conflicts between the time an address is probed and the time it is assigned. */
 export interface AddressGuard {
   /** Returns the guarded addresses that another host has been seen using or claiming. */
   held(): readonly HeldAddress[];

@@ -24,7 +24,6 @@ export interface AddressProbe {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The link to send probes on. */
 export interface ProbedLink {
   readonly index: number;
   readonly mac: MacAddress;

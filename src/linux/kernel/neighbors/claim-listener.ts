@@ -7,7 +7,7 @@ import { type AddressClaim, readClaim } from "./claims.ts";
 import { allNodesMac, ETH_P_ARP, ETH_P_IPV6, solicitedNodeMac } from "./frames.ts";
 import { AF_PACKET, joinMulticast, leaveMulticast, linkLayerAddress } from "./packet-socket.ts";
 
-/** Bytes to read from each frame. Any address claim fits within this length. */
+/** Bytes to read from each frame, enough for any ARP or NDP message of interest. */
 const frameBytes = 2048;
 /** Maximum frames to read from a socket per poll, so that a packet flood can't block the event loop. */
 const maxFramesPerRead = 256;
@@ -18,7 +18,7 @@ export interface ClaimSubscription {
   readonly onClaim: (claim: AddressClaim) => void;
 }
 
-// Safe to share, because each frame is decoded before the next is received.
+// One receive buffer is enough, because each frame is decoded before the next is read.
 const received = Buffer.allocUnsafe(frameBytes);
 
 /**
@@ -145,7 +145,7 @@ export class ClaimListener {
       this.#setFilter(family, fd);
       if (family === 6) for (const mac of solicitedNodes(subscription)) leaveMulticast(fd, this.#index, mac);
     } catch (error) {
-      // The link and its memberships are gone, or the memberships were never added.
+      // Ignore the error: the link is gone, or it never joined these multicast groups.
       if (!isKernelError(error)) throw error;
     }
   }

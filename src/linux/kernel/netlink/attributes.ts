@@ -21,7 +21,6 @@ export type AttributeValues<S extends AttributeShape> = {
   readonly [K in keyof S]?: (S[K] extends Attribute<infer T> ? T : never) | undefined;
 };
 
-/** Declares an attribute with the given type number and value codec. */
 export function attribute<T>(number: number, codec: Codec<T>): Attribute<T> {
   return { number, codec, nested: false };
 }

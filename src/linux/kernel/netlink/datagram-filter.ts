@@ -11,13 +11,12 @@ export type MonitorFilter = GenerationsFilter | LinkDriftSpec;
 
 /** Filters a monitored socket's datagrams, buffering any that it can't decide on yet. */
 export interface DatagramFilter {
-  /** Processes a datagram and returns any ready to report, in order. The caller reuses `datagram`. */
+  /** Filters a datagram and returns the datagrams now ready to report. The caller reuses the buffer. */
   pass(datagram: Buffer): readonly Uint8Array[];
   /** Discards all buffered datagrams and state. Called after the kernel drops messages. */
   reset(): void;
 }
 
-/** Instantiates a filter from its spec. */
 export function datagramFilter(filter: MonitorFilter): DatagramFilter {
   return filter.filter === "generations" ? new GenerationFilter(filter) : new LinkDriftFilter(filter);
 }

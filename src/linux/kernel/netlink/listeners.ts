@@ -35,7 +35,7 @@ const diagMsg = struct({
   backlog: u32,
   owner: padding(8),
 });
-/** INET_DIAG_SKV6ONLY. */
+/** Decodes INET_DIAG_SKV6ONLY, which reports a socket's IPV6_V6ONLY option. */
 const diagAttributes = attributes({ isIpv6Only: attribute(11, bool8) });
 
 /** A listening TCP socket or an unconnected UDP socket. */
@@ -48,13 +48,13 @@ export interface ListeningSocket {
   readonly isFull: boolean;
 }
 
-/** Containers can open any number of sockets, so cap the sockets read per family and the ports queried. */
+/** Limits on how many sockets and ports to query, since a container can open any number of them. */
 const limits = { listeners: 200, connections: 20_000, ports: 8 } as const;
 
 /**
- * Returns the listening sockets in the namespace at `netnsPath`. If there are too many, returns a partial
- * list that includes those on `ports`, or undefined if there are also too many ports to query individually.
- * Throws KernelError.
+ * Returns the listening sockets in the namespace at `netnsPath`. A very long list is truncated but still
+ * includes the listeners on `ports`. If `ports` is too long to guarantee that, returns undefined. Throws
+ * KernelError.
  */
 export function listListeners(
   netnsPath: string,
@@ -89,8 +89,8 @@ export interface ConnectedSocket {
   readonly peer: IpAddress;
   readonly peerPort: number;
   /**
-   * A heuristic, since the kernel doesn't record which side connected. True if there is a listener on the
-   * local port, or if only the peer's port is ephemeral.
+   * Whether the connection appears to be inbound: the local port has a listener, or only the peer's port is
+   * ephemeral. This is a guess, since the kernel doesn't record which side connected.
    */
   readonly isServer: boolean;
 }

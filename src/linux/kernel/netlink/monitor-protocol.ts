@@ -1,6 +1,6 @@
 import type { MonitorFilter } from "./datagram-filter.ts";
 
-/** A command from the main thread to the monitor thread, which reads it when woken through the pipe. */
+/** A command sent from the main thread to the netlink monitor thread. */
 export type MonitorCommand =
   | {
       readonly kind: "add";
@@ -16,7 +16,7 @@ export type MonitorCommand =
   /** Acknowledged with `flushed` once everything queued on the socket has been reported. */
   | { readonly kind: "flush"; readonly id: number; readonly token: number };
 
-/** A report from the monitor thread to the main thread. */
+/** A message sent from the netlink monitor thread to the main thread. */
 export type MonitorReport =
   /** Datagrams in arrival order. `overrun` means the kernel dropped messages after the last one. */
   | {

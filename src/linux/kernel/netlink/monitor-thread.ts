@@ -11,8 +11,8 @@ const workerFile = new URL("./monitor-worker.js", import.meta.url);
 
 /**
  * The worker thread that polls all monitored sockets in this process. It starts when the first socket is
- * added and exits when the last is removed. It only keeps the process alive while held (see
- * {@link MonitorThread.hold}).
+ * added and exits when the last is removed. It doesn't keep the process alive unless
+ * {@link MonitorThread.hold} is called.
  */
 class MonitorThread {
   readonly #worker: Worker;
@@ -27,7 +27,7 @@ class MonitorThread {
     this.#worker.on("message", (report: MonitorReport) => this.#listeners.get(report.id)?.(report));
     this.#worker.once("exit", () => this.#onExit());
     this.#worker.unref();
-    // process.exit() joins the thread without interrupting its system call, so stop it explicitly.
+    // Stop the worker explicitly, or process.exit() would hang while the worker is blocked in poll(2).
     process.once("exit", this.#stop);
   }
 
@@ -58,7 +58,7 @@ class MonitorThread {
     this.wake();
   }
 
-  /** Wakes the thread to process commands and recheck its in-flight byte counts. */
+  /** Wakes the worker so that it processes commands and resumes reading any throttled sockets. */
   wake(): void {
     this.#signal(wakeByte);
   }

@@ -45,7 +45,7 @@ function post(report: MonitorReport): void {
   port?.postMessage(report);
 }
 
-/** Reads one batch. After an overrun, reads until the socket is empty so that it can be reported. */
+/** Reads one batch of datagrams, or drains the socket completely after a buffer overrun. */
 function read(socket: Watched): void {
   while (drain(socket) && socket.overrun);
 }
@@ -55,8 +55,8 @@ function drain(socket: Watched): boolean {
   const datagrams: Uint8Array[] = [];
   let more = true;
   while (more && datagrams.length < batchSize) more = receive(socket, datagrams);
-  // After an overrun, the kernel keeps dropping messages until the queue is empty. Delay the report until
-  // then, so that the dump it triggers covers every lost change.
+  // After an overrun, the kernel keeps dropping messages until the queue is empty. Report the overrun only
+  // then, so that the subscriber's resync covers every lost change.
   const overrun = socket.overrun && !more;
   if (overrun) {
     socket.overrun = false;
@@ -91,7 +91,7 @@ function receive(socket: Watched, datagrams: Uint8Array[]): boolean {
   }
 }
 
-/** Runs the `length`-byte datagram in the buffer through the filter and returns what to report. */
+/** Filters the datagram that was just received and returns the datagrams to report. */
 function applyFilter({ filter }: Watched, length: number): readonly Uint8Array[] {
   if (filter !== undefined) return filter.pass(buffer.subarray(0, length));
   return [Uint8Array.prototype.slice.call(buffer, 0, length)];

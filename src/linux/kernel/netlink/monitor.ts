@@ -9,7 +9,7 @@ import { leaveMonitorThread, type MonitorThread, monitorThread } from "./monitor
 import { Writer } from "./wire.ts";
 
 export interface MonitorOptions {
-  /** Namespace to listen in (default: the calling thread's). Only needs to stay open during the call. */
+  /** Namespace to listen in (default: the calling thread's). May be closed once `open` returns. */
   readonly netnsFd?: number | undefined;
   /** Netlink family, such as NETLINK_ROUTE. */
   readonly family: number;
@@ -102,7 +102,6 @@ export class NetlinkMonitor {
     return this.#request("pause");
   }
 
-  /** Resumes reading after {@link pause}. */
   resume(): void {
     if (this.#closing === undefined) this.#thread.command({ kind: "resume", id: this.#id });
   }
@@ -144,7 +143,7 @@ export class NetlinkMonitor {
     }
   }
 
-  /** Requests the filter's initial dump. The monitor thread reads the replies from the same socket. */
+  /** Requests the netlink dump that initializes the filter. The monitor thread reads the replies. */
   #query(): void {
     const query = queryOf(this.#filter);
     if (query === undefined) return;
@@ -153,7 +152,7 @@ export class NetlinkMonitor {
     sys.send(this.#fd, writer.finish(), query.call, query.object);
   }
 
-  /** Repeats the filter's dump after an overrun, which resets the filter's state. */
+  /** Rebuilds the filter's state after a buffer overrun by requesting a new dump. */
   #resync(): void {
     try {
       this.#query();

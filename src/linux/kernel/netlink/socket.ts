@@ -30,7 +30,7 @@ const NETLINK_GET_STRICT_CHK = 12;
 
 /** Read buffer size in bytes. Dump datagrams are at most 32 KiB, unless a single message is larger. */
 const receiveSize = 256 * 1024;
-/** Socket receive buffer size. Fits the errors for a whole batch, which NETLINK_CAP_ACK keeps short. */
+/** Socket receive buffer size. Large enough for an error reply to every request in a batch. */
 const receiveBufferBytes = 4 * 1024 * 1024;
 /** Socket send buffer size. Must fit a large nftables batch, which is sent as a single datagram. */
 const sendBufferBytes = 64 * 1024 * 1024;
@@ -64,7 +64,7 @@ export class NetlinkSocket {
   readonly #writer = new Writer();
   #sequence = 0;
   #tail: Promise<unknown> = Promise.resolve();
-  /** Number of queued or running async requests. Any other read would steal their replies. */
+  /** Number of async requests in progress. Sync requests are rejected while this is nonzero. */
   #pending = 0;
   #closed = false;
 
@@ -73,8 +73,8 @@ export class NetlinkSocket {
   }
 
   /**
-   * Takes ownership of a descriptor opened elsewhere, such as in another process. It must be a fully
-   * configured netlink socket, although tests may pass any datagram socket. `timeoutMs` is in ms.
+   * Wraps a descriptor opened elsewhere, such as in another process, and takes ownership of it. It must be a
+   * fully configured netlink socket, although tests may pass any datagram socket.
    */
   static adopt(fd: number, timeoutMs: number = replyTimeoutMs): NetlinkSocket {
     sys.setReceiveTimeout(fd, timeoutMs);
@@ -206,7 +206,7 @@ export class NetlinkSocket {
           continue;
         }
         const ack = readAck(message);
-        // A missing object is an expected result, so avoid the cost of creating an Error and stack trace.
+        // A missing object is common, so return without the cost of creating an Error and stack trace.
         if (ack.errno === 0 || absent.includes(errnoName(ack.errno))) return result;
         throw ackError(request, ack);
       }
@@ -256,7 +256,7 @@ export class NetlinkSocket {
       throw new WeftError("INTERNAL", `${call} ${object}: the socket is busy with a slow request`);
   }
 
-  /** Serializes the requests, asking for an ACK only on `acknowledged`. Returns the first sequence number. */
+  /** Serializes the requests, only one of which asks for an ACK. Returns the first sequence number. */
   #write({ requests, acknowledged }: Exchange): number {
     this.#writer.length = 0;
     const first = this.#sequence + 1;
@@ -268,7 +268,7 @@ export class NetlinkSocket {
     return first;
   }
 
-  /** Reads until the request at index `acknowledged` is ACKed. Errors for earlier requests arrive first. */
+  /** Collects the result of each request, reading replies until the final ACK arrives. */
   #outcomes({ requests, acknowledged, atomic }: Exchange, first: number): RequestResult[] {
     const outcomes = new Array<RequestResult>(requests.length).fill(undefined);
     const [head] = requests;

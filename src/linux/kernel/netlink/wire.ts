@@ -67,13 +67,11 @@ export class Writer {
     this.zeros((4 - (this.length & 3)) & 3);
   }
 
-  /** Overwrites the u16 at offset `at`. */
   setU16(at: number, value: number): void {
     if (little) this.#buffer.writeUInt16LE(value, at);
     else this.#buffer.writeUInt16BE(value, at);
   }
 
-  /** Overwrites the u32 at offset `at`. */
   setU32(at: number, value: number): void {
     if (little) this.#buffer.writeUInt32LE(value >>> 0, at);
     else this.#buffer.writeUInt32BE(value >>> 0, at);

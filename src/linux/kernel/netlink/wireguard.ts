@@ -100,7 +100,7 @@ const commonAttributes = {
   peers: nested(8, listOf(peerAttributes)),
 };
 const writtenAttributes = attributes({ ...commonAttributes, privateKey: attribute(3, bytes) });
-/** Dumps also include the private key. It is deliberately never decoded, so it can't leak into logs. */
+/** Attributes to decode from a dump. Omits the private key, so that it can't leak into logs. */
 const readableAttributes = attributes({ ...commonAttributes, publicKey: attribute(4, key) });
 
 /** A partial device update. Omitted fields are unchanged, and `allowedIps` adds to a peer's list. */

@@ -29,10 +29,10 @@ import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
 import type { HostServiceRecord } from "../records/records.ts";
 
 /**
- * Returns the sockets that reserve a routing mesh port. NAT cannot connect an IPv6 client to an IPv4-only
- * task, so the proxy forwards it to the same port on 127.0.0.1 (or on a dedicated IPv4 address, for a port
- * bound to one address). IPv4 clients only reach the proxy if the NAT rules are missing; target port 0
- * rejects them so that the proxy doesn't connect to itself.
+ * Returns the proxy sockets that reserve a routing mesh port. NAT can't connect an IPv6 client to an
+ * IPv4-only task, so the proxy relays IPv6 connections to the same port on a local IPv4 address. The IPv4
+ * socket only gets traffic if the NAT rules are missing. Its target port of 0 rejects that traffic, so that
+ * the proxy doesn't connect to itself.
  */
 function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly PublishedPort[] {
   const target = hostAddress === undefined ? parseAddress("127.0.0.1") : addressForProxy(hostAddress);
@@ -48,24 +48,24 @@ function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly
 
 const allAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
 
-/** Returns a service's desired host ports, expanding bound ports to each matching local address. */
+/** Returns the host ports a service should publish, resolving address selectors to local addresses. */
 export function portsOnHost(
   { facts }: CnmContext,
   service: Omit<HostServiceRecord, "open">,
 ): readonly OpenMeshPort[] {
   if (service.isDraining) return [];
   const { boundPorts = [] } = service;
-  // A port range shares one selector, so query the kernel only once per selector.
+  // Resolve each address selector only once, since all ports in a range share the same one.
   const selectors = [...new Set(boundPorts.map(({ on }) => on))];
   const addresses = new Map(selectors.map((on) => [on, selectedAddresses(facts, on)]));
   const bound = boundPorts.flatMap(({ on, ...port }) =>
     (addresses.get(on) ?? []).map((hostAddress) => ({ ...port, hostAddress })),
   );
-  // Two interfaces may have the same address.
+  // Deduplicate, since two interfaces may have the same address.
   return [...service.ports, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
 }
 
-/** Keys socket ownership by port, not service, so sockets stay open if the port changes networks. */
+/** Returns the owner ID for a port's sockets. It is per port, so sockets survive a network change. */
 function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
   return `mesh ${selectorPrefix(hostAddress)}${hostPort}/${protocol}` as Id; // holders are only compared
 }
@@ -80,7 +80,6 @@ export function isMeshed({ tables }: CnmContext, network: Id): boolean {
   return [...tables.services.all()].some((service) => service.network === network && hasMeshPorts(service));
 }
 
-/** Whether two mesh ports have the same protocol, host port and host address. */
 export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean {
   return (
     one.protocol === other.protocol &&
@@ -89,25 +88,25 @@ export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean 
   );
 }
 
-/** Updates a service record lazily. If a crash loses the write, the cluster supplies it again. */
+/** Updates a service record and saves it in the background. The cluster resends it after a crash. */
 export function putService({ tables, store }: CnmContext, service: HostServiceRecord): void {
   tables.services.set(service);
   store.transactLater((transaction) => tables.services.save(transaction, service.id));
 }
 
 export interface MeshReservation {
-  /** Whether the service needs a new plan. */
+  /** Whether the reservations changed, so that the service's rules must be recomputed. */
   readonly isChanged: boolean;
   /** One error per port in use by another process or sandbox. */
   readonly errors: readonly WeftError[];
 }
 
 /**
- * Reserves a service's host ports. Idempotent. A port already in use stays with its owner. If the service had
- * it open before, it is marked as lost but keeps its rules.
+ * Reserves a service's host ports, skipping any that are already in use. If another process took a port that
+ * the service had open, the port is marked as lost but keeps its NAT rules. Idempotent.
  *
- * At startup, `onlyOpen` defers ports that were not open before, since they may belong to weft's own sockets
- * (such as WireGuard's) that are not bound yet.
+ * With `onlyOpen`, only previously open ports are reserved. This is used at startup, when weft's own sockets
+ * (such as WireGuard's) are not bound yet.
  */
 export function reserveMeshPorts(
   context: CnmContext,
@@ -148,8 +147,8 @@ export function reserveMeshPorts(
 }
 
 /**
- * Detects two services binding the same host address and port, which managers cannot foresee. The first
- * service wins.
+ * Returns a PORT_IN_USE error if another service already publishes this host address and port. Managers can't
+ * detect this conflict in advance.
  */
 function conflictFor(
   { tables }: CnmContext,
@@ -179,7 +178,7 @@ function reservedForwards(
   );
 }
 
-/** Reserves a port's sockets and returns those that are taken. All-or-nothing unless `wasOpen`. */
+/** Binds a port's sockets and returns any conflicts. A newly published port is all-or-nothing. */
 function reserve(
   { hostPorts, lostPorts }: CnmContext,
   id: Id,
@@ -209,7 +208,7 @@ export interface MeshTargets {
   readonly targets: readonly BalancerTarget[];
 }
 
-/** Plans the objects that forward a service's open host ports to its targets. */
+/** Returns the sockets and NAT rules that forward a service's published ports to its backends. */
 export function meshPlan(
   context: CnmContext,
   { id, network, balance, open }: HostServiceRecord,
@@ -237,7 +236,8 @@ export function meshPlan(
       forwards: reservedForwards(context, [port]),
       keepsConnections: true,
     });
-    // All addresses share one reserved-port element, so tie a bound port's flush to its sockets.
+    // The reserved-port entry is shared by all addresses, so for an address-bound port, flush conntrack when
+    // its sockets change instead.
     const isBound = port.hostAddress !== undefined;
     return [
       { object: sockets, ...(isBound && flows) },
@@ -252,7 +252,7 @@ export function meshPlan(
   return [...rules, ...taken.flatMap(planTakenPort)];
 }
 
-/** Returns the destinations that NAT matches: any address per family, or the bound addresses. */
+/** Returns the destinations for a port's NAT rules: its bound addresses, or a wildcard per family. */
 function entriesOf(
   port: OpenMeshPort,
   families: readonly Family[],

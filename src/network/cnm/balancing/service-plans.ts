@@ -25,7 +25,7 @@ export interface ServingEndpoint {
 /** An owner and its new desired objects. */
 export type PlanChange = readonly [OwnerId, readonly Wanted[]];
 
-/** Plans services on the host and in each attached sandbox. Removed services get an empty plan. */
+/** Computes the desired state of services on the host and in sandboxes (empty if removed). */
 export function servicePlans(context: CnmContext, services: readonly VirtualService[]): PlanChange[] {
   return byNetwork(services).flatMap((group) => [
     ...hostPlans(context, group),
@@ -39,7 +39,7 @@ export interface ServiceGroup {
   readonly ids: readonly Id[];
 }
 
-/** Groups services, so that each network's backends are collected once. */
+/** Groups services by network, so that each network's backends only need to be listed once. */
 export function byNetwork(services: readonly VirtualService[]): readonly ServiceGroup[] {
   return [...new Set(services.map(({ network }) => network))].map((network) => ({
     network,
@@ -48,8 +48,9 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
 }
 
 /**
- * Plans the services' DNS names, host-accessible VIPs and routing mesh ports. A service published on several
- * networks shares its rules among them, so they are all replanned together.
+ * Computes the desired host state for services: DNS names, host-accessible VIPs and routing mesh ports. A
+ * service that is published on several networks has one set of rules, so all of its networks are updated
+ * together.
  */
 export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChange[] {
   const { services } = context.tables;
@@ -73,7 +74,7 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChang
   });
 }
 
-/** Returns the host plans for all services on a network. */
+/** Computes the desired host state for all services on a network. */
 export function hostPlansOn(context: CnmContext, network: Id): PlanChange[] {
   const services = [...context.tables.services.all()].filter((service) => service.network === network);
   return byNetwork(services).flatMap((group) => hostPlans(context, group));
@@ -92,7 +93,7 @@ function exposedVips(
     .map((object) => ({ object }));
 }
 
-/** Returns the targets for a service's ports. `parts` are its records on each published network. */
+/** Returns the backends for a service's published ports. `parts` has one service record per network. */
 function meshTargets(
   parts: readonly VirtualService[],
   backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
@@ -106,7 +107,7 @@ function meshTargets(
   return { families, targets: targetsOf(serving.flatMap(primaries)) };
 }
 
-/** Plans the services' rules in the sandboxes of the given client endpoints. */
+/** Computes the services' load-balancing rules for the sandbox of each client endpoint. */
 export function sandboxPlans(
   context: CnmContext,
   { network, ids }: ServiceGroup,
@@ -125,7 +126,7 @@ export function sandboxPlans(
   });
 }
 
-/** Replans a network's services in the sandbox of an endpoint that has joined or left. */
+/** Recomputes a sandbox's load-balancing rules after its endpoint joins or leaves a network. */
 export function clientPlans(context: CnmContext, client: EndpointRecord): PlanChange[] {
   const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
   return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
@@ -146,7 +147,7 @@ export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint 
   return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
 }
 
-/** Returns local and remote backends by service. Those awaiting {@link StaleFlows} get weight 0. */
+/** Lists a network's backends by service. Weight is 0 while a conntrack flush is pending for the IP. */
 export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
   const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
   const backends = new Map<Id, ServingEndpoint[]>();
@@ -165,15 +166,15 @@ function isReady({ backend, silent }: ServingEndpoint): boolean {
   return backend?.weight !== 0 && silent !== true;
 }
 
-/** Includes starting tasks: members of a clustered app must find each other to become ready. */
+/** Whether a task is listed in `peers.` DNS. Starting tasks are, so that they can form a cluster. */
 function isPeer(endpoint: ServingEndpoint): boolean {
   return isReady(endpoint) || (endpoint.backend?.isStarting === true && endpoint.silent !== true);
 }
 
 /**
- * Selects the targets for new connections. Ready tasks on a host whose daemon is down are second choice,
- * since it has no return path to new clients. If no task is ready, fail open: a draining task still responds,
- * and a silent host may only have lost its daemon.
+ * Selects the backends for new connections. Prefers ready tasks on hosts with a running daemon, which is
+ * needed to set up return paths to new clients. If no task is ready, fails open: a draining task still
+ * responds, and an unresponsive host may only have lost its daemon.
  */
 export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTarget[] {
   const backends = all.filter(({ backend }) => backend?.isStarting !== true);
@@ -187,7 +188,7 @@ export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTar
   );
 }
 
-/** Registers names even with no addresses, so no container or upstream DNS can answer instead. */
+/** Returns a service's DNS names, even with no addresses, so that nothing else can answer for them. */
 function namesPlan(
   { id, network, name, aliases, stack, vips }: VirtualService,
   backends: readonly ServingEndpoint[],
@@ -221,12 +222,12 @@ function clientPlan(
     !join.backend.secondary &&
     !join.backend.isStarting && // `secondary` is not known yet
     join.ifname !== "";
-  // Newer kernels reject the reply rules in a user namespace. A service with NET_ADMIN therefore cannot
-  // publish mesh ports, but its old tasks may still be running after an update.
+  // Newer kernels reject the mesh return-path rules in a user namespace. Services with NET_ADMIN can't
+  // publish mesh ports for that reason, but tasks from before an update may still have one.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
   const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
   const objects: readonly KernelObject[] = [
-    // The kernel stops translating established connections when a namespace loses its last NAT chain.
+    // Keep the table while draining: removing a namespace's last NAT chain breaks open connections.
     ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
     ...(isMeshTask && !hasUserNamespace ? planMeshReplies(netns, join.ifname) : []),
   ];

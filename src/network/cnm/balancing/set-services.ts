@@ -9,7 +9,7 @@ import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { isMeshed, isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
 import { applyServices, flushMeshFlows } from "./sync-backends.ts";
 
-/** Why a service's routing mesh port is closed on this host, or has NAT rules but no socket. */
+/** An error that prevented this host from opening or reserving a service's routing mesh port. */
 export interface MeshProblem {
   readonly service: VirtualService;
   readonly error: unknown;
@@ -18,7 +18,7 @@ export interface MeshProblem {
 /** Guards changes to services and host network attachments. Acquire it before any network lock. */
 export const servicesLock = "services";
 
-/** See Controller.setServices(). */
+/** Replaces the set of services that this host load-balances. See Controller.setServices(). */
 export function setServices(
   context: CnmContext,
   active: readonly VirtualService[],
@@ -75,7 +75,7 @@ async function openPorts(
   return results.flatMap(({ service, errors }) => errors.map((error) => ({ service, error })));
 }
 
-/** Returns records of services that stop publishing on one network but still do on another. */
+/** Returns the service records for networks that a still-published service no longer publishes on. */
 function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]): readonly VirtualService[] {
   const ids = new Set(published.map(({ id }) => id));
   const names = new Set(published.map(({ name }) => name));
@@ -84,7 +84,7 @@ function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]
   );
 }
 
-/** Replaces the service records. Returns those added, changed, removed, or that lost a network. */
+/** Replaces the service records and returns the services whose rules need updating. */
 function record(context: CnmContext, wanted: readonly VirtualService[]): readonly VirtualService[] {
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
@@ -153,7 +153,7 @@ function rollBackAttach(context: CnmContext, previous: NetworkRecord): Promise<v
   return detachHost(context, previous);
 }
 
-/** Detaches the host unless the network is exposed or has ports. Requires {@link servicesLock}. */
+/** Detaches the host from a network that no longer needs host access. Requires {@link servicesLock}. */
 export function leaveUnneededMesh(context: CnmContext, id: Id): Promise<void> {
   return context.locks.run(networkOwner(id), async () => {
     const network = context.tables.networks.get(id);

@@ -1,12 +1,12 @@
 import type { Id, IpAddress } from "../../../core/index.ts";
 
 /**
- * Tracks dead tasks' addresses while their conntrack entries are being flushed. A new task that reuses one
- * gets no traffic until then, or its flows would be flushed too. Not persisted, since no flush outlives the
- * process.
+ * Tracks the addresses of dead tasks while their conntrack entries are being flushed. A new task that reuses
+ * one of these addresses gets no traffic until the flush ends, or it would lose its own connections. Kept in
+ * memory only, since no flush outlives the process.
  */
 export class StaleFlows {
-  /** Pending flushes by service and address. Tasks reusing an address can die in quick succession. */
+  /** Number of pending flushes per service and address. Flushes can overlap if an address is reused. */
   readonly #deletions = new Map<string, number>();
 
   has(service: Id, address: IpAddress): boolean {

@@ -17,13 +17,13 @@ import {
   targetsOf,
 } from "./service-plans.ts";
 
-/** Task/sandbox pairs to update per batch. A pair usually has one slot, and at most 40. */
+/** Batch size, in (task, sandbox) pairs. Each pair has 1 to 40 load balancer slots, usually 1. */
 const pairsPerSlice = 100;
 
 /**
- * Installs the rules in a backend's own sandbox. Call it in the same tick as the endpoint record change, so
- * that it precedes any rule that routes to the backend: a task resets routing mesh connections that predate
- * its reply rules. Never rejects.
+ * Installs the service rules in a new backend's own sandbox. Call this in the same tick as the endpoint
+ * record update, so that the rules exist before any traffic is routed to the backend. Otherwise the task
+ * would reset the first routing mesh connections. Never rejects.
  */
 export async function prepareBackend(context: CnmContext, endpoint: EndpointRecord): Promise<void> {
   const service = endpoint.join?.backend?.service;
@@ -81,8 +81,8 @@ function flushFlows(context: CnmContext, service: VirtualService, dead: Readonly
 }
 
 /**
- * Flushes conntrack entries from a service's published ports to a network the routing mesh has left. The
- * tasks there have stopped, but gossip may not report that until the service is off the network.
+ * Flushes the conntrack entries for a service's published ports after it stops publishing on a network. Its
+ * tasks on that network have stopped, but gossip may report that too late to trigger the usual flush.
  */
 export function flushMeshFlows(context: CnmContext, service: VirtualService): void {
   const backends = backendsOn(context, service.network).get(service.id) ?? [];
@@ -95,8 +95,8 @@ export function flushMeshFlows(context: CnmContext, service: VirtualService): vo
 }
 
 /**
- * Routes services to their current backends, `changes` of which were added or removed. Hundreds of tasks can
- * start in a row, so changes that arrive during a sandbox update are coalesced into the next.
+ * Updates the load-balancing rules to match the current backends. `changes` is the number of backends added
+ * or removed. Concurrent sandbox updates are coalesced, since hundreds of tasks can start in a row.
  */
 async function applyBackends(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   await apply(context, hostPlans(context, group));
@@ -112,8 +112,8 @@ async function applyBackends(context: CnmContext, group: ServiceGroup, changes: 
 }
 
 /**
- * Every sandbox has rules for every task, and any node can cause task churn, so sandboxes are updated in
- * batches, each planned from the latest records.
+ * Updates the load-balancing rules in every sandbox on a network. Each sandbox has rules for every task, and
+ * any node can cause task churn, so the work is done in batches, each using the latest records.
  */
 async function applyInSandboxes(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   const backends = backendsOn(context, group.network);
@@ -130,15 +130,15 @@ export async function applyServices(context: CnmContext, services: readonly Virt
 }
 
 /**
- * Applies additions as well as removals with takeDown(), which does not roll back on failure: one sandbox
- * that deleted weft's rules must not block the rest. Failures are emitted as events.
+ * Applies changes without rolling back on failure (hence takeDown(), even for additions), so that one broken
+ * sandbox can't block the rest. Failures are emitted as events.
  */
 async function apply(context: CnmContext, changes: readonly PlanChange[]): Promise<void> {
   const { removed } = await takeDown(context, new Map(changes));
   removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
 }
 
-/** Returns effects that flush flows to a dead task, so clients hit a live one, which resets TCP. */
+/** Returns the conntrack flushes for a dead task, so that its clients fail over to a live one. */
 function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress): Effect[] {
   const { network, vips } = service;
   const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;

@@ -1,26 +1,26 @@
-// Keeps one container from filling the host's conntrack table. Counting in the kernel (`ct count`) walks a
-// container's connections as it opens new ones, so we poll the table's size instead. When it is nearly full,
-// we sample it and block new connections from whoever holds a large share. The kernel dumps entries in the
-// order of a keyed hash, so the start of a dump is a random sample.
+// Keeps one container from filling the host's conntrack table. We poll the table's size, because `ct count`
+// would scan a container's connections each time it opens a new one. When the table is nearly full, we sample
+// it and block new connections from any source with a large share. Entries are dumped in hash order, so the
+// start of a dump is a random sample.
 
 import { deepEqual } from "../../../core/index.ts";
 import { connectionLimitObjects } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { findOffenders, listSources, owns } from "./sources.ts";
 
-/** Table usage at which offenders are blocked, and at which their entries are evicted. */
+/** Conntrack table usage at which heavy users are blocked, and at which their entries are evicted. */
 const blockAt = 0.8;
 const evictAt = 0.95;
-/** An offender holds more than this fraction of the entries. */
+/** Maximum share of conntrack entries that one container or network can hold without being blocked. */
 const maxShare = 1 / 3;
 const sampleSize = 1000;
 const maxEvictions = 5000;
-/** How long an offender is reported after it was last blocked. */
+/** How long to keep reporting a container or network after it was last blocked. */
 export const offenseMinutes = 10;
 
 const owner = "host:connection limit";
 
-/** Protects one host's conntrack table. */
+/** Blocks containers that are filling up the host's conntrack table. */
 export class ConnectionLimit {
   readonly #context: CnmContext;
   readonly #reportUntil = new Map<string, number>();
@@ -50,7 +50,7 @@ export class ConnectionLimit {
         const { removed } = await reconciler.change(new Map([[owner, wanted]]));
         await removed;
       }
-      // A burst can fill the table between two checks, and an idle TCP entry lasts five days.
+      // Evict entries too: a burst can fill the table between checks, and idle TCP entries last five days.
       if (deleted.length > 0) await reconciler.runEffects([{ effect: "replace-flows", deleted, added: [] }]);
       return usage >= blockAt / 2 && usage < blockAt ? 100 : 1000;
     });
@@ -62,13 +62,13 @@ export class ConnectionLimit {
     const hostAddresses = new Set(facts.hostAddresses().map(({ address }) => address));
     const sample = flows.slice(0, sampleSize).map(({ original }) => original.source);
     const clients = sample.filter((address) => !hostAddresses.has(address));
-    // Replicas spread legitimate load over a subnet, so a whole network is blocked only as a last resort.
-    // It then stays a suspect, or our own evictions would lift the block.
+    // Block a whole network only as a last resort, since its load may be legitimate traffic from many
+    // replicas. Keep checking a blocked network, or our own evictions would lift the block.
     const sources = listSources(this.#context).filter(
       ({ name, subnets }) => subnets === undefined || usage >= evictAt || this.#reportUntil.has(name),
     );
     const blocked = findOffenders(sources, clients, sample.length * maxShare);
-    // Evicting from the sample itself would skew the next one against everybody else.
+    // Don't evict the sampled entries, or other sources would be overrepresented in the next sample.
     const deleted = flows
       .slice(sampleSize)
       .filter(

@@ -3,7 +3,7 @@ import type { TrafficSource } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 
-/** Lists containers, then networks, since a container can spoof addresses only within its subnet. */
+/** Lists traffic sources: containers, then networks, which catch addresses spoofed within a subnet. */
 export function listSources({ tables, drivers, facts }: CnmContext): readonly TrafficSource[] {
   const containers = [...tables.sandboxes.all()].map(({ id, containerId }) => {
     const leases = tables.endpointsIn(id).flatMap(({ addresses }) => addresses);
@@ -13,7 +13,7 @@ export function listSources({ tables, drivers, facts }: CnmContext): readonly Tr
     const { id, name, state, driver, pools } = network;
     const bridging = drivers.get(driver)?.bridging;
     if (state !== "ready" || bridging === undefined) return [];
-    // A bridge with an uplink shares its subnet with other machines.
+    // Skip bridges with an uplink, since other machines share their subnet.
     if (facts.underlayPorts(bridging.bridgeOf(driverNetwork(network)).name).length > 0) return [];
     return { id, name: `network ${name}`, subnets: pools.map(({ pool }) => pool) };
   });
@@ -23,14 +23,13 @@ export function listSources({ tables, drivers, facts }: CnmContext): readonly Tr
   return [...containers, ...remotes, ...networks];
 }
 
-/** Whether the address belongs to the source. */
 export function owns({ addresses = [], subnets = [] }: TrafficSource, address: IpAddress): boolean {
   return addresses.includes(address) || subnets.some((subnet) => contains(subnet, address));
 }
 
 /**
- * Returns the sources that own more than `max` of `clients`, which has one address per connection.
- * Connections charged to an offending container do not count against its network.
+ * Returns the sources that have more than `max` connections. `clients` holds the source address of each
+ * connection. Connections from an offending container don't count against its network.
  */
 export function findOffenders(
   sources: readonly TrafficSource[],

@@ -7,8 +7,8 @@ import { withOverrides } from "./with-overrides.ts";
 const noop = async () => {};
 
 /**
- * Wraps an imperative driver for dry runs. Planning works as usual, but calls that need a result from the
- * real driver throw FEATURE_MISSING.
+ * Wraps a driver that has side effects, such as a plugin, for use in a dry run. Calls that need a result from
+ * the real driver throw FEATURE_MISSING, and the other mutating calls do nothing.
  */
 export function dryRunDriver(driver: Driver): Driver {
   const unknown = unplannable(`driver ${driver.name}`);
@@ -40,7 +40,6 @@ export function dryRunIpamDriver(driver: IpamDriver): IpamDriver {
   });
 }
 
-/** Wraps plugin drivers for dry runs. */
 export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
   return {
     driver: (name) => dryRunDriver(plugins.driver(name)),

@@ -38,7 +38,7 @@ export class DryRunKernel extends MemoryKernel {
     });
   }
 
-  /** Adopting a link succeeds if the link exists on the real host. */
+  /** Applies operations in memory, first copying in any existing host links that they refer to. */
   override apply(operations: readonly Operation[]): Promise<readonly OpResult[]> {
     for (const { op, object } of operations) {
       const adopts = op === "create" && object.kind === "link" && object.spec.type === "adopted";

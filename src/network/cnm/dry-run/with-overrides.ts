@@ -1,4 +1,4 @@
-/** Proxies `real` with some members overridden. Its methods stay bound, so private fields work. */
+/** Returns a proxy for `real` with some members overridden. Binds methods so private fields work. */
 export function withOverrides<T extends object>(real: T, overrides: Partial<T>): T {
   // Don't use `real` as the target: a proxy cannot override properties of a frozen object.
   return new Proxy<T>(Object.create(real), {

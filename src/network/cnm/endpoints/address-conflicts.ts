@@ -19,8 +19,8 @@ const windowMs = 200;
 /** Total time budget for all of an endpoint's probe rounds. */
 const budgetMs = 300;
 /**
- * Minimum wait per round. A busy thread may read replies late, and without a minimum it would give up after
- * the first address.
+ * Minimum wait per probe round, even if the time budget is spent. Otherwise a busy event loop could end the
+ * search after the first address.
  */
 const minWindowMs = 33;
 /**
@@ -34,8 +34,9 @@ const growth = 4;
 const roundCount = 4;
 
 /**
- * Validates {@link conflictProbeOption}. Throws UNKNOWN_OPTION if the driver never attaches to a physical
- * network, or INVALID_OPTION for a bad value. An imperative driver may define the option itself.
+ * Validates a network's address conflict probing option. Throws INVALID_OPTION for a bad value, or
+ * UNKNOWN_OPTION if the driver never attaches to a physical network. Imperative drivers, such as plugins, may
+ * define the option themselves.
  */
 export function checkProbeOption(driver: Driver, options: NetworkRecord["options"]): void {
   if (options[conflictProbeOption] === undefined) return;
@@ -80,18 +81,18 @@ export async function assertHostAddressesFree(
   );
 }
 
-/** Defends an endpoint's addresses until its interface exists. */
+/** Detects IP conflicts for an endpoint between the address probe and its interface coming up. */
 export interface EndpointGuard {
   /** Throws ADDRESS_CONFLICT if another machine has claimed one of the addresses since the probe. */
   readonly check: () => void;
-  /** Stops defending the addresses. Call once the interface is up or the endpoint is discarded. */
+  /** Stops watching for conflicts. Call once the interface is up or the endpoint is discarded. */
   readonly stop: () => void;
 }
 
 /**
- * Defends an endpoint's addresses after a successful probe by detecting later claims and replying to other
- * machines' probes. The kernel only does this once the interface is up, which can take a while when many
- * endpoints join concurrently. Throws KernelError.
+ * Defends an endpoint's addresses after a successful probe: detects new conflicts and responds to other
+ * machines' probes. The kernel takes over once the interface is up, which can be slow when many endpoints
+ * join concurrently. Throws KernelError.
  */
 export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: EndpointRecord): EndpointGuard {
   const { macAddress } = endpoint;
@@ -109,10 +110,10 @@ export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: End
 /** An endpoint about to join a sandbox, and the link to probe for address conflicts. */
 export interface AddressSearch {
   readonly network: NetworkRecord;
-  /** See {@link probedLink}. */
+  /** The host interface to send probes on. */
   readonly link: string;
   readonly endpoint: EndpointRecord;
-  /** Families whose address was auto-assigned and may be replaced. Empty for an existing endpoint. */
+  /** IP families whose address may be replaced on a conflict. Empty for an existing endpoint. */
   readonly chosen: readonly Family[];
   /** See {@link EndpointOptions.avoidedAddresses}. */
   readonly avoidedAddresses?: readonly IpAddress[] | undefined;
@@ -120,10 +121,9 @@ export interface AddressSearch {
 }
 
 /**
- * Returns the endpoint with addresses that no other machine on the link uses. Conflicting addresses in the
- * `chosen` families are replaced with the next free ones. Every address that is not returned is released; on
- * failure, only the endpoint's original addresses stay allocated. Runs without locks. Throws ADDRESS_CONFLICT
- * or ABORTED.
+ * Probes an endpoint's addresses and replaces any auto-assigned ones that another machine is using. Returns
+ * the updated endpoint and releases all other addresses that were tried. On failure, only the original
+ * addresses stay allocated. Runs without locks. Throws ADDRESS_CONFLICT or ABORTED.
  */
 export async function withUnusedAddresses(context: CnmContext, init: AddressSearch): Promise<EndpointRecord> {
   const { network, endpoint } = init;
@@ -179,7 +179,7 @@ class Search {
     this.#fixed = [...fixed.map(ipOf), ...linkLocalOf(endpoint)];
   }
 
-  /** Returns unused addresses for the endpoint, in the order of its original ones. */
+  /** Returns a conflict-free address for each of the endpoint's original addresses, in order. */
   async run(): Promise<readonly AddressRecord[]> {
     const { clock } = this.#context;
     const deadline = clock.monotonic() + budgetMs;

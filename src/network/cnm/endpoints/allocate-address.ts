@@ -61,7 +61,7 @@ export async function allocateAddress(
       if (requested !== undefined && isWeftError(error, "ADDRESS_IN_USE"))
         throw inUse(context, network, requested, error);
       if (requested !== undefined || !isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
-      // The built-in driver only allocates locally. Another driver's error may say who holds the addresses.
+      // Keep the message from other IPAM drivers, since it may say which hosts hold the addresses.
       if (network.ipamDriver !== "default") reasons.push(`: ${error.message}`);
     }
   }
@@ -180,8 +180,8 @@ export function inUse(
     (sandbox && `belongs to container ${sandbox.containerId}`) ??
     (endpoint && `belongs to endpoint ${endpoint.name}`) ??
     reserved.find(([, one]) => one !== undefined && addressPart(one) === address)?.[0];
-  // A cluster's manager knows the holders on other hosts.
-  // An allocator reports only `details.address`, which adds nothing to this message.
+  // Include the IPAM error if it comes from a cluster manager, which can name an owner on another host. A
+  // local allocator's error (the kind with `details.address`) adds nothing.
   const ipamDetail =
     ipamError === undefined || ipamError.details.address !== undefined ? "" : `: ${ipamError.message}`;
   const detail = use === undefined ? ipamDetail : `: ${address} ${use}`;

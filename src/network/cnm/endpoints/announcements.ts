@@ -6,7 +6,7 @@ import { containerOf } from "../policies/members.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { namesOf, published } from "../resolver/resolver.ts";
 
-/** Plans an endpoint's service discovery entries: local, plus cluster-wide on a global network. */
+/** Returns an endpoint's DNS entries and, on a global network, its announcement to other hosts. */
 export function publishedNames(
   driver: Driver,
   network: NetworkRecord,
@@ -36,7 +36,7 @@ export function publishedNames(
   ];
 }
 
-/** Plans the objects that publish an endpoint's driver table entries to other hosts. */
+/** Returns the announcements that share an endpoint's driver-specific data with other hosts. */
 export function tableEntries(
   { tables }: Driver,
   network: NetworkRecord,

@@ -48,7 +48,6 @@ import {
 } from "./remote-endpoints.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
 
-/** A request to connect a sandbox to a network. */
 export interface ConnectRequest {
   readonly network: Id;
   readonly sandbox: Id;
@@ -83,7 +82,7 @@ export async function connect(context: CnmContext, request: ConnectRequest): Pro
   const isNew = typeof given !== "string";
   const factsUpdate = updateNetworkFacts(context, request.network);
   if (factsUpdate !== undefined) await factsUpdate;
-  // A stack's network and policies arrive together. Its first task must wait until the policies apply.
+  // Wait for any policy update in progress, so that a new stack's first task isn't left unprotected.
   if (context.policyState.changing !== undefined) await context.policyState.changing;
 
   const first = await withLocks(context, request.network, request.sandbox, async () => {
@@ -161,8 +160,8 @@ function familiesToChoose({ ipv4Address, ipv6Address }: EndpointOptions): readon
 
 /**
  * Finishes creating the endpoint and connects it: calls the driver, allocates host ports, writes the records,
- * configures the host, and moves the default gateway. The caller must hold both locks. On failure, the
- * endpoint is left disconnected, or deleted if it is new.
+ * configures the host, and moves the default gateway. The caller must hold the network and sandbox locks. On
+ * failure, the endpoint is left disconnected, or deleted if it is new.
  */
 async function attach(
   context: CnmContext,
@@ -229,7 +228,7 @@ async function attach(
     dropStaleLostPorts(context.lostPorts, bound);
     await moveGateway(context, inGatewayOrder(others), inGatewayOrder(attachmentsOf(context, sandbox.id)));
   } catch (error) {
-    // Release the new ports before detach() republishes the old ones, unless the kernel still uses them.
+    // Release newly reserved host ports before the rollback, unless kernel rules still refer to them.
     if (!leavesObjectsInKernel(error)) rebinding?.undo();
     if (isDriverCalled) {
       const owner = endpointOwner(endpoint.id);
@@ -305,8 +304,7 @@ async function detach(
   let final = leaving;
   const errors: unknown[] = [];
   try {
-    // A new sandbox loses its objects too. The kernel may have refused one of them, and would refuse it
-    // again.
+    // For a new sandbox, remove its kernel objects too. One of them may be what the kernel rejected.
     const own = isSandboxNew ? [] : sandboxPlan(context, sandbox, attachmentsOf(context, sandbox.id));
     const changes = new Map<string, readonly Wanted[]>([
       [sandboxOwner(sandbox.id), own],

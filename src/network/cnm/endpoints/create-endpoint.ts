@@ -44,7 +44,7 @@ export function createEndpoint(
   });
 }
 
-/** An endpoint with its resources allocated. Not yet persisted, unless its driver is imperative. */
+/** An endpoint with its resources allocated. Only persisted so far if its driver has side effects. */
 export interface PreparedEndpoint {
   readonly record: EndpointRecord;
   /** Discards the endpoint. Failures are reported as events. */
@@ -145,7 +145,7 @@ export async function newMacAddress(
   return hasOwnMac || capabilities.requiresMacAddress ? randomMac(context.random) : undefined;
 }
 
-/** Throws NETWORK_FULL if the network is still at its endpoint limit after pending deletions. */
+/** Waits for pending deletions, then throws NETWORK_FULL if the network is at its endpoint limit. */
 async function checkEndpointLimit(
   { tables, background }: CnmContext,
   network: NetworkRecord,
@@ -163,7 +163,9 @@ async function checkEndpointLimit(
   );
 }
 
-/** Merges in driver-assigned addresses. Throws INVALID_DRIVER_RESPONSE if the driver changed an existing one. */
+/**
+ * Merges in driver-assigned addresses. Throws INVALID_DRIVER_RESPONSE if the driver changed an existing one.
+ */
 function mergeAddresses(
   driver: Driver,
   record: EndpointRecord,

@@ -55,7 +55,7 @@ export interface JoinOptions {
    * and the target container need not exist yet.
    */
   readonly links?: Readonly<Record<string, string>>;
-  /** Required if the sandbox was created with `handover`, and not allowed otherwise. */
+  /** Hands the interface to a container engine. Set if and only if the sandbox has `handover`. */
   readonly handover?: Handover;
   readonly signal?: AbortSignal;
 }

@@ -48,9 +48,9 @@ export interface DefaultRoute {
 }
 
 /**
- * Picks a family's default route from attachments in gateway order. Returns undefined if a higher-priority
- * attachment gets its default route from router advertisements, because a route installed by weft would
- * override it.
+ * Picks a sandbox's default route for an IP family, from attachments sorted by gateway priority. Returns
+ * undefined if a higher-priority network gets its default route from router advertisements, because a static
+ * route would override it.
  */
 export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): DefaultRoute | undefined {
   let advertised: number | undefined;
@@ -78,15 +78,14 @@ function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** Returns the attachment providing the default gateway, if any. `ordered` is in gateway order. */
+/** Returns the attachment that provides the default gateway. `ordered` is sorted best first. */
 function gatewayAttachment(ordered: readonly EndpointAttachment[]): EndpointAttachment | undefined {
   return (gatewayFor(ordered, 4) ?? gatewayFor(ordered, 6))?.attachment;
 }
 
 /**
- * Returns the new gateway endpoint's record, marked `pending`. It must be persisted before
- * {@link moveGateway} calls the driver. Returns undefined if the gateway is unchanged or its driver is not
- * imperative.
+ * If the default gateway is moving to an endpoint with a stateful driver, returns that endpoint's record
+ * marked `pending`. Persist it before calling {@link moveGateway}.
  */
 export function newGatewayRecord(
   context: CnmContext,
@@ -99,8 +98,8 @@ export function newGatewayRecord(
 }
 
 /**
- * Notifies the drivers that the sandbox's default gateway has moved to another endpoint. If the new driver
- * fails, the previous gateway is restored, unless it has left the sandbox.
+ * Notifies the drivers that the sandbox's default gateway has moved to another endpoint. On failure, restores
+ * the previous gateway if that endpoint is still connected.
  */
 export async function moveGateway(
   context: CnmContext,
@@ -181,7 +180,7 @@ async function programGateway(context: CnmContext, attachment: EndpointAttachmen
   await notifyGateway(context, attachment);
 }
 
-/** Whether the endpoint's driver is stateful, in which case calls to it must be recorded. */
+/** Whether the endpoint's driver is stateful, so calls to it must be tracked for crash recovery. */
 function hasImperativeDriver(context: CnmContext, { network }: EndpointAttachment): boolean {
   return driverOf(context, network.driver).capabilities.imperative;
 }
@@ -204,17 +203,16 @@ function recordGatewayState(
   );
 }
 
-/** Returns the record unchanged if the endpoint is not connected to a sandbox. */
+/** Returns the endpoint record with its gateway state set. A disconnected endpoint is unchanged. */
 function withGatewayState(record: EndpointRecord, state: JoinRecord["gatewayState"]): EndpointRecord {
   return record.join === undefined ? record : { ...record, join: { ...record.join, gatewayState: state } };
 }
 
-/** Called when a driver call fails. */
 type OnError = (attachment: EndpointAttachment, error: unknown) => void;
 
 /**
- * Replays gateway calls to imperative drivers that a crash interrupted. Runs in the background so that a slow
- * driver does not delay startup. If a call may already have gone through, it is revoked first.
+ * Retries the driver calls for gateway changes that a crash interrupted. Runs in the background so that a
+ * slow driver doesn't delay startup. A gateway that may already be programmed is revoked first.
  */
 export function restoreGateways(context: CnmContext, onError: OnError): void {
   for (const { id, state } of context.tables.sandboxes.all()) {
@@ -222,7 +220,7 @@ export function restoreGateways(context: CnmContext, onError: OnError): void {
     const leaving = [...context.tables.endpoints.all()].filter(
       ({ join }) => join?.sandbox === id && join.leaving === true,
     );
-    // Take the lock before any operation can, since its holder may wait for all background work.
+    // Take the lock now. An operation that got it first could deadlock waiting for this background job.
     const restored = context.locks.run(sandboxOwner(id), async () => {
       // The previous gateway must be revoked before the new one is programmed.
       for (const endpoint of leaving) await context.background.settled(endpointOwner(endpoint.id));

@@ -11,9 +11,9 @@ export function handedOverLink({ id, join }: EndpointRecord): string {
 }
 
 /**
- * Plans the parts of a handed-over interface that weft still manages: the link and its attachment to the
- * network. Once the interface is up in `netns`, the plan also includes the driver's address announcements.
- * `planAt` returns the driver's plan for a given namespace and interface name.
+ * Returns the desired state for an interface that a container engine configures. weft only manages the link
+ * and its attachment to the network, plus address announcements once the interface is up in `netns`. `planAt`
+ * returns the driver's objects for a given namespace and interface name.
  */
 export function handoverPlan(
   endpoint: EndpointRecord,
@@ -26,7 +26,7 @@ export function handoverPlan(
     if (object.kind !== "link") return "link" in object && object.link === name ? [] : [wanted];
     const { spec } = object;
     if (spec.type === "moved") return []; // a plugin's link is already on the host
-    // The plan also includes links shared by all endpoints, such as an overlay's bridge.
+    // Hand over only this endpoint's link, not shared links such as an overlay's bridge.
     const isOwn = (spec.type === "veth" ? spec.peer.name : object.name) === name;
     return [isOwn ? { ...wanted, object: { ...object, handedOver: true } } : wanted];
   });

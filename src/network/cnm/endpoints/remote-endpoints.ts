@@ -46,7 +46,7 @@ function isGlobalNonOverlay({ scope, driver }: NetworkRecord): boolean {
   return scope === "global" && driver !== "overlay";
 }
 
-/** Writes each record separately, so that a rejected record does not block the others. */
+/** Saves remote endpoints in the background, one write each, so a bad record can't block others. */
 function saveLater({ store, tables }: CnmContext, ids: Iterable<Id>): void {
   for (const id of ids) store.transactLater((transaction) => tables.remotes.save(transaction, id));
 }
@@ -64,9 +64,9 @@ export function programRemotes(context: CnmContext, network: Id): Promise<void> 
 }
 
 /**
- * Applies the changes for this host's first endpoint on a network and programs the remote endpoints. The new
- * endpoint is announced last, because peers start sending to it immediately and this host only exchanges
- * packets with hosts whose endpoints are programmed. Throws kernel errors from applying `changes`.
+ * Connects this host's first endpoint on a network and programs the routes to remote endpoints. The new
+ * endpoint is announced last, because peers start sending to it immediately and this host drops traffic from
+ * peers it hasn't programmed yet. Throws kernel errors from applying `changes`.
  */
 export async function applyFirstJoin(
   context: CnmContext,
@@ -81,7 +81,7 @@ export async function applyFirstJoin(
   await context.reconciler.change(new Map([[owner, plan]]));
 }
 
-/** Applies remote endpoint plans. On a kernel error, bisects the list to isolate the bad endpoints. */
+/** Programs remote endpoints in the kernel. On an error, bisects the list to isolate the bad ones. */
 async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<void> {
   const [first] = ids;
   if (first === undefined) return;
@@ -149,7 +149,7 @@ export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRec
   return previous.map((id): PlanChange => [remoteOwner(id), []]);
 }
 
-/** Returns changes that remove the remote endpoints of any `networks` this host is no longer on. */
+/** Returns the changes that remove remote endpoints on networks that this host has left. */
 export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]): PlanChange[] {
   const left = networks.filter((network) => !isOnHost(context, network));
   return left.flatMap((network) => context.tables.remotes.of(network)).map(({ id }) => [remoteOwner(id), []]);

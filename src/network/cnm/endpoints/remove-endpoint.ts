@@ -109,7 +109,7 @@ async function rebindWithout(
   }
 }
 
-/** Republishes ports after a disconnect fails to commit, as {@link rebind} may have removed some. */
+/** Restores a sandbox's published ports after a failed disconnect, which may have removed some. */
 async function republish(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
   if (sandbox.ports.length === 0) return;
   await applySandbox(context, sandbox).catch((error: unknown) =>
@@ -135,8 +135,8 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record?.join?.leaving !== true || network === undefined) return;
   unwatchRemotes(context, network, id);
-  // A crash or error prevented the revoke call, so the driver still treats this endpoint as the gateway. If
-  // the retry fails, don't proceed with the leave, because nothing would retry the revoke afterward.
+  // If a crash or error left the driver treating this endpoint as the gateway, revoke that first. Let a
+  // failure abort the disconnect, since nothing would retry the call afterward.
   if (record.join.gatewayState !== undefined) await revokeGateway(context, { endpoint: record, network });
   const driver = driverOf(context, network.driver);
   await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(record)));

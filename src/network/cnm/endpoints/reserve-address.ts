@@ -16,8 +16,8 @@ import { newMacAddress } from "./create-endpoint.ts";
 import { releaseAddresses } from "./remove-endpoint.ts";
 
 /**
- * An address set aside for an endpoint that will request it explicitly, which consumes the reservation.
- * Reservations are kept in memory and do not survive a restart.
+ * An IP address reserved for a future endpoint, which claims it by requesting it as a static IP. Reservations
+ * are kept in memory and do not survive a restart.
  */
 export interface Reservation {
   readonly address: InterfaceAddress;
@@ -71,7 +71,7 @@ export async function reserveAddress(
   };
 }
 
-/** Returns `allocated`, or the next free address on a conflict. `allocated` is released unless returned. */
+/** Probes `allocated` for conflicts. If it is in use, releases it and returns the next free address. */
 async function unusedOnLink(
   context: CnmContext,
   network: NetworkRecord,

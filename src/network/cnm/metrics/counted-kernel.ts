@@ -12,7 +12,7 @@ import { DurationCounter, type Durations } from "../operations.ts";
 
 /** Monotonic counters of kernel requests. */
 export interface KernelStats {
-  /** Change batches. A batch counts as failed if the kernel rejected any change in it. */
+  /** Durations of batched kernel writes. A batch counts as failed if any change in it was rejected. */
   readonly batches: Durations;
   /** Total changes across all batches. */
   readonly changes: number;

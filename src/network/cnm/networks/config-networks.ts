@@ -105,8 +105,8 @@ export function withConfig<T>(
 }
 
 /**
- * A cluster network has the same subnets on every node. A config-only network with different subnets was most
- * likely meant for another network segment.
+ * Throws NETWORK_CONFIG if a config-only network's subnets differ from the cluster network's, which must be
+ * the same on every node. A mismatch usually means it was meant for another network segment.
  */
 function assertSameSubnets(
   { name, ipv4, ipv6, subnets = [] }: NetworkRecord,

@@ -87,8 +87,8 @@ export async function makeNetwork(
 }
 
 /**
- * Throws NETWORK_PREDEFINED for a reserved name once the predefined networks exist, and INVALID_OPTION for
- * the option reserved for the default `bridge` network.
+ * Rejects names and options that are reserved for the predefined networks. Throws NETWORK_PREDEFINED for a
+ * name (once those networks exist), or INVALID_OPTION for an option.
  */
 function rejectPredefined({ tables }: CnmContext, name: string, { options = {} }: NetworkOptions): void {
   if (["bridge", "default", "host", "none"].includes(name) && tables.predefined("host") !== undefined) {
@@ -234,8 +234,8 @@ async function allocate(
 }
 
 /**
- * Returns the prefixes that a new subnet must avoid so that they stay reachable from the host and its
- * sandboxes. In a cluster, this includes node addresses and cluster networks.
+ * Returns the prefixes that a new subnet must not overlap, because the host or its sandboxes need to reach
+ * them. In a cluster, this includes node addresses and cluster networks.
  */
 function prefixesOfHost({ facts, tables, remoteHosts }: CnmContext): UsedPrefixes {
   const named = [...tables.sandboxes.all()].flatMap(configuredHosts);
@@ -250,7 +250,7 @@ export interface SubnetSearch {
   readonly except: readonly Prefix[];
   /** The subnet size as a wildcard prefix, such as 0.0.0.0/24. Default: the pool's configured size. */
   readonly pool?: Prefix;
-  /** Whether the subnet may fall within a broad host route if nothing else is free. */
+  /** Whether the subnet may overlap a host route, such as a VPN's, if nothing else is free. */
   readonly mayShareRoute: boolean;
 }
 

@@ -22,7 +22,7 @@ interface EngineFile {
 /** The CNI capabilities that weft supports (https://www.cni.dev/docs/conventions/). */
 const capabilities = { portMappings: true, aliases: true, ips: true, mac: true, dns: true };
 
-/** Returns held objects for the config files that make a network visible to container engines. */
+/** Returns the CNI and netavark config files that make a network visible to container engines. */
 export function engineFiles(
   { cni, netavark }: EngineDirs,
   { id, name, created, internal, ipv6 }: NetworkRecord,
@@ -62,7 +62,7 @@ export const engineFileHandler: HeldHandler = {
         `${path} already defines a network with a different driver. Choose another name, or remove that network first`,
       );
     await mkdir(join(path, ".."), { recursive: true });
-    // Write atomically: engines may scan the directory at any time, but only read .conflist and .json.
+    // Write to a temporary name that engines ignore, then rename, so they never see a partial file.
     await writeFile(`${path}.new`, `${JSON.stringify(content, null, 2)}\n`);
     await rename(`${path}.new`, path);
   },

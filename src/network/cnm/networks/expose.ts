@@ -11,7 +11,7 @@ import { inNetwork } from "../policies/members.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { hostResolverOwner, hostResolverPlan } from "../resolver/host-resolver.ts";
 
-/** See Network.expose(). */
+/** Makes a network's DNS names and VIPs available to host processes. See Network.expose(). */
 export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
   const { locks } = context;
   return locks.run(servicesLock, async () => {
@@ -29,7 +29,7 @@ export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
   });
 }
 
-/** See Network.unexpose(). */
+/** Undoes {@link exposeNetwork}. */
 export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
   const { locks } = context;
   return locks.run(servicesLock, async () => {
@@ -42,7 +42,7 @@ export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
   });
 }
 
-/** See Network.ensureExposed(). */
+/** Starts the host's DNS resolver if it couldn't bind its port earlier. Throws PORT_IN_USE. */
 export function ensureHostResolver(context: CnmContext): Promise<void> {
   return context.locks.run(servicesLock, async () => {
     try {
@@ -53,7 +53,7 @@ export function ensureHostResolver(context: CnmContext): Promise<void> {
   });
 }
 
-/** Returns the plans that depend on whether a network is exposed. */
+/** Recomputes the host resolver and service rules after a network is exposed or unexposed. */
 export function exposurePlans(context: CnmContext, network: Id): PlanChange[] {
   return [[hostResolverOwner, hostResolverPlan(context)], ...hostPlansOn(context, network)];
 }

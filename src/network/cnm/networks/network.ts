@@ -83,7 +83,7 @@ export class Network {
     return driverOf(this.#context, record.driver).ports?.publishing(driverNetwork(record));
   }
 
-  /** Whether ports can be published on this network. True for plugins, which may do it themselves. */
+  /** Whether ports can be published on this network. Always true for plugins, which may handle ports. */
   get publishesPorts(): boolean {
     if (driverOf(this.#context, this.driver).capabilities.imperative) return true;
     const publishing = this.publishing();
@@ -250,7 +250,7 @@ async function eraseConfigNetwork({ store, tables }: CnmContext, network: Networ
   tables.freeNetworkName(name);
 }
 
-/** Finishes a network deletion in the background, once `removed` signals that the kernel is clean. */
+/** Finishes deleting a network in the background, after its kernel objects have been `removed`. */
 export function finishNetworkLater(context: CnmContext, id: Id, removed: Promise<void>): void {
   context.background.start(networkOwner(id), async () => {
     await removed;

@@ -14,11 +14,11 @@ export interface TrackedConnection extends ConnectionTuple {
   /** Unique among current connections. */
   readonly id: string;
   readonly isOpen: boolean;
-  /** Total for both directions. Only available if the connection started while flows were watched. */
+  /** Bytes in both directions. Only available if flow monitoring was on when the connection started. */
   readonly bytes: number | undefined;
 }
 
-/** `isPartial` is true if the list was truncated. */
+/** A list of connections, which was truncated if `isPartial` is true. */
 export interface ConnectionList {
   readonly connections: readonly TrackedConnection[];
   readonly isPartial: boolean;
@@ -81,7 +81,7 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
   return { connections: connections.slice(0, max), isPartial };
 }
 
-/** A connection's packets or a DNS query, denied `count` times since `first` (Unix time in ms). */
+/** A connection or DNS query that a policy denied `count` times since `first` (Unix time in ms). */
 export type PolicyDenial = { readonly count: number; readonly first: number } & (
   | ({ readonly of: "connection" } & ConnectionTuple)
   | { readonly of: "name"; readonly sandbox: Id; readonly name: string }
@@ -94,8 +94,8 @@ type DenialSource = IpAddress | Id | "outside";
 export interface PolicyDenials {
   readonly denied: readonly PolicyDenial[];
   /**
-   * Denials over the logging limit, per source: a container's IP or sandbox ID, or `outside` for all external
-   * clients.
+   * Number of denials that weren't recorded because of the logging limit, per source: a container's IP, a
+   * sandbox ID, or `outside` for all external clients.
    */
   readonly lost: ReadonlyMap<DenialSource, number>;
 }

@@ -25,13 +25,13 @@ import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "./mem
 import { engineNetworkOf } from "./plan-input.ts";
 import type { PolicyState } from "./policy-state.ts";
 
-/** The owner of an address, as far as this host knows. */
+/** One end of a connection, resolved to a container, a cluster host or an external address. */
 export type ResolvedEnd = { readonly address: IpAddress } & (
   | {
       readonly kind: "container";
       readonly network: NetworkRecord;
       readonly member: NetworkMember;
-      /** False for the container's address on Docker's gateway bridge, which selectors never match. */
+      /** Whether policy selectors can match this address. False on Docker's gateway bridge. */
       readonly isPeer: boolean;
     }
   /** `node` is unset for the local host. */
@@ -110,7 +110,7 @@ export class PolicyEvaluator {
    */
   evaluate(tuple: ConnectionTuple, at = Number.POSITIVE_INFINITY): Evaluation {
     const found = this.#endAt(tuple.client, at);
-    // A packet with this host's source IP may have gone to another node and returned via the routing mesh.
+    // A forwarded packet with this host's source IP came back via the routing mesh, so treat it as external.
     const isReturned = tuple.isForwarded === true && found.kind === "host" && found.node === undefined;
     const client: ResolvedEnd = isReturned ? { address: found.address, kind: "external", names: [] } : found;
     const server = this.#endAt(tuple.server, at, client);
@@ -184,7 +184,7 @@ export class PolicyEvaluator {
     };
   }
 
-  /** The host can always reach its containers, and other nodes can reach routing mesh target ports. */
+  /** Whether ingress policy is bypassed: from the local host, or from a node to a routing mesh port. */
   #isExempt(client: ResolvedEnd, server: ResolvedEnd, port: Port | undefined): boolean {
     const { local } = server.kind === "container" ? server.member : {};
     if (client.kind !== "host" || local === undefined) return false;
@@ -223,7 +223,7 @@ export class PolicyEvaluator {
 
 const open = { ruling: "open" } as const;
 
-/** Returns one end of a connection as seen by the policies that apply to container `subject`. */
+/** Converts one end of a connection to the form used to evaluate container `subject`'s policies. */
 function asEnd(end: ResolvedEnd, subject: ResolvedEnd & { readonly kind: "container" }): PolicyEnd {
   const { address } = end;
   if (end.kind !== "container") return { address, names: end.kind === "external" ? end.names : [] };

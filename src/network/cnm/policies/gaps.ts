@@ -93,12 +93,12 @@ function gap<R extends PolicyGap["reason"]>(reason: R, ...rest: Parameters<(type
   return { reason, args, text, advice };
 }
 
-/** Without br_netfilter, a bridge accepts the setting that sends frames to IP rules but ignores it. */
+/** Whether br_netfilter is loaded. Without it, bridged traffic silently bypasses the IP firewall. */
 export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
   return facts.sysctl("net/bridge/bridge-nf-call-iptables") !== undefined;
 }
 
-/** Returns why a network's options rule out policy enforcement on any host, if they do. */
+/** Returns the reason, if any, that a network's options are incompatible with network policies. */
 export function optionBlockerOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
   if (network.driver !== "overlay" || !isLan(network)) return undefined;
   return gap("lan-option");
@@ -109,7 +109,7 @@ function blockerOf(context: CnmContext, network: NetworkRecord): Finding | undef
   return optionBlockerOf(network) ?? driverBlockerOf(context, network.driver);
 }
 
-/** Returns why traffic on a driver's networks bypasses this host's firewall rules, if it does. */
+/** Returns the reason, if any, that this host can't enforce policies on a driver's networks. */
 export function driverBlockerOf(context: CnmContext, driver: string): Finding | undefined {
   if (context.drivers.get(driver)?.bridging === undefined) return gap("unsupported-driver", { driver });
   if (hasBridgeNetfilter(context)) return undefined;

@@ -19,7 +19,7 @@ import type { SandboxLookups } from "./policy-state.ts";
 /** Per-sandbox caps on allowed IPs, names per IP, and denied names. The oldest entry is evicted. */
 const limits = { addresses: 1000, names: 8, refused: 200 } as const;
 
-/** A domain's owner controls its DNS answers, so never allow host-local or cloud metadata IPs. */
+/** Ranges that DNS-based rules never allow, such as cloud metadata, since DNS answers are untrusted. */
 const neverAllowed = [
   "0.0.0.0/8",
   "100.100.100.200/32", // Alibaba Cloud
@@ -79,7 +79,7 @@ export async function recordLookup(
     await reconciler.runEffects([{ effect: "renew-elements", renewed, deleted }]);
 }
 
-/** Reinstalls all IPs learned from DNS, as rule groups may be renumbered. Emits failures as events. */
+/** Re-allows the IPs learned from DNS after a policy update. Emits failures as events. */
 export async function reopenAddresses(context: CnmContext): Promise<void> {
   for (const [sandbox, { names }] of context.policyState.lookups) {
     const renewed = elementsFor(context, sandbox, [...names]);

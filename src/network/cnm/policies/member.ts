@@ -17,7 +17,7 @@ export interface NetworkMember extends PolicyContainer {
 /** A container on this host. */
 export type LocalMember = NetworkMember & Required<Pick<NetworkMember, "local">>;
 
-/** Returns the service that a task container belongs to: the name prefix that matches its labels. */
+/** Returns a task container's service name, taken from its name and verified against its labels. */
 export function serviceOf({ name, labels }: NetworkMember): string | undefined {
   const prefixes = [...name.matchAll(/\./g)].map(({ index }) => name.slice(0, index));
   return prefixes.find((service) => selects(digestsOf({ service }), labels));

@@ -52,7 +52,7 @@ export function inNetwork({ pools }: NetworkRecord, address: IpAddress): boolean
   return pools.some(({ pool }) => contains(pool, address));
 }
 
-/** Returns a sandbox's name and labels as digests. */
+/** Returns the hashed name and labels of a sandbox, which policy selectors match against. */
 export const containerOf = memoize(
   ({ containerId, labels }: SandboxRecord): PolicyContainer => ({
     labels: labels && digestsOf({ container: containerId, labels: labels.given }),
@@ -60,7 +60,7 @@ export const containerOf = memoize(
   }),
 );
 
-/** Returns the extra addresses that a sandbox's label allows. None if it is invalid; see gaps.ts. */
+/** Parses a sandbox's allowed-addresses label. An invalid label yields none, and gaps.ts reports it. */
 export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
   try {
     return extraAddresses(labels?.given ?? {});
@@ -69,7 +69,7 @@ export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
   }
 }
 
-/** Memoized on the immutable records, so the planner can skip unchanged members by identity. */
+/** Memoized, so that unchanged records yield the same object and their rules aren't recomputed. */
 const localMember = memoize((endpoint: EndpointRecord) =>
   memoize((sandbox: SandboxRecord): LocalMember => {
     const addresses = endpoint.addresses.map(({ address }) => addressPart(address));

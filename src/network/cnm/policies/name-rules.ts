@@ -11,14 +11,14 @@ import { containerOf, inNetwork, localMembers, type PoliciesOf, remoteMembers } 
 const dnsPort = { protocol: "udp", number: 53 } as const;
 
 /**
- * Returns which external names a sandbox may resolve. If any of its networks would let it query one of its
- * DNS servers directly, all names are allowed. Otherwise only the names in its egress rules are.
+ * Returns the DNS filtering rules for a sandbox. If its policies allow direct access to an upstream DNS
+ * server, it can resolve any external name. Otherwise, it can only resolve the names in its egress rules.
  */
 export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policiesOf: PoliciesOf): NameRules {
   const container = containerOf(sandbox);
   const networks = attachmentsOf(context, sandbox.id).map(({ network }) => network);
   const external = networks.filter(({ internal }) => !internal);
-  // A sandbox with only internal networks has a DNS server only if the engine or user configured one.
+  // Fall back to internal networks, where the engine or user may have configured a DNS server.
   const paths = external.length > 0 ? external : networks;
   const closures = paths.map((network) => isolationOf(enforced(policiesOf(network)), container, "egress"));
   const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
@@ -33,11 +33,11 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
     const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }
-  // User-configured servers are normally queried from inside the sandbox, where the policies would drop the
-  // resolver's queries too, so query them from the host instead. The host can reach every container, so skip
-  // servers that the sandbox couldn't reach for other reasons.
+  // Query user-configured DNS servers from the host, because egress policies would drop queries sent from
+  // inside the sandbox. The host can reach every container, so exclude servers that wouldn't accept this
+  // sandbox's traffic.
   const acceptsQueries = (address: IpAddress) => {
-    // The host can reach VIPs on an exposed network, which would bypass the backend task's policies.
+    // Never query a VIP from the host, since that would bypass the backend task's ingress policies.
     if ([...context.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
     const home = [...context.tables.networks.all()].find((network) => inNetwork(network, address));
     return (

@@ -17,8 +17,8 @@ import type { LocalMember, NetworkMember } from "./member.ts";
 import { extraAddressesOf, meshedPorts, recordedPolicies, remoteMembers } from "./members.ts";
 
 /**
- * Docker gateway bridge addresses and host ports already used in some network's plan. Docker doesn't report
- * when it releases one, so the records may contain duplicates, which the kernel would reject.
+ * Deduplicates Docker gateway bridge addresses and host ports across networks. Docker doesn't report when it
+ * releases them, so the records may contain duplicates, which the kernel would reject.
  */
 export type Claims = Set<string>;
 
@@ -92,7 +92,7 @@ export function engineNetworkOf(context: CnmContext, sandbox: SandboxRecord): Id
     ?.network.id;
 }
 
-/** Returns the network carrying a sandbox's published ports. The proxy may use the other family. */
+/** Returns the network that carries a sandbox's published ports, trying `family` first. */
 function ingressNetworkOf(context: CnmContext, sandbox: SandboxRecord, family: Family): Id | undefined {
   const ordered = inGatewayOrder(attachmentsOf(context, sandbox.id));
   return (gatewayFor(ordered, family) ?? gatewayFor(ordered, family === 4 ? 6 : 4))?.attachment.network.id;

@@ -52,7 +52,7 @@ export class Policies {
     return driverBlockerOf(this.#context, driver);
   }
 
-  /** Lists enforcement gaps. Like {@link evaluator}, accepts `proposed` policies to preview a change. */
+  /** Lists cases where policies aren't fully enforced. Pass `proposed` policies to preview a change. */
   gaps(proposed?: ScopedPolicies): readonly PolicyGap[] {
     return listGaps(this.#context, this.#policiesOf(proposed));
   }

@@ -34,7 +34,7 @@ function isIdle({ tables, policyState }: CnmContext): boolean {
   return tables.policies.size + policyState.watchers.size + policyState.owners.size === 0;
 }
 
-/** Reapplies policies after a record update that caused no other host change. Throws kernel errors. */
+/** Recomputes and applies the policy rules from the current records. Throws kernel errors. */
 export async function applyPolicies(context: CnmContext): Promise<void> {
   if (!isIdle(context)) await (await context.reconciler.change(noChanges)).removed;
 }
@@ -81,7 +81,7 @@ function recordDepartures({ policyState: state, clock }: CnmContext, { membershi
   if (gone.length > 0) state.departed = [...state.departed, ...gone].slice(-maxDeparted);
 }
 
-/** Memoized so that an unchanged part yields the same array and compares by identity. */
+/** Memoized, so that an unchanged list yields the same array and can be compared by reference. */
 const asWanted = memoize((objects: readonly PlannedObject[]): readonly Wanted[] =>
   objects.map((object) => ({ object })),
 );

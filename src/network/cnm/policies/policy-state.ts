@@ -10,14 +10,14 @@ export interface PolicyState {
   readonly watchers: Map<Id, number>;
   /** Keyed by sandbox ID. */
   readonly lookups: Map<Id, SandboxLookups>;
-  /** Containers that recently left a tracked network, oldest first. Their flows can outlive them. */
+  /** Recently disconnected containers, oldest first, kept to attribute their lingering connections. */
   departed: readonly (LocalMembership & { readonly left: number })[];
-  /** Owner IDs that currently have policy objects. */
+  /** Reconciler owner IDs of the policy rules that are currently installed. */
   readonly owners: Set<OwnerId>;
   planned: CachedPlans | undefined;
   /** Incremented whenever {@link watchers} changes. */
   revision: number;
-  /** Set while a policy update is in progress. Never rejects. */
+  /** Resolves when the policy update in progress finishes, if there is one. Never rejects. */
   changing: Promise<void> | undefined;
 }
 
@@ -31,7 +31,6 @@ export interface CachedPlans {
   readonly memberships: ReadonlyMap<Id, LocalMembership>;
 }
 
-/** A local container's membership in a network. */
 export interface LocalMembership {
   readonly network: NetworkRecord;
   readonly member: NetworkMember;

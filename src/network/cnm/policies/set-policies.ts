@@ -13,7 +13,7 @@ type Scope = PolicyRecord["scope"];
 /** Serializes changes to policies and flow watchers. */
 export const policyLock = "policies";
 
-/** See Policies.set(). */
+/** Replaces all network policies in a scope. See Policies.set(). */
 export function setPolicies(context: CnmContext, scope: Scope, policies: readonly Policy[]): Promise<void> {
   const { locks, policyState } = context;
   const set = locks.run(policyLock, () => replacePolicies(context, scope, policies));
@@ -74,7 +74,7 @@ function byNetwork(policies: readonly Policy[]): ReadonlyMap<string, readonly Po
   return new Map([...names].map((name) => [name, sorted.filter(({ network }) => network === name)]));
 }
 
-/** Returns one record per network, reusing the existing object if unchanged. Throws QUOTA_EXCEEDED. */
+/** Groups policies into one record per network, reusing unchanged records. Throws QUOTA_EXCEEDED. */
 function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]): readonly PolicyRecord[] {
   const taken = new Set([...tables.policies.all()].map(({ number }) => number));
   const freeNumber = () => {

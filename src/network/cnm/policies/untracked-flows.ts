@@ -13,7 +13,7 @@ import { inNetwork, localMembers } from "./members.ts";
 /** Caps each conntrack dump, because containers control how large the table gets. */
 export const maxFlows = 20_000;
 
-/** Whether the host already tracks bridged traffic, as most Docker hosts do. Overlays opt out. */
+/** Whether the host already runs conntrack on this network's bridged traffic. Never true of overlays. */
 export function isTrackedByHost({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
   return (
     scope === "local" &&
@@ -35,7 +35,7 @@ export function passesBridge(
   };
 }
 
-/** Returns local containers' open TCP connections that are purely bridged. Throws KernelError. */
+/** Lists the bridged TCP connections of local containers, from their sockets. Throws KernelError. */
 export async function untrackedFlows(
   context: CnmContext,
   network: NetworkRecord,
@@ -55,7 +55,7 @@ export async function untrackedFlows(
         if (zone !== undefined) found.push({ original: tupleOf(socket), zone, reporter: socket.address });
       }
 
-  // A container can forge sockets to pose as its neighbor's server, so a connection between two local
+  // A container can forge sockets to fake a connection from a neighbor, so a connection between two local
   // containers counts only if both ends report it.
   const locals = new Set(members.flatMap(({ addresses }) => addresses));
   const reporters = new Map<string, Set<IpAddress>>();
@@ -85,7 +85,7 @@ function tupleOf({ address, port, peer, peerPort, isServer }: ConnectedSocket): 
   return { source, sourcePort, destination, destinationPort, protocol: protocolNumbers.tcp };
 }
 
-/** Returns a function from peer address to conntrack zone. Host and off-network peers have none. */
+/** Returns a lookup of a peer's conntrack zone, which is undefined for the host and external peers. */
 function zonesIn({ facts }: CnmContext, network: NetworkRecord): (peer: IpAddress) => number | undefined {
   const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
   return (peer) => {

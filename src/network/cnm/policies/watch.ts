@@ -32,7 +32,7 @@ export async function startWatch(
 export async function stopWatch(context: CnmContext, network: NetworkRecord): Promise<void> {
   countWatcher(context, network.id, -1);
   await applyPolicies(context);
-  // Flush the flows: conntrack would no longer see them close and would keep them for days.
+  // Once tracking is off, flush the entries. Conntrack won't see them close and would keep them for days.
   if (!isTracked(context, network)) await replaceFlows(context, network, async () => []);
 }
 
@@ -61,7 +61,7 @@ async function replaceFlows(
     await context.reconciler.runEffects([{ effect: "replace-flows", deleted, added }]);
 }
 
-/** Sorts denied flows first. If both ends claim to be the server, conntrack keeps the first entry. */
+/** Sorts denied flows first, so that the denial wins if both ends claim to be the server. */
 function deniedFirst(context: CnmContext, flows: Flows, policiesOf: PoliciesOf): Flows {
   const evaluator = new PolicyEvaluator(context, policiesOf);
   const isDenied = ({

@@ -54,7 +54,7 @@ export async function rebind(
   };
 }
 
-/** Drops the lost ports that are no longer in the sandbox's record. */
+/** Stops trying to reclaim host ports that the sandbox no longer publishes. */
 export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: SandboxRecord): void {
   const lost = lostPorts.get(id);
   if (lost === undefined) return;
@@ -63,7 +63,7 @@ export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: Sandb
   else lostPorts.set(id, new Map(remaining));
 }
 
-/** Whether a sandbox or service other than `requester` lost this port and is waiting to rebind it. */
+/** Whether a sandbox or service other than `requester` is waiting to reclaim this host port. */
 export function isLostByAnother(lostPorts: LostPorts, requester: Id, hostPort: HostPort): boolean {
   for (const [sandbox, lost] of lostPorts)
     if (
@@ -141,8 +141,8 @@ function hostAddressesFor(
 }
 
 /**
- * Unpublishes the sandbox's ports that block the allocation, as when a port moves to another host address. If
- * the allocation then fails, the caller publishes them again.
+ * Unpublishes old bindings that conflict with the sandbox's new ones, as when a port moves to another host
+ * address. If the new allocation then fails, the caller must republish them.
  */
 async function unpublishBlockingPorts(
   context: CnmContext,

@@ -8,7 +8,7 @@ import {
   type PublishedPort,
 } from "../../ports/index.ts";
 
-/** Held object type for host ports. */
+/** The reconciler's type name for host port reservations. */
 export const portsType = "host-ports";
 
 /** A sandbox's published ports, or a single routing mesh port. */
@@ -18,7 +18,7 @@ export interface PortsSpec extends Pick<PortProxy, "keepsConnections"> {
   readonly forwards: readonly PublishedPort[];
 }
 
-/** Returns the held object that reserves host ports, and proxies those that NAT cannot serve. */
+/** Returns a reconciler object that reserves host ports and proxies any traffic NAT can't handle. */
 export function heldPorts(spec: PortsSpec): HeldObject {
   return { kind: "held", type: portsType, id: spec.holder, spec, within: [] };
 }
@@ -30,7 +30,7 @@ export function portHandler(hostPorts: HostPorts, proxies: PortProxies): HeldHan
   return {
     type: portsType,
     rank: heldRanks.listener,
-    // The ports are reserved before the first await, so the proxies can start later.
+    // Safe, because `acquire` reserves the ports before its first await.
     concurrent: true,
     acquire: (object) => controller.acquire(specOf(object)),
     change: (object, previous) => controller.change(specOf(object), specOf(previous)),
@@ -48,7 +48,7 @@ class PortController {
     this.#proxies = proxies;
   }
 
-  /** Reserves any missing ports and starts all proxies. On PORT_IN_USE, nothing new stays reserved. */
+  /** Reserves the ports and starts their proxies. Rolls back new reservations on PORT_IN_USE. */
   async acquire(spec: PortsSpec): Promise<void> {
     const { holder, forwards } = spec;
     const added = forwards.filter((forward) => !this.#hostPorts.has(holder, forward));

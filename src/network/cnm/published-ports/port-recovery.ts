@@ -4,7 +4,6 @@ import { type CnmContext, sandboxOwner, serviceOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
-/** A port that could not be reserved. */
 interface UnavailablePort {
   readonly what: string;
   readonly error: unknown;
@@ -40,7 +39,7 @@ function reservePortsOf(context: CnmContext, sandbox: SandboxRecord): readonly U
   }
 }
 
-/** Reclaims lost ports that have become free, and returns those still unavailable. */
+/** Tries to rebind published ports that other processes took. Returns those still unavailable. */
 export async function reclaimLostPorts(context: CnmContext): Promise<readonly UnavailablePort[]> {
   const unavailable: UnavailablePort[] = (await reclaimMeshPorts(context)).map(({ service, error }) => ({
     what: serviceOwner(service.id),

@@ -43,7 +43,7 @@ const table: KernelObject = {
   },
 };
 
-/** Whether another process holds the port. A port can also be lost because the host has no IPv6. */
+/** Whether a port is unavailable because another process has it, rather than because IPv6 is off. */
 export function isTaken({ reason }: TakenPort): boolean {
   return reason.code === "PORT_IN_USE";
 }

@@ -19,7 +19,7 @@ export class AppRecords implements StoreReader {
   readonly #records: DirStore;
   readonly #operations: Operations;
 
-  /** Throws INVALID_NAME. */
+  /** Opens the record collection `name`. Throws INVALID_NAME. */
   constructor(store: LazyStore, operations: Operations, name: string) {
     if (!/^[a-z0-9][a-z0-9-]{0,62}$/.test(name)) {
       throw new WeftError(

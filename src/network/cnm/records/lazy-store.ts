@@ -88,7 +88,7 @@ export class LazyStore implements Store {
     }
   }
 
-  /** Tries to flush, then runs {@link Store.backup}. Throws FEATURE_MISSING if that is unsupported. */
+  /** Flushes deferred writes, then backs up the store. Throws FEATURE_MISSING for an in-memory store. */
   async backup(file: string): Promise<void> {
     await this.flush().catch(() => {}); // a backup to another disk must also work when this disk is full
     if (this.#store.backup === undefined)
@@ -97,8 +97,9 @@ export class LazyStore implements Store {
   }
 
   /**
-   * Defers a write. A crash can lose it, so use it only for work that a restart can redo. On a full disk,
-   * later transactions may commit first, so it must not write a value that could be stale by then.
+   * Queues a write for a later transaction. A crash can lose it, so use this only for work that a restart can
+   * redo. The callback must read current values when it runs, because on a full disk, newer transactions may
+   * commit first.
    */
   transactLater(write: Write): void {
     this.#pending.push(write);
@@ -139,7 +140,7 @@ export class LazyStore implements Store {
   }
 }
 
-/** Runs all writes, adding any that throw to `failed`. If any did, throws to abort partial writes. */
+/** Runs all writes and collects errors in `failed`. Throws if any failed, to abort the transaction. */
 function writeAll(transaction: Transaction, writes: readonly Write[], failed: Map<Write, unknown>): void {
   for (const write of writes) {
     try {

@@ -59,16 +59,16 @@ export const NetworkRecord = recordOf({
   ipamDriver: z.string(),
   ipamOptions: mapOf(z.string()),
   pools: arrayOf(AllocatedPool),
-  /** The result of the driver's createNetwork. Unset while an imperative driver call is pending. */
+  /** The result of the driver's createNetwork call. Unset until that call returns. */
   answer: DriverState.optional(),
-  /** This host's addresses on the network. Set while the routing mesh uses it or it is exposed. */
+  /** This host's own addresses on the network, if needed for the routing mesh or host access. */
   meshAddresses: arrayOf(InterfaceAddressText).optional(),
   /** Set while the network's DNS names and VIPs are available to host processes. */
   exposed: z.literal(true).optional(),
 });
 export type NetworkRecord = z.infer<typeof NetworkRecord>;
 
-/** A sandbox-private `alias` for the container `name`, as with `docker run --link`. */
+/** An `alias` for the container `name`, visible only in one sandbox, as with `docker run --link`. */
 const LinkRecord = recordOf({
   alias: z.string(),
   name: z.string(),
@@ -88,7 +88,7 @@ export type Handover = z.infer<typeof Handover>;
 /** An endpoint's attachment to a sandbox. */
 const JoinRecord = recordOf({
   sandbox: IdText,
-  /** The interface name inside the sandbox. For a handover, empty unless the interface is up there. */
+  /** The interface name in the sandbox. If a container engine sets it up, empty until it is up. */
   ifname: z.string(),
   handover: Handover.optional(),
   /** Per-sandbox join sequence number. Determines the order of entries in /etc/hosts. */
@@ -97,7 +97,7 @@ const JoinRecord = recordOf({
   priority: z.number(),
   /** Sandbox-private aliases for other containers on the network. */
   links: arrayOf(LinkRecord).optional(),
-  /** The result of the driver's join. Unset while an imperative driver call is pending. */
+  /** The result of the driver's join call. Unset until that call returns. */
   answer: JoinResult.optional(),
   /** Set while the sandbox is a service backend. */
   backend: withoutLimits(Backend).optional(),
@@ -106,7 +106,7 @@ const JoinRecord = recordOf({
   /** The sandbox's port bindings at the start of the disconnect. */
   published: arrayOf(PortBinding).optional(),
   /**
-   * Imperative drivers only: whether the driver has been notified that this endpoint is the default gateway.
+   * Whether a stateful driver, such as a plugin, has been notified that this endpoint is the default gateway.
    * `pending` means the call may or may not have been made, and `programmed` means it succeeded.
    */
   gatewayState: z.enum(["pending", "programmed"]).optional(),
@@ -141,7 +141,7 @@ export const RemoteRecord = recordOf({
   ...RemoteEndpoint.unwrap().shape,
   /** Set only if weft itself programs the data path to the endpoint. */
   macAddress: MacText.optional(),
-  /** Set for a driver table entry, which is replicated like an endpoint but has no names or IPs. */
+  /** Set if this record carries driver-specific data instead of an endpoint with names and IPs. */
   entry: withoutLimits(TableEntry).optional(),
   id: IdText,
   network: IdText,
@@ -151,11 +151,11 @@ export const RemoteRecord = recordOf({
   names: arrayOf(z.string()),
   /** Set if the endpoint belongs to a service task. */
   backend: withoutLimits(Backend).optional(),
-  /** Unset until the engine reports the container's labels, and for a node's own address. */
+  /** Hashed container labels. Unset if not yet known, or if this is a node's own address. */
   labels: withoutLimits(LabelDigests).optional(),
   /** Set while the endpoint's host is unresponsive, which removes the endpoint from DNS. */
   silent: z.literal(true).optional(),
-  /** Set while the host's daemon is down. The endpoint works, but its host can't learn new clients. */
+  /** Set while the remote host's daemon is down, so the endpoint can't reply to new peers. */
   away: z.literal(true).optional(),
 });
 export type RemoteRecord = z.infer<typeof RemoteRecord>;
@@ -163,12 +163,12 @@ export type RemoteRecord = z.infer<typeof RemoteRecord>;
 /** A service on one network, with its state on this host. */
 export const HostServiceRecord = recordOf({
   ...VirtualService.unwrap().shape,
-  /** The ports opened on this host. Kept even if another process takes them during a restart. */
+  /** Routing mesh ports open on this host, including any that another process took during a restart. */
   open: arrayOf(OpenMeshPort),
   /**
-   * Set while a removed service's tasks are stopping. Its names, VIPs and ports may already belong to another
-   * service, so the host keeps only what established connections need: mesh membership, the NAT hooks, and
-   * the tasks' return path.
+   * Set while a removed service's tasks are stopping. The host keeps only what established connections need
+   * (its network attachment, NAT hooks and return paths), since another service may already have the names,
+   * VIPs and ports.
    */
   isDraining: z.literal(true).optional(),
 });
@@ -215,11 +215,11 @@ export const SandboxRecord = recordOf({
   /** Uniquely identifies `externalNetns`, even across reboots. */
   externalIdentity: z.string().optional(),
   /**
-   * Set if a container engine takes over all endpoint links via {@link Handover} and runs its own resolver in
-   * the namespace. The engine may create `externalNetns` later; until then, `externalIdentity` is unset.
+   * Set if a container engine configures the sandbox's interfaces and runs its own DNS resolver. See
+   * {@link Handover}. The engine may create the namespace later; until then, `externalIdentity` is unset.
    */
   handover: z.literal(true).optional(),
-  /** Whether a non-host user namespace (weft's or an external one) owns the network namespace. */
+  /** Whether the network namespace is owned by a user namespace other than the host's. */
   userNamespace: z.boolean().optional(),
   /** Sysctls for the sandbox's network namespace, keyed by path under /proc/sys. */
   sysctls: mapOf(z.string()),

@@ -209,7 +209,7 @@ export class Tables {
     const other = nameOrId === "default" ? this.predefined("bridge") : undefined;
     const record = id === undefined ? other : this.networks.get(id);
     if (record === undefined || record.state === "deleting") {
-      // `bridge` is the default, so the user may not have asked for it explicitly.
+      // Add a hint for `bridge`, since the user may have picked that network only by default.
       const advice = nameOrId === "bridge" ? ". Specify another network, or run weft doctor" : "";
       throw new WeftError("NETWORK_NOT_FOUND", `network ${nameOrId} not found${advice}`);
     }

@@ -6,8 +6,8 @@ import { endpointPlan, networkPlan } from "../plans.ts";
 import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
 
 /**
- * Has the drivers refresh the host facts stored in network records, such as a parent link's MTU, and persists
- * any changes. Plans are not updated. Throws STORE, or KernelError if the host cannot be read.
+ * Refreshes the host settings cached in network records, such as a parent link's MTU, and persists any
+ * changes. The desired state is not updated. Throws STORE, or KernelError if the host cannot be read.
  */
 export async function recordChangedFacts(context: CnmContext): Promise<void> {
   await record(context, changedNetworks(context));
@@ -59,14 +59,14 @@ async function updateChanged(context: CnmContext, when: When): Promise<void> {
     done = await updateWithLocks(context, new Set(changedNetworks(context).map(({ id }) => id)), when);
 }
 
-/** Serializes network creation by built-in drivers, since each call checks all existing networks. */
+/** Serializes network creation by built-in drivers, which check other networks for conflicts. */
 export const nativeDriversLock = "native drivers";
 
-/** Updates the given networks under their locks. Returns false if other networks also changed. */
+/** Locks and updates the networks in `ids`. Returns false if another network needs updating too. */
 async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: When): Promise<boolean> {
   if (ids.size === 0) return true;
   const { locks } = context;
-  // Innermost lock. It prevents the creation of another network that shares a link with these.
+  // This lock is acquired last. It blocks the creation of new networks, which might share a link.
   let work = () => locks.run(nativeDriversLock, () => updateLocked(context, ids, when));
   // Always acquire multiple network locks in ID order to avoid deadlock.
   for (const id of [...ids].sort().reverse()) {
@@ -87,7 +87,7 @@ async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: 
       .flatMap(({ id }) => joinedEndpoints(context, id))
       .map((endpoint) => [endpointOwner(endpoint.id), endpointPlan(context, endpoint)]);
   await context.reconciler.stageAfterPending(() => new Map([...own(), ...joined()]));
-  // A failure here shows up as drift, and the joining endpoint gets its own error.
+  // Safe to ignore: the failure is later detected as drift, and the join reports its own error.
   if (when === "now") await context.reconciler.change(new Map(own())).catch(() => {});
   return true;
 }

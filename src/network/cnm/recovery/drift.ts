@@ -51,7 +51,7 @@ export function hostDrifts(context: CnmContext, drifts: readonly Drift[]): reado
   return [...gone, ...rest];
 }
 
-/** Returns the lost ports as drift. */
+/** Returns a drift entry for each published port that weft could not bind again. */
 export function lostPortDrifts(context: CnmContext): readonly HostDrift[] {
   return [...context.lostPorts].flatMap(([id, lost]) =>
     [...lost].map(

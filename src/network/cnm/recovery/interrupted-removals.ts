@@ -18,11 +18,11 @@ import { finishSandboxLater } from "../sandboxes/sandbox.ts";
 /** Serializes full host reconciliation, which runs at startup and during repairs. */
 export const hostLock = "host";
 
-/** A network, endpoint or sandbox deletion, or a disconnect, interrupted by a crash or an error. */
+/** A deletion or disconnect that a crash or an error left unfinished. */
 interface InterruptedRemoval {
   /** Owner IDs of the objects to remove. Also used as background job keys. */
   readonly owners: readonly string[];
-  /** The plans that the owners had before the removal. */
+  /** The desired state before the removal started, which lists the objects to tear down. */
   readonly wanted: Changes;
   /** Finishes the removal in the background once `removed` resolves. */
   readonly finish: (removed: Promise<void>) => void;
@@ -93,7 +93,7 @@ function endpointRemoval(context: CnmContext, endpoint: EndpointRecord): Interru
   };
 }
 
-/** The plan for the sandbox's published ports before the endpoint left. */
+/** Recomputes the port publishing objects that the sandbox had while this endpoint was connected. */
 function publishedBefore(context: CnmContext, endpoint: EndpointRecord): readonly Wanted[] {
   const { join } = endpoint;
   const network = context.tables.networks.get(endpoint.network);

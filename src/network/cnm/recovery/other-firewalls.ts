@@ -81,8 +81,8 @@ export async function applyFirewallChange(context: CnmContext): Promise<void> {
       otherFirewalls.failed.delete(owner);
     } catch (error) {
       if (!otherFirewalls.failed.has(owner)) events.emit({ event: "follow-failed", what: owner, error });
-      otherFirewalls.failed.add(owner); // retried with the next change, but reported only once
-      otherFirewalls.owners.add(owner); // even with an empty plan: its objects weren't removed
+      otherFirewalls.failed.add(owner); // report the failure once, not on every retry
+      otherFirewalls.owners.add(owner); // keep tracking it: its objects may still exist
     }
   }
 }

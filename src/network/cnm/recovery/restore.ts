@@ -92,8 +92,8 @@ function restorePools(context: CnmContext, allocator: BuiltinAllocator): void {
 }
 
 /**
- * Schedules deletion of networks and endpoints whose imperative driver call was interrupted by a crash, since
- * the call's outcome is unknown.
+ * Marks networks and endpoints for deletion if weft crashed during a call to their driver, since it is
+ * unknown whether the call succeeded.
  */
 async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   for (const network of [...context.tables.networks.all()]) {
@@ -152,7 +152,7 @@ function tryDetectFirewalls(context: CnmContext): void {
   }
 }
 
-/** Stages the plans of all records. Returns the owners whose creation was interrupted. */
+/** Rebuilds the desired state from the records. Returns the owners whose creation was interrupted. */
 function stageAll(context: CnmContext): Set<string> {
   const creating = new Set<string>();
   const stage = (owner: string, plan: () => readonly Wanted[], state: string) => {

@@ -23,7 +23,7 @@ const maxRemovalsDelayMs = 300_000;
 const maxFullDiskDelayMs = 5000;
 /** Maximum polling interval for reclaiming a port. The kernel doesn't signal when a port is freed. */
 const maxPortsDelayMs = 2000;
-/** Minimum backoff as a multiple of the last repair's duration, which is seconds on large hosts. */
+/** Back off for at least this multiple of the last repair's duration, which can be several seconds. */
 const minDelayFactor = 4;
 /** The backoff resets after this long without a repair. */
 const resetDelayAfterMs = 30_000;
@@ -37,7 +37,6 @@ const pluginFailures: ReadonlySet<ErrorCode> = new Set([
   "TEARDOWN",
 ]);
 
-/** Counters for automatic repairs. */
 export interface RepairCounters {
   /** The number of repair passes that fixed something. */
   readonly repairs: number;
@@ -80,7 +79,7 @@ export class SelfRepair {
     return { repairs: this.#repairs, repairedObjects: this.#repairedObjects };
   }
 
-  /** Starts repairing, including any changes already reported. Call after the host is restored. */
+  /** Starts the repair loops, which handle any queued changes. Call after the host is restored. */
   start(): void {
     this.#rules.start();
     this.#uplinks.start();
@@ -98,7 +97,6 @@ export class SelfRepair {
     if (pluginFailures.has(event.error.code)) this.#removals.schedule();
   }
 
-  /** Schedules the repairs needed after a host change. */
   onHostChange(change: HostChange): void {
     switch (change.change) {
       case "rules":
@@ -149,7 +147,7 @@ export class SelfRepair {
     return this.#report(repaired, failures, by);
   }
 
-  /** Other engines' links change with every container, so do a cheap check before repairing rules. */
+  /** Repairs rules only if the uplinks changed, since other engines add a link for every container. */
   async #checkUplinks(): Promise<boolean> {
     if (haveUplinksChanged(this.#context)) this.#rules.schedule();
     return false;
@@ -251,10 +249,10 @@ class RepairLoop {
       const start = clock.monotonic();
       if (await operations.run(this.#repair)) this.#increaseDelay(clock.monotonic() - start);
     } catch (error) {
-      // The controller was closed. The next one repairs the host.
+      // The controller is closed. The host will be repaired at the next startup.
       if (this.#stopped.aborted || isWeftError(error, "CONTROLLER_CLOSED")) return;
       events.emit({ event: "follow-failed", what: "host changes", error });
-      this.#scheduled = true; // try again after the error
+      this.#scheduled = true;
       this.#increaseDelay();
     }
   }

@@ -18,7 +18,6 @@ export function heldResolverTable(
   return { kind: "held", type, id: sandbox, spec: table, within };
 }
 
-/** Returns the handler for {@link heldResolverTable} objects. */
 export function resolverTableHandler(): HeldHandler {
   const releases = new Map<string, () => Promise<void>>();
   return {

@@ -4,7 +4,7 @@ import type { HeldObject, OwnerId, Wanted } from "../../../linux/reconciler/inde
 import type { CnmContext } from "../context.ts";
 import { type ListenerSpec, listenerType, type ViewSpec } from "./resolver.ts";
 
-/** Owner ID for the objects shared by all exposed networks. */
+/** Owner ID of the DNS server that lets host processes resolve container names. */
 export const hostResolverOwner: OwnerId = "host:exposed networks";
 
 /** The resolver treats the host as just another sandbox. */

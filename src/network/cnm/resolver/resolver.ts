@@ -24,7 +24,7 @@ import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { heldResolverTable } from "./held-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
-/** Held object type for a resolver's sockets. */
+/** The object type under which the reconciler tracks a resolver's listening sockets. */
 export const listenerType = "dns-listener";
 
 /** The listening address of a sandbox's or the host's resolver. */
@@ -35,7 +35,7 @@ export interface ListenerSpec {
   readonly port: number;
 }
 
-/** A sandbox's DNS view: its networks' names, in gateway order, plus its private aliases. */
+/** The names a sandbox can resolve: those on its networks, in gateway order, and its link aliases. */
 export interface ViewSpec extends ViewConfig {
   readonly sandbox: Id;
 }
@@ -43,7 +43,6 @@ export interface ViewSpec extends ViewConfig {
 /** The upstream DNS servers for names that aren't found on a sandbox's networks. */
 export interface ForwardingSpec {
   readonly sandbox: Id;
-  /** The sandbox's network namespace. */
   readonly netns: NetnsRef;
   /** The `netns` of each server is a NetnsRef here, not a path. */
   readonly servers: readonly UpstreamServer[];
@@ -63,8 +62,7 @@ export interface NameSpec {
 
 /**
  * Plans a sandbox's resolver and its redirect rules. They exist even with no networks, so joining or leaving
- * a network never changes the rules. `requested` lists the attachments to DNS-enabled networks, in gateway
- * order.
+ * a network never changes the rules. `named` lists the attachments to DNS-enabled networks, in gateway order.
  */
 export function resolverPlan(
   sandbox: SandboxRecord,
@@ -163,19 +161,19 @@ export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbo
   };
 }
 
-/** Returns the held object that publishes DNS names to local sandboxes. */
+/** Returns the desired-state object that makes DNS names resolvable from local sandboxes. */
 export function published(spec: NameSpec): HeldObject {
   return { kind: "held", type: "dns-name", id: keyOf(spec), spec, within: [] };
 }
 
-/** Held object type for a sandbox's DNS allowlist. */
+/** The object type under which the reconciler tracks a sandbox's DNS allowlist. */
 const nameRulesType = "dns-rules";
 
 interface NameRulesSpec extends NameRules {
   readonly sandbox: Id;
 }
 
-/** Returns the held object that restricts which external names a sandbox can resolve. */
+/** Returns the desired-state object that restricts which external names a sandbox can resolve. */
 export function restricted(sandbox: Id, rules: NameRules): HeldObject {
   return {
     kind: "held",
@@ -187,8 +185,8 @@ export function restricted(sandbox: Id, rules: NameRules): HeldObject {
 }
 
 /**
- * Remote hosts choose their own endpoint IDs, so keys are namespaced by owner type to stop one type from
- * overwriting another's names.
+ * Returns the resolver's key for a set of names. Remote hosts choose their own endpoint IDs, so the key has a
+ * prefix that stops them from overwriting the names of a local endpoint or a service.
  */
 function keyOf({ of, network, endpoint }: NameSpec): Id {
   return of === undefined ? endpoint : (`${of} ${network} ${endpoint}` as Id); // resolver keys are opaque
@@ -235,7 +233,7 @@ export function nameHandlers(
     {
       type: listenerType,
       rank: heldRanks.listener,
-      // The sockets are opened before the first await, so the worker can start serving later.
+      // Safe because the sockets are opened synchronously and queue queries until the worker is ready.
       concurrent: true,
       acquire: async ({ spec }) => {
         const listener = spec as ListenerSpec; // always built by resolverPlan

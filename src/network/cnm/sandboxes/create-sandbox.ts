@@ -19,7 +19,6 @@ import { deleteSandbox } from "./sandbox.ts";
 import { handoverFacts, type NetnsOptions, netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 import { sandboxSysctls } from "./sysctl-options.ts";
 
-/** Options for creating a sandbox. */
 export interface SandboxOptions extends NetnsOptions {
   /** The sandbox ID. A deleted sandbox's ID may be reused. Default: a random ID. */
   readonly id?: Id;
@@ -244,7 +243,7 @@ function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly I
   );
 }
 
-/** Exposed ports come from the image, which must not be able to exhaust the host's ephemeral ports. */
+/** Limit for `publishAll`, so that an image's exposed ports cannot exhaust the host's ports. */
 const maxPublishAll = 1024;
 
 /** Returns `ports`, plus the remaining exposed ports if `publishAll` is set. Throws INVALID_PORT. */

@@ -7,9 +7,9 @@ import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
 import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 
 /**
- * Checks the container engine's progress after a handover and configures whatever is now possible: the
- * resolver and VIPs once the namespace exists, and routes and address announcements once the interfaces do.
- * Returns true when all interfaces are present. Throws SANDBOX_NOT_FOUND or a kernel error.
+ * Configures a sandbox that a container engine is still setting up. Adds the resolver and VIPs once the
+ * namespace exists, then routes and address announcements once the interfaces exist. Returns true when all
+ * interfaces are present. Throws SANDBOX_NOT_FOUND or a kernel error.
  */
 export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
   return withAllLocks(context, id, async (previous) => {
@@ -27,7 +27,10 @@ export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
   });
 }
 
-/** A container with NET_ADMIN can change its IPs, so trust the initial ones while the port exists. */
+/**
+ * Finds the container's port on Docker's gateway bridge. The addresses seen first are kept for as long as the
+ * port exists, because a container with NET_ADMIN can change its own.
+ */
 function gatewayPortOf(
   { facts }: CnmContext,
   { gatewayPort: known }: SandboxRecord,

@@ -31,7 +31,6 @@ export function hostsFile(sandbox: SandboxRecord, attachments: readonly Endpoint
   return `${lines.join("\n")}\n`;
 }
 
-/** Returns the sandbox's fully qualified hostname. */
 export function fullHostname({
   hostname,
   domainName,
@@ -39,7 +38,6 @@ export function fullHostname({
   return hostname === "" || domainName === "" ? hostname : `${hostname}.${domainName}`;
 }
 
-/** Renders /etc/hostname. */
 export function hostnameFile({ hostname }: SandboxRecord): string {
   return hostname === "" ? "" : `${hostname}\n`;
 }

@@ -48,7 +48,7 @@ export async function waitForPreviousSandboxes(
   }
 }
 
-/** Returns a sandbox record's namespace fields. A `netnsPath` can cause SANDBOX_EXISTS or KERNEL. */
+/** Inspects a new sandbox's network namespace. Throws SANDBOX_EXISTS or KERNEL for a bad `netnsPath`. */
 export function netnsFacts(
   context: CnmContext,
   options: NetnsOptions,
@@ -110,8 +110,8 @@ function identityOf({ facts, paths }: CnmContext, sandbox: SandboxRecord): strin
 }
 
 /**
- * Record fields for a handover. Ports are bound before the namespace is known, so IPv6 support is taken from
- * the host.
+ * Returns the initial record fields for a sandbox whose namespace a container engine will create. Ports are
+ * bound before that namespace exists, so IPv6 support is read from the host.
  */
 export function handoverFacts(context: CnmContext): Pick<SandboxRecord, "handover" | "ipv6"> {
   return { handover: true, ipv6: hasIpv6Loopback(context, {}, {}) };

@@ -118,8 +118,8 @@ export class Sandbox {
   }
 
   /**
-   * Sets the ports to publish on a sandbox whose current networks cannot publish ports. They take effect on
-   * the next connect. Throws INVALID_PORT.
+   * Sets the ports to publish at the next connect. Use this only while none of the sandbox's networks
+   * supports port publishing. Throws INVALID_PORT.
    */
   async setPorts(ports: readonly string[]): Promise<void> {
     await this.#change({ ports: parsePortSpecs(ports) });
@@ -135,15 +135,15 @@ export class Sandbox {
   }
 
   /**
-   * For a `handover` sandbox, applies whatever configuration the engine's progress now allows. Poll until it
-   * returns true, which means that all interfaces are in the namespace. Throws SANDBOX_NOT_FOUND or a kernel
-   * error.
+   * Configures the namespace and interfaces that the container engine has created so far. Only for sandboxes
+   * with the `handover` option. Poll until it returns true, which means that all interfaces are in the
+   * namespace. Throws SANDBOX_NOT_FOUND or a kernel error.
    */
   followEngine(): Promise<boolean> {
     return this.#context.operations.run(() => followEngine(this.#context, this.id));
   }
 
-  /** For a `handover` sandbox, call this before the engine removes an endpoint's interface. */
+  /** Removes weft's configuration from an interface that the container engine is about to remove. */
   releaseInterface(endpoint: Id): Promise<void> {
     return this.#context.operations.run(() => releaseInterface(this.#context, this.id, endpoint));
   }
@@ -168,7 +168,7 @@ export class Sandbox {
 }
 
 export interface DeletionOptions {
-  /** Set when rolling back a failed create. No caller would retry, so proceed even on a full disk. */
+  /** Set when rolling back a failed create. The deletion then proceeds even if the disk is full. */
   readonly isRollback?: boolean;
 }
 

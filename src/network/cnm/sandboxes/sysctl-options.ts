@@ -42,7 +42,6 @@ export const endpointOption = {
 /** Placeholder for the interface name in a sysctl key. */
 const placeholder = "IFNAME";
 
-/** A sysctl on an endpoint's interface. */
 export interface InterfaceSysctl {
   /** Returns the sysctl's path under /proc/sys for the given interface. */
   readonly keyFor: (ifname: string) => string;

@@ -7,7 +7,6 @@ export interface CacheLimits {
   readonly bytes: number;
 }
 
-/** 20,000 answers, in at most 16 MiB. */
 export const defaultCacheLimits: CacheLimits = { entries: 20_000, bytes: 16 << 20 };
 
 /** Maximum TTLs for positive answers, and for negative answers and failures. */
@@ -42,10 +41,9 @@ interface Share {
  */
 export class AnswerCache<Owner> {
   readonly #limits: CacheLimits;
-  /** Maps each key to the share that holds it. */
   readonly #index = new Map<string, Share>();
   readonly #shares = new Map<Owner, Share>();
-  /** Non-empty shares of removed owners, in order of removal. */
+  /** Entries left behind by removed owners, oldest owner first. These are evicted first. */
   readonly #ownerless = new Set<Share>();
   #bytes = 0;
 
@@ -53,7 +51,7 @@ export class AnswerCache<Owner> {
     this.#limits = limits;
   }
 
-  /** Returns the unexpired result for `key`, if any. An orphaned entry is reassigned to `caller`. */
+  /** Returns the unexpired result for `key`. If its owner was removed, `caller` becomes the owner. */
   get(key: string, now: number, caller: Owner): CachedResult | undefined {
     const share = this.#index.get(key);
     const entry = share?.entries.get(key);
@@ -128,7 +126,7 @@ export class AnswerCache<Owner> {
     if (oldest !== undefined) this.#drop(oldest);
   }
 
-  /** Returns the largest share, measured in bytes or in entries, whichever limit is exceeded. */
+  /** Finds the owner with the most bytes, or with the most entries if the byte limit isn't exceeded. */
   #largest(): Share | undefined {
     const tooManyBytes = this.#bytes > this.#limits.bytes;
     let largest: Share | undefined;

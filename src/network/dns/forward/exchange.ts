@@ -31,7 +31,6 @@ export interface UpstreamSockets {
   tcp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket;
 }
 
-/** The result of querying one upstream server. */
 export type ExchangeResult =
   | UpstreamAnswer
   /** The server answered with an error code other than NXDOMAIN. */

@@ -15,7 +15,7 @@ import { type UpstreamQuestion, upstreamQuestion } from "./upstream-question.ts"
 import { type Forwarding, usableServers } from "./upstream-server.ts";
 import { type UpstreamSet, UpstreamSets } from "./upstream-sets.ts";
 
-/** Forwarding limits, each shared fairly among its users. See `FairShare` and `SocketSlots`. */
+/** Host-wide limits on DNS forwarding. `FairShare` and `SocketSlots` divide them among sandboxes. */
 export interface ForwardLimits {
   /** Maximum concurrent lookups across all sandboxes. */
   readonly lookups: number;
@@ -54,7 +54,7 @@ export interface ForwardStats {
 interface SandboxForwarding {
   readonly sandbox: Id;
   readonly set: UpstreamSet;
-  /** Includes the sandbox's share of the sockets. */
+  /** Per-sandbox copy of the dependencies, so that sockets count against this sandbox's limit. */
   readonly deps: LookupDeps;
   readonly forward: Forward;
 }
@@ -221,7 +221,7 @@ export class Forwarder {
     const pending = this.#lookups.get(key);
     if (pending === undefined) return; // unreachable
     this.#forget(key, pending);
-    const [first] = pending.waiters; // unlike the owner, a waiter's sandbox must exist
+    const [first] = pending.waiters; // the lookup's owner may have been removed
     if (first !== undefined) this.#cache.put(key, result, this.#init.now(), first.sandbox);
     for (const waiter of pending.waiters) {
       this.#answer(waiter, encodeResult(waiter.query, result, 0, waiter.limit));

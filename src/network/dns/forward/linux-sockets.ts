@@ -8,12 +8,11 @@ import { maxTcpBytes } from "../protocol.ts";
 import type { UpstreamSocket, UpstreamSocketEvents, UpstreamSockets } from "./exchange.ts";
 import { portOf, type UpstreamServer } from "./upstream-server.ts";
 
-/** Minimum and maximum polling intervals. The minimum is short because the server is on-link. */
+/** Polling interval bounds. Only link-local servers are polled, and those usually reply quickly. */
 const minPollMs = 1;
 const maxPollMs = 50;
 /** The polling interval, as a fraction of the time since the query was sent. */
 const pollFactor = 1 / 4;
-/** Maximum UDP message size in bytes. */
 const maxDatagramBytes = 65_535;
 
 /** Opens real sockets in the network namespace of each server. */

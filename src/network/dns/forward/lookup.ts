@@ -9,7 +9,6 @@ export interface LookupDeps extends ExchangeDeps {
   readonly startTimer: StartTimer;
 }
 
-/** The result of querying the upstream servers. */
 export type LookupResult =
   | UpstreamAnswer
   | {
@@ -69,7 +68,7 @@ export class Lookup {
   readonly #done: (result: LookupResult) => void;
   readonly #attempts: Attempt[] = [];
   readonly #order: readonly Upstream[];
-  /** This round's servers and how many have been queried. Later rounds retry unresponsive servers. */
+  /** The servers to query in the current round. Later rounds retry only the unresponsive servers. */
   #round: readonly Upstream[];
   #sentInRound = 0;
   #step: Timer | undefined;
@@ -79,7 +78,7 @@ export class Lookup {
   #truncated: UpstreamAnswer | undefined;
   #errorRcode: number | undefined;
   #reached = false;
-  /** The rank of the first server skipped because the sandbox hit its socket limit. */
+  /** Position of the first server that was skipped because the sandbox hit its socket limit. */
   #firstSkippedRank = Number.POSITIVE_INFINITY;
 
   constructor(
@@ -95,7 +94,6 @@ export class Lookup {
     this.#done = done;
   }
 
-  /** Queries the first server. */
   start(): void {
     this.#deadline = this.#deps.startTimer(lookupTimeoutMs, () => this.#finishWithBest());
     this.#queryNext();
@@ -182,7 +180,7 @@ export class Lookup {
     this.#step?.stop();
   }
 
-  /** Finishes with the negative answer unless an earlier server may still reply. True if finished. */
+  /** Accepts a negative answer once no higher-priority server is pending. Returns true if finished. */
   #finishIfNegative(): boolean {
     const negative = this.#negative;
     if (negative === undefined || this.#finished) return this.#finished;
@@ -209,7 +207,10 @@ export class Lookup {
     this.#finish(negative ?? this.#truncated ?? failure, undefined);
   }
 
-  /** Finishes with the result from server `rank`, recording a timeout for overdue earlier servers. */
+  /**
+   * Completes the lookup. `rank` is the position of the server that answered. Servers ahead of it that are
+   * overdue get a timeout recorded.
+   */
   #finish(result: LookupResult, rank: number | undefined): void {
     if (this.#finished) return;
     const now = this.#deps.now();

@@ -39,8 +39,8 @@ export class Probes {
   }
 
   /**
-   * Probes the `upstreams` that are suspect, or down and due for a retry. Down servers are also sent the
-   * `current` lookup's question, because some servers don't answer root queries.
+   * Probes servers that have failed repeatedly, and down servers that are due for a retry. Down servers are
+   * also sent the `current` lookup's question, because some servers don't answer root queries.
    */
   start(upstreams: readonly Upstream[], current?: UpstreamQuestion): void {
     const now = this.#deps.now();
@@ -54,7 +54,6 @@ export class Probes {
     }
   }
 
-  /** Cancels a server's probe, if one is running. */
   cancel(upstream: Upstream): void {
     const probe = this.#running.get(upstream);
     this.#running.delete(upstream);
@@ -62,7 +61,6 @@ export class Probes {
     for (const exchange of probe?.exchanges ?? []) exchange.close();
   }
 
-  /** Cancels all probes. */
   close(): void {
     for (const upstream of [...this.#running.keys()]) this.cancel(upstream);
   }

@@ -20,7 +20,6 @@ export class SocketSlots<Server, User> {
     this.#servers = new FairShare(slots);
   }
 
-  /** The number of slots in use. */
   get taken(): number {
     return this.#servers.taken;
   }

@@ -47,7 +47,6 @@ export class UpstreamSets {
     for (const upstream of set.upstreams) this.#releaseUpstream(upstream);
   }
 
-  /** Returns the state of all servers in use. */
   statuses(): readonly UpstreamStatus[] {
     return [...this.#upstreams.values()].map(({ value }) => value.status);
   }

@@ -22,7 +22,7 @@ export interface UpstreamStatus {
   readonly failed: number;
 }
 
-/** Number of consecutive failures that marks a server as suspect. */
+/** Number of consecutive failures that triggers a health probe. */
 const failuresUntilSuspect = 3;
 /** Initial retry delay for a down server. Doubles after each failure, up to `maxRetryMs`. */
 const firstRetryMs = 1000;

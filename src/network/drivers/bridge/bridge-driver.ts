@@ -61,7 +61,7 @@ const bridgeUnderlay: DriverUnderlay = {
     const { parent } = bridgeStateOf(network);
     return parent === undefined ? undefined : { use: "bridge port", parent };
   },
-  /** Skips adopted bridges, which may already have their addresses and so can't be probed. */
+  /** Skips preexisting bridges: they may already have the addresses, which would look like a conflict. */
   hostAddresses(network) {
     const { adopted, parent } = bridgeStateOf(network);
     if (adopted || parent === undefined) return undefined;
@@ -224,8 +224,8 @@ export class BridgeDriver extends NativeDriver {
   }
 
   /**
-   * The first non-internal network records which bridges were in use before forwarding was enabled. Later
-   * networks copy its list.
+   * Returns the host bridges that were in use before weft enabled IP forwarding. The first non-internal
+   * network takes this snapshot, and later networks copy it.
    */
   #guardedBridges(others: readonly DriverNetwork[]): readonly string[] {
     const known = others.find(({ internal, answer }) => !internal && answer.guardedBridges !== undefined);
@@ -233,8 +233,8 @@ export class BridgeDriver extends NativeDriver {
   }
 
   /**
-   * Whether the network adopts an existing bridge, which the user must name explicitly. Throws INVALID_OPTION
-   * if the name is otherwise taken.
+   * Whether to use an existing bridge, which is allowed only if the user chose the name. Throws
+   * INVALID_OPTION if the name belongs to any other existing link.
    */
   #shouldAdopt(bridge: string, named: boolean): boolean {
     const kind = this.#facts.linkKind(bridge);
@@ -247,7 +247,7 @@ export class BridgeDriver extends NativeDriver {
   }
 }
 
-/** Adds the parent to the port list, even if the link doesn't currently exist. */
+/** Adds the parent interface to the bridge's port list, even if it doesn't currently exist. */
 function withParent(ports: readonly string[], parent: ParentState | undefined): readonly string[] {
   return parent === undefined ? ports : [...new Set([...ports, parent.link])].sort();
 }
@@ -328,7 +328,7 @@ function withSmallLinks(
   return smallLinks.length === 0 ? answer : { ...answer, smallLinks };
 }
 
-/** Throws INVALID_OPTION if the host needs IPv6 on an adopted bridge whose MTU is too small for it. */
+/** Throws INVALID_OPTION if the network needs IPv6 and the existing bridge's MTU is too small. */
 function checkBridgeMtu(
   network: Pick<DriverNetwork, "ipv6">,
   options: Pick<BridgeOptions, "gatewayMode">,

@@ -75,7 +75,7 @@ function planParentPort(parent: ParentState, bridge: string): readonly Wanted[] 
     netns: hostNetns,
     link,
     master: bridge,
-    // Not isolated, so that sandboxes can reach the underlay even when ICC is disabled.
+    // Not isolated, so that sandboxes can reach the LAN even when they can't reach each other.
     hairpin: false,
     isolated: false,
   };

@@ -7,7 +7,7 @@ import { ForwardingState } from "../firewall/forwarding.ts";
 import { type ParentFacts, ParentState } from "../parent/index.ts";
 import { stateReader } from "../results.ts";
 
-/** Host facts that the bridge driver needs to plan a network. */
+/** Read-only queries about the host that the bridge driver uses to configure a network. */
 export interface BridgeFacts {
   /** Returns a link's IFLA_INFO_KIND, "device" for hardware, or undefined if it doesn't exist. */
   linkKind(name: string): string | undefined;
@@ -37,9 +37,7 @@ export interface BridgeFacts {
    * forwarding is enabled.
    */
   linksWithAdvertisedRoute(): readonly string[];
-  /** Whether the kernel has IPv6 enabled. */
   ipv6Available(): boolean;
-  /** Host facts about candidate parent interfaces. */
   readonly parents: ParentFacts;
 }
 
@@ -67,7 +65,7 @@ export function readForwarding(
   };
 }
 
-/** The host facts that a bridge network's plans depend on, stored in the network record. */
+/** A bridge network's driver state: a snapshot of host settings, stored in the network record. */
 export const BridgeState = recordOf({
   ...ForwardingState.unwrap().shape,
   bridge: z.string(),
@@ -78,10 +76,9 @@ export const BridgeState = recordOf({
   ipv6Available: z.boolean(),
   /** Sorted ports that connect the bridge to the underlay, including those added outside weft. */
   underlayPorts: arrayOf(z.string()).optional(),
-  /** The underlay port that weft manages. */
+  /** The host interface that weft attaches to the bridge, if the `parent` option is set. */
   parent: ParentState.optional(),
 });
 export type BridgeState = z.infer<typeof BridgeState>;
 
-/** Returns a bridge network's stored driver state. */
 export const bridgeStateOf = stateReader(BridgeState);

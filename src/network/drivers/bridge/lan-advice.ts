@@ -73,7 +73,7 @@ export function lanAdvice(
   ].join(". ");
 }
 
-/** Picks one address per family whose subnet can fit containers, preferring a requested subnet. */
+/** Picks one host address per family, preferring the requested subnets and skipping tiny ones. */
 function chooseAddresses(
   addresses: readonly InterfaceAddress[],
   pools: RequestedNetwork["pools"],

@@ -33,7 +33,6 @@ export const bridgeOption = {
   allowOverlap: "weft.allow_overlap",
 } as const;
 
-/** Parsed and validated bridge network options. */
 export interface BridgeOptions extends HostRuleOptions {
   /** The name of the bridge, if the user chose one. */
   readonly bridgeName: string | undefined;
@@ -57,7 +56,7 @@ export function parseBridgeOptions({
   internal,
 }: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): BridgeOptions {
   rejectUnknownOptions("bridge", options, Object.values(bridgeOption));
-  booleanOption(options, bridgeOption.defaultBridge, false); // just a marker; src/network/cnm controls which network gets it
+  booleanOption(options, bridgeOption.defaultBridge, false); // only validated here; src/network/cnm decides which network gets it
   if (!ipv4 && !ipv6) throw new WeftError("INVALID_OPTION", "IPv4 or IPv6 must be enabled");
   return {
     bridgeName: bridgeName(options),

@@ -22,7 +22,6 @@ export function hostLinkName(endpoint: Id): string {
   return `veth${endpoint.slice(0, 11)}`;
 }
 
-/** Plans the kernel objects for a bridge network. */
 export function planBridgeNetwork(
   network: DriverNetwork,
   options: BridgeOptions,
@@ -50,7 +49,7 @@ export function mtuOf(
   return parent === undefined ? mtu : Math.min(mtu ?? parent.mtu, parent.mtu);
 }
 
-/** Returns the MTU to set on the bridge, or undefined if it is adopted or inherits its ports' MTU. */
+/** Returns the MTU to set on the bridge, or undefined to leave it unchanged. */
 export function bridgeMtu(
   options: Pick<BridgeOptions, "mtu">,
   answer: Pick<BridgeState, "adopted" | "parent">,
@@ -58,7 +57,7 @@ export function bridgeMtu(
   return answer.adopted ? undefined : mtuOf(options, answer);
 }
 
-/** Whether the bridge has an underlay port, and so shares a segment with other machines. */
+/** Whether the bridge is connected to a physical network through a host interface. */
 function hasUplink({ internal }: DriverNetwork, { underlayPorts = [] }: BridgeState): boolean {
   return !internal && underlayPorts.length > 0;
 }
@@ -106,7 +105,7 @@ function bridgeIpv6Sysctls(
   if (!ipv6Available) return [];
   const ipv6 = bridgeHasIpv6(network, options);
   if (!ipv6 && isMtuTooSmall(options, answer)) return [];
-  // An adopted bridge may carry the host's own traffic. The usual IPv6 sysctls would remove the host's
+  // A preexisting bridge may carry the host's own traffic. The usual IPv6 sysctls would remove the host's
   // addresses or default route.
   const usedByHost = adopted && (hasUplink(network, answer) || advertisedLinks.includes(bridge));
   if (!usedByHost) return ipv6Sysctls(hostNetns, bridge, ipv6, undefined);

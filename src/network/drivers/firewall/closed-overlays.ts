@@ -28,22 +28,22 @@ const {
 } = nftables;
 
 const bridgeSets = {
-  /** Bridge ports (sandbox veths and tunnels) of closed networks, which isolate their sandboxes. */
+  /** Bridge ports (veths and tunnels) of networks with inter-container communication disabled. */
   closed: { key: ["ifname"] },
   /** Allowed source addresses for each sandbox's bridge port. */
   sources4: { key: ["ifname", "ipv4_addr"] },
   sources6: { key: ["ifname", "ipv6_addr"] },
 } as const;
-/** Each closed network's bridge, as an (input, output) interface pair. */
+/** Bridges with inter-container communication disabled, as (input, output) interface pairs. */
 const routerSets = { closed: { key: ["ifname", "ifname"] } } as const;
 
 const fromClosedPort = match(meta("iifname"), "in", set("closed"));
 const fromSandbox = [fromClosedPort, match(meta("iifkind"), "!=", "vxlan")] as const;
 
 /**
- * Lets a sandbox send frames only to hosts. Enforced on the sending host, because the receiver would have to
- * trust the source address. Bridge port isolation doesn't work here, since the tunnel is a single port that
- * also carries routing mesh replies.
+ * Lets a sandbox send frames to hosts but not to other sandboxes. Enforced on the sending host, because the
+ * receiver would have to trust the source address. Bridge port isolation doesn't work here, since the tunnel
+ * is a single port that also carries routing mesh replies.
  */
 const bridgeTable: NftTableObject = {
   kind: "nft-table",

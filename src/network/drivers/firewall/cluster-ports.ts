@@ -1,4 +1,4 @@
-// Rules in the overlay guard table that restrict access to the manager, etcd and gossip ports.
+// Firewall rules that restrict access to the manager, etcd and gossip ports.
 
 import { sandboxMark } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
@@ -6,14 +6,13 @@ import { isSpoofed } from "./filter.ts";
 
 const { accept, ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
 
-/** The nftables sets used by the cluster port rules. */
 export const clusterPortSets = {
   /** The etcd port. Empty on hosts that don't run etcd. */
   etcd: { key: ["inet_service"] },
   /** The addresses of the other managers. */
   managers4: { key: ["ipv4_addr"] },
   managers6: { key: ["ipv6_addr"] },
-  /** The manager, etcd and gossip ports, and every known address of every node. */
+  /** `control` holds the manager, etcd and gossip ports. `hosts4` and `hosts6` hold all node IPs. */
   control: { key: ["inet_service"] },
   hosts4: { key: ["ipv4_addr"] },
   hosts6: { key: ["ipv6_addr"] },
@@ -31,7 +30,7 @@ const acceptManagers = [
   [match(payload("ip6 saddr"), "in", set("managers6")), accept],
 ] as const;
 
-/** Filters new etcd connections. A bogus certificate can take etcd half a second to reject. */
+/** Lets only managers connect to etcd, which can spend half a second rejecting a bogus certificate. */
 export const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   "to-own-etcd": { rules: rules("inet", [...acceptManagers, [drop]]) },
   // Filter outbound too: local users and containers would reach etcd from a trusted manager address.
@@ -58,8 +57,9 @@ const toHost6 = match(payload("ip6 daddr"), "in", set("hosts6"));
 const toIncomingLink = match(fib(["daddr", "iif"], "type"), "==", "local");
 
 /**
- * Blocks containers from the cluster's ports, where NAT would let them exhaust their node's rate limits. Any
- * bridge could belong to a container engine, so only traffic known to come from a host or VM is allowed.
+ * Blocks containers from the control-plane ports. After NAT, their traffic would count against their node's
+ * rate limits. Any bridge could belong to a container engine, so only traffic known to come from a host or VM
+ * is allowed.
  */
 export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   "forwarded-control": {
@@ -77,7 +77,7 @@ export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> =
       [isSpoofed, drop],
       [match(payload("ip saddr"), "in", set("hosts4")), ret],
       [match(payload("ip6 saddr"), "in", set("hosts6")), ret],
-      // New nodes join over the bridge that has this node's address, such as a VM bridge.
+      // Allow traffic on a bridge that has this node's address, so that new nodes on it can join.
       [toHost4, toIncomingLink, ret],
       [toHost6, toIncomingLink, ret],
       [drop],

@@ -11,7 +11,7 @@ const sets = {
 } as const;
 const element = elementOf(limitTableName, sets);
 
-/** Conntrack frees an unconfirmed entry when its packet is dropped. */
+/** Matches a connection's first packet. Dropping that packet also frees its conntrack entry. */
 const isFirstPacket = match(ct("status"), "lacks", "confirmed");
 const prerouting = filterChain("prerouting", priorities.dstnat - 1, [
   [isFirstPacket, match(payload("ip saddr"), "in", set("blocked4")), drop],

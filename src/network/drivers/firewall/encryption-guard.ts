@@ -33,9 +33,9 @@ const hasNoIpsec = [
 ] as const;
 
 /**
- * Matches a node probe, which has no bridge mark: a 6-byte payload to port 7 in an inner IPv4 packet. A
- * sandbox can forge a probe and have two bytes altered after this rule, so the match is narrow enough that a
- * forgery is useless on another network. Offsets are in bits.
+ * Matches node-to-node probes, which must be encrypted even though no bridge has marked them. A probe is an
+ * inner IPv4 packet to port 7 with a 6-byte payload. The match is strict because a sandbox can forge a probe
+ * and use checksum offload to change two bytes later. Offsets are in bits.
  */
 const isEcho = (bytes: number) =>
   [
@@ -65,8 +65,7 @@ function portTable(port: number): KernelObject {
     clear: {
       hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },
       rules: rules("inet", [
-        // Local processes may use this port on hosts outside the cluster. The overlay guard filters their
-        // packets.
+        // Local processes may use this port to reach non-cluster hosts. overlay-guard.ts filters them.
         [...isFromHostProcess, accept],
         // Never send cleartext: a newly discovered peer may not have an IPsec policy yet.
         [toIpsecPort, ...hasNoIpsec, drop],

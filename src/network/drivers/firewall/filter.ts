@@ -27,8 +27,8 @@ const {
 const userChain = "user";
 
 /**
- * Docker attaches a container on a weft network to this bridge too if it publishes ports. Its unpublished
- * ports must stay unreachable from other weft networks through this interface.
+ * Docker's gateway bridge. Containers that publish ports get a second interface on it, which must not expose
+ * their unpublished ports to other weft networks.
  */
 export const dockerGatewayBridge = "docker_gwbridge";
 
@@ -42,8 +42,8 @@ const fromOthers = match(iifname, "!=", set("ifs"));
 const toOpenDockerBridge = match(oifname, "in", set("dockers"));
 const fromInternal = match(iifname, "in", set("internal"));
 /**
- * Matches packets from the underlay, and packets bridged from one port to another. On an uplinked bridge,
- * {@link sandboxTable} marks only sandbox-to-host packets, so these are the unmarked ones.
+ * Matches packets on a LAN-connected bridge that come from the LAN or are only being bridged. They lack the
+ * mark that {@link sandboxTable} sets on sandbox-to-host packets.
  */
 export const fromUnderlay = [
   match(iifname, "in", set("uplinked")),
@@ -73,8 +73,8 @@ const tooBigTypes = { icmp: 3, icmpv6: 2 };
 const port = [meta("l4proto"), payload("th dport")] as const;
 
 /**
- * Filters forwarded packets, just ahead of other firewalls' chains. Packets that weft handles are marked, and
- * a rule that weft inserts in those chains accepts the mark before their catch-all. A drop here is final.
+ * Filters forwarded packets before other firewalls do. It marks weft's packets, and weft inserts a rule in
+ * the other firewalls' chains that accepts marked packets. A drop here is final.
  */
 const forward: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "forward", priority: priorities.filter - 1, policy: "accept" },
@@ -128,8 +128,8 @@ const input: nftables.ChainDefinition = {
   rules: rules("inet", [
     [fromOthers, accept],
     [isEstablished, accept],
-    // Outer tunnel packets would match the next rule too. They arrive here if the node address is on an
-    // uplinked bridge.
+    // Accept LAN traffic first, or the next rule would drop VXLAN packets that arrive on a LAN-connected
+    // bridge.
     [...fromUnderlay, accept],
     [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
     // Allow the unspecified source address for DHCP and duplicate address detection (RFC 4862 §5.4.2).
@@ -198,12 +198,11 @@ const raw: nftables.ChainDefinition = {
 const outsiders: nftables.ChainDefinition = {
   rules: rules("inet", [
     [match(fib("saddr", "oifname"), "!=", set("ifs")), accept],
-    // Exempt uplinked subnets: underlay machines share them, and their packets can arrive on any link.
+    // Exempt LAN-connected bridges: other machines share their subnets and may send via any link.
     [match(fib("saddr", "oifname"), "!=", set("uplinked")), drop],
   ]),
 };
 
-/** The filter chains of the host table. */
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
@@ -228,7 +227,7 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
       [accept],
     ]),
   },
-  // If weft hadn't enabled forwarding, Docker would have, and its default policy would drop these packets.
+  // Replaces the default drop policy that Docker sets only when it enables IP forwarding itself.
   "to-docker": {
     rules: rules("inet", [
       [isEstablished, ret],
@@ -237,7 +236,7 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
       [verdictMap(meta("nfproto"), "foreign")],
     ]),
   },
-  // Underlay machines can't use the host as a router either, but their replies to sandboxes are allowed.
+  // Stops LAN machines from using the host as a router, but allows their replies to sandboxes.
   neighbors: { rules: rules("inet", [[isEstablished, ret], [goTo("to-others")]]) },
   spoofed: { rules: rules("inet", [[...fromUnderlay, ret], [drop]]) },
 };

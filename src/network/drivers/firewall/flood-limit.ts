@@ -81,8 +81,7 @@ const table: NftTableObject = {
     sets,
     chains: {
       forward: hookChain("forward", "from-sandbox"),
-      // A sandbox can make the host flood by eliciting replies to an unknown MAC. The host's limit is keyed
-      // by tunnel.
+      // Limit the host too, per tunnel: a sandbox can make it flood by triggering replies to an unknown MAC.
       output: hookChain("output", "from-host"),
       "from-sandbox": limitChain(meta("iifname")),
       "from-host": limitChain(meta("oifname")),
@@ -100,5 +99,5 @@ export function unicastAddress(tunnel: string, mac: MacAddress): KernelObject {
   return element("unicast", [tunnel, mac]);
 }
 
-/** A keyless element that identifies the set of per-port drop counters. */
+/** Identifies the nftables set that counts dropped frames per bridge port. The key is unused. */
 export const droppedFloods = element("dropped", []);

@@ -58,7 +58,7 @@ const postrouting: nftables.ChainDefinition = {
     [toOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
     [isNat, match(concat(oifname, payload("ip saddr")), "in", set("own4")), masquerade()],
     [isNat, match(concat(oifname, payload("ip6 saddr")), "in", set("own6")), masquerade()],
-    // The target may also be on the client's network, and without SNAT it would reply directly.
+    // The destination container may share a network with the client, and would otherwise reply directly.
     [isNat, toOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
     [isNat, toOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
     // Forward packets from underlay machines without NAT.

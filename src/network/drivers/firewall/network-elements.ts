@@ -41,7 +41,6 @@ export interface HostRuleOptions {
   readonly hostAddress: Readonly<Record<Family, IpAddress | undefined>>;
 }
 
-/** A network's bridge, its addresses, and whether it has an underlay port. */
 export interface NetworkBridge {
   readonly bridge: string;
   readonly addresses: readonly InterfaceAddress[];

@@ -36,7 +36,7 @@ const {
 /** The cluster-wide UDP ports for VXLAN tunnels. */
 export interface TunnelPorts {
   readonly clear: number;
-  /** Accepts only packets that IPsec has decrypted. */
+  /** The port for encrypted networks. It accepts only packets that arrived over IPsec. */
   readonly encrypted: number;
 }
 
@@ -96,12 +96,11 @@ const betweenNodes = (header: "ip" | "ip6", family: Family) => [
 
 /** The VNI reserved for node-to-node probes. */
 export const probeVni = 2 ** 24 - 1;
-/** Matches VXLAN packets that carry the probe VNI. */
 export const hasProbeVni = match(payloadBits("transport", 96, 24), "==", probeVni);
 
 /**
- * Matches a probe, which any node may send. The size is capped at an encapsulated TCP SYN, so if the kernel
- * segments the packet, a second segment is too short to hold an IP header.
+ * Matches a connectivity probe from any node. Probes may be no larger than an encapsulated TCP SYN, so that
+ * segmentation offload can't be used to smuggle in a second packet.
  */
 const isProbe = (header: "ip" | "ip6", family: Family) => [
   ...betweenNodes(header, family),
@@ -113,7 +112,7 @@ const isProbe = (header: "ip" | "ip6", family: Family) => [
 /** Rate-limited because the daemon has to process every probe. */
 const probesPerSecond = 2000;
 
-/** Just before defragmentation (NF_IP_PRI_CONNTRACK_DEFRAG in linux/netfilter_ipv4.h). */
+/** A hook priority that runs just before NF_IP_PRI_CONNTRACK_DEFRAG (linux/netfilter_ipv4.h). */
 export const beforeReassembly = -401;
 
 /** Chains that filter packets sent to the tunnel ports. Other traffic skips them. */
@@ -132,8 +131,8 @@ const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
       [addMark, notrack, accept],
     ]),
   },
-  // The tunnel listens on every host address, but other hosts only guard traffic to the VTEP. Tracked packets
-  // are rejected because NAT redirected them from another port or address.
+  // Accept only packets sent to the VTEP address, because senders don't filter traffic to this host's other
+  // addresses. Tracked packets are dropped because NAT redirected them here.
   receiving: {
     rules: rules("inet", [
       [isUntracked, ...fromPeerToNode("ip", 4), accept],
@@ -152,7 +151,7 @@ const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
       [goTo("no-tunnel")],
     ]),
   },
-  // These packets would arrive from this host's address and be indistinguishable from real tunnel traffic.
+  // Drops non-tunnel packets bound for a node, which would mistake them for this host's tunnel traffic.
   "no-tunnel": {
     rules: rules("inet", [
       [match(payload("ip daddr"), "in", set("nodes4")), drop],
@@ -162,9 +161,9 @@ const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
 };
 
 /**
- * Drops IPv6 packets that would become tunnel packets if two adjacent bytes of the IPv6 header were
- * overwritten. Matches on raw offsets because Next Header itself can change. Offsets are in bits (RFC 8200 §3
- * and §4.5, RFC 7348 §5).
+ * Drops IPv6 packets that a container could turn into VXLAN packets by making checksum offload overwrite two
+ * header bytes. Uses raw offsets, in bits, because Next Header itself can change (RFC 8200 §3 and §4.5, RFC
+ * 7348 §5).
  */
 function nearVxlanChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefinition {
   const afterHeader = (offset: number, length: number) => payloadBits("network", 320 + offset, length);
@@ -220,8 +219,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     // Must run before the host table's `raw` chain, which accepts untracked packets.
     raw: filterChain("prerouting", priorities.raw - 1, [
       [toTunnel, jump("arriving")],
-      // With br_netfilter, a bridged reply could match one of the host's earlier connections and be NATed
-      // accordingly.
+      // Don't track bridged frames: with br_netfilter, they could match an old connection and get NATed.
       [
         match(meta("iifname"), "in", set("overlays")),
         match(payload("ether daddr"), "!=", set("macs")),
@@ -260,7 +258,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
       // With NET_RAW, a container controls where checksum offload writes (PACKET_VNET_HDR in packet(7)), so
       // it can overwrite two bytes after filtering. IPv6 has no header checksum to catch this.
       [match(meta("nfproto"), "==", "ipv6"), match(ct("state"), "lacks", "untracked"), jump("nearly-tunnel")],
-      // A two-byte overwrite can change the protocol, the port or the VXLAN header, but only one of them.
+      // Match on the VXLAN header too, since checksum offload could still rewrite the protocol or port.
       [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
@@ -312,7 +310,7 @@ export interface TunnelEnds {
   readonly all: readonly IpAddress[];
   /** Set if this host runs an etcd member that needs protecting. */
   readonly etcd?: EtcdPeers | undefined;
-  /** Control-plane ports that containers can't reach, and the nodes' non-VTEP addresses. */
+  /** The control-plane ports to block for containers, and the nodes' addresses other than VTEPs. */
   readonly control?: { readonly ports: readonly number[]; readonly addresses: readonly IpAddress[] };
 }
 
@@ -343,7 +341,6 @@ export function nodeGuardObjects(ends: TunnelEnds, uplinks: readonly string[]): 
   return [guardTable(tunnelPorts(port)), ...closed, ...nodes, ...managers, ...etcdPort];
 }
 
-/** An overlay network on this host. */
 export interface GuardedNetwork {
   readonly bridge: string;
   readonly mac: MacAddress;
@@ -351,7 +348,7 @@ export interface GuardedNetwork {
   readonly port: number;
 }
 
-/** Plans an overlay network's guard entries. Includes the table, so no tunnel is ever unprotected. */
+/** Plans an overlay network's firewall entries and their table, so no tunnel is left unprotected. */
 export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
   return [
     guardTable(tunnelPorts(port)),
@@ -365,9 +362,9 @@ export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): read
 export const blockHostAccess = (bridge: string): KernelObject => element("internal", [bridge]);
 
 /**
- * Returns the set element that accepts overlay traffic from the node at `vtep`. Nodes that haven't announced
- * an endpoint don't get one: they may have been offline since this host joined, in which case their own guard
- * doesn't cover it.
+ * Returns the set element that accepts overlay traffic from the node at `vtep`. Use it only for nodes that
+ * have announced an endpoint. Other nodes may not know about this host yet, so their firewalls wouldn't stop
+ * forged packets to it.
  */
 export function allowedPeer(vtep: IpAddress): KernelObject {
   return element(`peers${familyOf(vtep)}`, [vtep]);

@@ -19,7 +19,6 @@ export function bridgePublishing(
   return { mode: { 4: mode(4), 6: mode(6) }, hostAddress: options.hostBindingIpv4 };
 }
 
-/** Plans the objects for a bridge endpoint's published ports. */
 export function planBridgePorts(
   bridge: string,
   options: HostRuleOptions,

@@ -9,9 +9,9 @@ const tableSets = {
   ifs: { key: ["ifname"] },
   /** Bridges with inter-container communication enabled, as (input, output) interface pairs. */
   icc: { key: ["ifname", "ifname"] },
-  /** Bridges with an underlay port, which also receive traffic from other machines. */
+  /** Bridges connected to a physical LAN, which also receive traffic from other machines. */
   uplinked: { key: ["ifname"] },
-  /** Uplinked bridges as (input, output) pairs. Only port isolation filters traffic within them. */
+  /** LAN-connected bridges as (input, output) pairs, to match traffic that stays on one bridge. */
   segment: { key: ["ifname", "ifname"] },
   /** Bridges of internal networks, which only allow traffic within the network. */
   internal: { key: ["ifname"] },
@@ -43,7 +43,7 @@ const tableSets = {
   unprotected: { key: ["ifname", "nf_proto"] },
   /** (bridge, family) pairs in `routed` gateway mode, where sandboxes can be pinged. */
   routed: { key: ["ifname", "nf_proto"] },
-  /** Bridges already in use when weft enabled forwarding. Not forwarded for, as they may be uplinks. */
+  /** Bridges in use before weft enabled IP forwarding. They may be uplinks, so forwarding is blocked. */
   guarded: { key: ["ifname"] },
   /** Non-weft bridges that carry the host's uplink. Only set if another firewall needs our accept rule. */
   uplinks: { key: ["ifname"] },
@@ -51,7 +51,7 @@ const tableSets = {
   dockers: { key: ["ifname"] },
   /** (link, family) pairs that were already forwarding before weft enabled it globally. */
   routers: { key: ["ifname", "nf_proto"] },
-  /** Verdict for forwarded traffic unrelated to weft: drop, in families where weft enabled forwarding. */
+  /** Per-family verdict for forwarded non-weft traffic. It is `drop` if weft enabled IP forwarding. */
   foreign: { key: ["nf_proto"], data: "verdict" },
   /** Ports published on a specific host address. */
   ports4: { key: ["ipv4_addr", "inet_proto", "inet_service"], data: ["ipv4_addr", "inet_service"] },
@@ -59,7 +59,7 @@ const tableSets = {
   /** Ports published on all host addresses. */
   any4: { key: ["inet_proto", "inet_service"], data: ["ipv4_addr", "inet_service"] },
   any6: { key: ["inet_proto", "inet_service"], data: ["ipv6_addr", "inet_service"] },
-  /** Host ports that a bridge's sandboxes reach via the userland proxy, because NAT needs ICC enabled. */
+  /** Published ports that use the userland proxy because their bridge blocks inter-container traffic. */
   proxied: { key: ["ifname", "inet_proto", "inet_service"] },
   /** Host ports that weft has reserved, on any address. */
   reserved: { key: ["inet_proto", "inet_service"] },

@@ -31,9 +31,9 @@ const toLink = match(meta("oifname"), "==", wireguardLink);
 const [source, destination] = [payload("ip saddr"), payload("ip daddr")];
 
 /**
- * Returns the table that confines `subnet` to WireGuard, and WireGuard to `subnet`. A source address in the
- * subnet therefore authenticates a node, and no node can reach another's LAN. `nodes` is the range of primary
- * node addresses, and `own` is this node's.
+ * Returns the table that allows `subnet` traffic only over WireGuard, and no other traffic over it. A source
+ * address in the subnet therefore authenticates a node, and no node can reach another's LAN. `nodes` is the
+ * range of primary node addresses, and `own` is this node's address.
  */
 export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): NftTableObject {
   const [fromSubnet, toSubnet] = [match(source, "==", subnet), match(destination, "==", subnet)];
@@ -48,12 +48,12 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
         // Secondary addresses accept only probes, because the etcd rules cover only primary node addresses.
         [toSubnet, isLocal, match(payload("udp dport"), "==", probePort), accept],
         [isLocal, drop],
-        // Relayed traffic. Skip conntrack so that the overlay guard doesn't mistake it for container traffic.
+        // Relayed traffic. Skip conntrack, or overlay-guard.ts would treat it as container traffic.
         [toSubnet, notrack, accept],
         [drop],
       ]),
     },
-    // Containers may connect to primary node addresses and reply to clients at them.
+    // From outside the tunnel, only local containers may send, and only to primary node addresses.
     "from-elsewhere": {
       rules: rules("inet", [
         [fromSubnet, drop],
@@ -62,7 +62,7 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
         [drop],
       ]),
     },
-    // Drop on input only: the routing mesh preserves client addresses, so these sources may be forwarded.
+    // Check the source on input only, since forwarded routing mesh traffic can have a node's address.
     input: filterChain("input", priorities.filter - 3, [
       [fromLink, accept],
       [fromSubnet, match(meta("iifname"), "!=", "lo"), drop],

@@ -21,7 +21,7 @@ const OverlayNode = recordOf({
 });
 export type OverlayNode = z.infer<typeof OverlayNode>;
 
-/** Cluster state used by the overlay driver, and by the controller for other cluster-wide networks. */
+/** The cluster state and operations that multi-host networks depend on. */
 export interface OverlayFacts {
   /** Returns this host's current overlay settings. Throws a WeftError if it isn't in a cluster. */
   node(): OverlayNode;
@@ -38,20 +38,19 @@ export interface OverlayFacts {
   joinNetwork(network: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]>;
   /** Like {@link joinNetwork}, but for other drivers' networks, where the host needs no address. */
   subscribe(network: Id, endpoint: Id): Promise<void>;
-  /** Returns why a cluster network (by name or ID) is missing here, or undefined if it doesn't exist. */
+  /** Explains why a cluster network isn't set up on this host. Undefined if the network is unknown. */
   whyAbsent(network: string): unknown;
   /** Called after an endpoint leaves or fails to join. */
   leaveNetwork(network: DriverNetwork, endpoint: Id): void;
 }
 
-/** The host facts that an overlay network's plans depend on, stored in the network record. */
+/** An overlay network's driver state: a snapshot of host settings, stored in the network record. */
 const OverlayState = recordOf({
   ...BridgeState.unwrap().shape,
   node: OverlayNode,
 });
 export type OverlayState = z.infer<typeof OverlayState>;
 
-/** Returns an overlay network's stored driver state. */
 export const overlayStateOf = stateReader(OverlayState);
 
 /**

@@ -57,7 +57,7 @@ export function isLan({ options }: Pick<DriverNetwork, "options">): boolean {
   return booleanOption(options, overlayOption.lan, false);
 }
 
-/** Whether ICC is off, so sandboxes can reach only hosts and published ports. Throws INVALID_OPTION. */
+/** Whether inter-container communication is disabled. Throws INVALID_OPTION. */
 export function isClosed({ options }: Pick<DriverNetwork, "options">): boolean {
   return !booleanOption(options, overlayOption.icc, true);
 }
@@ -113,7 +113,7 @@ export function mtuProblem(
     : `an overlay network ${needs}`;
 }
 
-/** Throws INVALID_OPTION if the network has an {@link mtuProblem}. */
+/** Throws INVALID_OPTION if the underlay MTU is too small for the network. */
 export function checkOverlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay): void {
   const problem = mtuProblem(network, node);
   if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);

@@ -118,7 +118,7 @@ export class OverlayDriver extends NativeDriver {
     return { ...answer, mac: nodeMac(node.number), node };
   }
 
-  /** Refreshes the node info, and also the host's forwarding settings until the bridge is created. */
+  /** Rereads this node's settings. Also rereads the forwarding sysctls if the bridge doesn't exist. */
   refreshState(network: DriverNetwork): OverlayState | undefined {
     const previous = overlayStateOf(network);
     const node = this.#facts.node();
@@ -131,7 +131,6 @@ export class OverlayDriver extends NativeDriver {
     return deepEqual(current, previous) ? undefined : current;
   }
 
-  /** See {@link createEndpoint}. */
   assignsMac(): boolean {
     return true;
   }
@@ -184,7 +183,7 @@ export class OverlayDriver extends NativeDriver {
     ];
   }
 
-  /** All nodes install the guard and reserve the tunnel ports. Only encrypted networks need keys. */
+  /** Plans one part of the host-wide state: IPsec keys, WireGuard, firewall rules or tunnel ports. */
   #planHost(part: HostPart): readonly Wanted[] {
     if (part === "encryption") {
       const encryption = this.#facts.encryption();
@@ -201,7 +200,7 @@ export class OverlayDriver extends NativeDriver {
     return objects.map((object) => ({ object }));
   }
 
-  /** Returns this host's addresses on a network. `user` is the endpoint or network ID that needs them. */
+  /** Joins this host to a network on behalf of `user`, and returns the host's addresses on it. */
   async #joinHost(network: DriverNetwork, user: Id): Promise<readonly InterfaceAddress[]> {
     const hostAddresses = await this.#facts.joinNetwork(network, user);
     const { bridge } = overlayStateOf(network);

@@ -112,7 +112,7 @@ export function planRemote(
   return objects.map((object) => ({ object }));
 }
 
-/** Also floods to hosts that joined only for the routing mesh, since they must answer ARP and NDP. */
+/** Floods to every host on the network. Even hosts without containers must answer ARP and NDP. */
 function planFlooding(link: string, mac: MacAddress, vtep: IpAddress): readonly KernelObject[] {
   return [
     unicastAddress(link, mac),

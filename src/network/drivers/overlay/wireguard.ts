@@ -36,17 +36,17 @@ export const relayBlocks: readonly number[] = Array.from({ length: 14 }, (_, ind
 
 /** A path between two nodes: {@link directPath}, or a relay's node number. */
 export type PeerPath = number;
-/** 0 is never a valid node number. */
+/** Denotes a direct connection with no relay. 0 is never a valid node number. */
 export const directPath: PeerPath = 0;
 
 /** A node that relays traffic between other nodes. */
 export interface Relay {
   readonly number: number;
-  /** One of {@link relayBlocks}. */
+  /** The address block used to probe paths through this relay. One of {@link relayBlocks}. */
   readonly block: number;
 }
 
-/** Maps each path that this node probes to its address block. */
+/** Returns the address block used to probe each path: the direct one and one per relay. */
 export function probeBlocks({ number: own, relays }: WireguardConfig): ReadonlyMap<PeerPath, number> {
   const others = relays.filter(({ number }) => number !== own);
   return new Map([[directPath, directBlock], ...others.map(({ number, block }) => [number, block] as const)]);
@@ -57,7 +57,6 @@ export function tunnelAddress(subnet: Prefix, block: number, node: number): IpAd
   return addToAddress(firstAddress(subnet), block * blockSize + node);
 }
 
-/** A WireGuard peer. */
 interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "search"> {
   readonly number: number;
   /** The path currently used to reach this peer. */
@@ -72,7 +71,6 @@ export interface WireguardConfig {
   readonly port: number;
   readonly publicKey: string;
   readonly privateKey: KeyObject;
-  /** MTU of the WireGuard link. */
   readonly mtu: number;
   /** Bridges that connect the host to its LANs. */
   readonly uplinkBridges: readonly string[];

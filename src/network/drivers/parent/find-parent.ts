@@ -94,8 +94,8 @@ function isOwnVlan({ ours, kind }: HostLink): boolean {
 }
 
 /**
- * Throws PARENT_MISSING if another network still depends on an externally created link with this name, in
- * which case weft can't create its own.
+ * Throws PARENT_MISSING if another network used a user-created link with this name. weft must not create a
+ * replacement for that link.
  */
 function checkNotAdopted(name: string, facts: ParentFacts): void {
   const waiting = facts.users().filter(({ parent }) => parent.link === name && parent.origin === "adopted");
@@ -125,7 +125,7 @@ function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts:
       `cannot bring up VLAN sub-interface ${name}: interface ${lower.name} is down. Bring it up first (ip link set ${lower.name} up)`,
     );
   }
-  // Use the link's primary name. The user may have given an altname, which host facts don't use.
+  // Use the link's primary name. The user may have given an altname, which later lookups won't match.
   const own = { parent: lower.name, id: vlan.id };
   rejectDuplicateVlan(name, own, facts);
   requireFeature("802.1Q", `VLAN sub-interface ${name}`, facts);

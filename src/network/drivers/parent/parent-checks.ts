@@ -4,7 +4,7 @@ import type { DriverNetwork } from "../contract.ts";
 import { belowIpv6Mtu } from "../ipv6-sysctls.ts";
 import type { ParentFacts, ParentRequest, ParentState, ParentUse, ParentUser } from "./parent.ts";
 
-/** Maps each link kind that receives its parent's frames to the driver that implements it. */
+/** Maps each kind of child link to the kernel driver that implements it. */
 const familyOfKind: Readonly<Record<string, "macvlan" | "ipvlan">> = {
   macvlan: "macvlan",
   macvtap: "macvlan",
@@ -52,8 +52,7 @@ export function checkForeignUse(
   facts: Pick<ParentFacts, "link" | "linksOn">,
 ): void {
   const master = link.master === undefined ? undefined : facts.link(link.master);
-  // A VRF doesn't consume its members' frames, but a link has only one master, so bridging it would remove it
-  // from the VRF.
+  // A VRF member can be a macvlan or ipvlan parent, but adding it to a bridge would remove it from the VRF.
   if (link.master !== undefined && (master?.kind !== "vrf" || use === "bridge port")) {
     const reason =
       master?.kind === "vrf"
@@ -109,7 +108,7 @@ export function checkNoAddresses(
   );
 }
 
-/** Throws INVALID_OPTION if `mtu` exceeds the parent's, or the parent's is too small for IPv6. */
+/** Throws INVALID_OPTION if the parent interface's MTU is below `mtu` or too small for IPv6. */
 export function checkParentMtu(
   network: Pick<DriverNetwork, "ipv6">,
   { mtu }: { readonly mtu: number | undefined },

@@ -31,12 +31,11 @@ import { type EndpointKind, type ParentOptions, parseParentOptions } from "./par
 import { acceptsRouterAdvertisements, planEndpointOnParent, planParent } from "./plan.ts";
 import { checkIfReplaced, refreshParent } from "./refresh-parent.ts";
 
-/** The host facts that a macvlan or ipvlan network's plans depend on, stored in the network record. */
+/** A macvlan or ipvlan network's driver state: host settings stored in the network record. */
 const ParentNetworkState = recordOf({
   parent: ParentState,
-  /** False if IPv6 is disabled in the kernel. */
   ipv6Available: z.boolean(),
-  /** See {@link ParentFacts.hasRaMetric}. */
+  /** Whether the kernel has the ra_defrtr_metric sysctl. */
   hasRaMetric: z.boolean(),
 });
 export type ParentNetworkState = z.infer<typeof ParentNetworkState>;
@@ -114,7 +113,7 @@ export abstract class ParentDriver extends NativeDriver {
     return parent === answer.parent ? undefined : { ...answer, parent };
   }
 
-  /** A network on a dummy link has no underlay. */
+  /** Describes the physical network attachment. Returns undefined if the parent is a dummy link. */
   #underlayOf(network: DriverNetwork): Underlay | undefined {
     const { use, ownMac, layer2 } = this.endpointKind(network);
     const { origin, link } = stateOf(network).parent;
@@ -178,7 +177,7 @@ export abstract class ParentDriver extends NativeDriver {
     return { ...answer, defaultOnLink: endpoint.addresses.map((address) => familyOf(addressPart(address))) };
   }
 
-  /** After a kernel error, checks for a duplicate MAC or a parent claimed by other software. */
+  /** Explains a kernel error caused by a duplicate MAC or by other software using the parent link. */
   explainError(
     network: DriverNetwork,
     { macAddress }: DriverEndpoint,
@@ -212,7 +211,6 @@ export abstract class ParentDriver extends NativeDriver {
     return planEndpointOnParent(network, endpoint, join, { ...answer, kind, mtu: this.#mtu(network) });
   }
 
-  /** Returns how the network uses its parent. */
   #parentRequest(network: DriverNetwork): Pick<ParentRequest, "use" | "spec"> {
     const { use, spec } = this.endpointKind(network);
     return { use, spec: spec(stateOf(network).parent.link) };

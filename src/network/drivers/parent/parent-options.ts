@@ -11,7 +11,6 @@ const parentOption = {
   interfacePrefix: "com.docker.network.container_iface_prefix",
 } as const;
 
-/** Parsed and validated options common to macvlan and ipvlan. */
 export interface ParentOptions {
   /** The parent interface name as the user gave it. If unset, the network is internal. */
   readonly parent: string | undefined;
@@ -34,7 +33,10 @@ export interface EndpointKind {
   readonly limit?: number | undefined;
 }
 
-/** Parses the shared options, also allowing those in `own`. Throws UNKNOWN_OPTION or INVALID_OPTION. */
+/**
+ * Parses the options common to macvlan and ipvlan. `own` lists the driver-specific option names to allow.
+ * Throws UNKNOWN_OPTION or INVALID_OPTION.
+ */
 export function parseParentOptions(
   driver: string,
   { options, ipv4, ipv6 }: Pick<DriverNetwork, "options" | "ipv4" | "ipv6">,

@@ -15,17 +15,16 @@ export interface ParentRequest {
   readonly spec?: MacvlanSpec | IpvlanSpec | undefined;
 }
 
-/** How a network receives frames from its parent. The kernel allows one kind of receiver per link. */
+/** How a network uses its parent interface. The kernel allows only one of these uses per link. */
 export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port";
 
-/** A VLAN subinterface that weft creates for its first network and deletes with its last. */
+/** A VLAN subinterface that weft creates on demand and deletes once no network uses it. */
 const VlanParent = recordOf({
   origin: z.literal("created"),
   link: z.string(),
   /** Inherited from the underlying link. */
   mtu: z.number(),
   vlan: recordOf({ parent: z.string(), id: z.number() }),
-  /** False if IPv6 is disabled in the kernel. */
   ipv6Available: z.boolean(),
 });
 export type VlanParent = z.infer<typeof VlanParent>;
@@ -57,7 +56,7 @@ export type DummyParent = z.infer<typeof DummyParent>;
 export const ParentState = z.discriminatedUnion("origin", [VlanParent, AdoptedParent, DummyParent]);
 export type ParentState = z.infer<typeof ParentState>;
 
-/** A network that uses a parent interface, including one that is being deleted. */
+/** A network that uses a parent interface. Networks that are being deleted still count. */
 export interface ParentUser {
   /** The network name. */
   readonly network: string;
@@ -65,9 +64,8 @@ export interface ParentUser {
   readonly parent: ParentState;
 }
 
-/** Host facts used to decide whether a link can be a network's parent. */
+/** Read-only queries about the host, used to check whether a link can be a parent interface. */
 export interface ParentFacts {
-  /** Looks up a host link by name. */
   link(name: string): HostLink | undefined;
   /** Returns the child links of `name` that are in the host namespace. */
   linksOn(name: string): readonly HostLink[];
@@ -77,7 +75,6 @@ export interface ParentFacts {
   missingModule(
     feature: "802.1Q" | "dummy" | "macvlan" | "ipvlan" | "nftables bridge" | "vxlan" | "ESP",
   ): string | undefined;
-  /** Whether the kernel has IPv6 enabled. */
   ipv6Available(): boolean;
   /** Whether the kernel has ra_defrtr_metric (Linux 5.12), the metric for advertised default routes. */
   hasRaMetric(): boolean;
@@ -85,7 +82,7 @@ export interface ParentFacts {
   users(): readonly ParentUser[];
 }
 
-/** Describes an existing link as a parent. Omits undefined fields to match the stored record. */
+/** Builds the parent record for an existing link. Omits undefined fields, as stored records do. */
 export function adoptedParent({ name: link, mtu, vlan }: HostLink): AdoptedParent {
   if (vlan === undefined) return { origin: "adopted", link, mtu };
   const { parent, id, protocol } = vlan;

@@ -6,7 +6,7 @@ import { advertisedSysctls, ipv6Sysctls } from "../ipv6-sysctls.ts";
 import type { DummyParent, ParentState, VlanParent } from "./parent.ts";
 import type { EndpointKind } from "./parent-options.ts";
 
-/** Plans a network's parent, link first. All networks on the same parent share these objects. */
+/** Plans a network's parent interface. All networks on the same parent share these objects. */
 export function planParent(parent: ParentState): readonly Wanted[] {
   return parentObjects(parent).map((object) => ({ object }));
 }
@@ -91,7 +91,7 @@ function endpointSysctls(
     : ipv6Sysctls(netns, ifname, network.ipv6, mtu);
 }
 
-/** Whether sandboxes get their IPv6 default route from RAs. A configured IPv6 gateway disables this. */
+/** Whether sandboxes accept router advertisements. They don't if an IPv6 gateway is configured. */
 export function acceptsRouterAdvertisements(
   { ipv6, internal, pools }: DriverNetwork,
   { layer2 }: Pick<EndpointKind, "layer2">,

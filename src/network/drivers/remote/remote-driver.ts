@@ -32,7 +32,7 @@ import type { DriverState, JoinResult } from "../results.ts";
 export class RemoteDriver extends ImperativeDriver {
   readonly name: string;
   readonly #plugin: Plugin;
-  /** Hosts reported to the plugin. False means the plugin may have restarted, so report it again. */
+  /** Hosts reported to the plugin. A false value means the host must be reported again. */
   readonly #hosts = new Map<IpAddress, boolean>();
   #spansHosts: boolean | undefined;
 
@@ -110,7 +110,7 @@ export class RemoteDriver extends ImperativeDriver {
     const { Address, AddressIPv6, MacAddress } = fieldsOf(Interface);
     const chosen = [Address, AddressIPv6].filter(isSet);
     return {
-      addresses: chosen as InterfaceAddress[], // see checkedEndpointAnswer()
+      addresses: chosen as InterfaceAddress[], // see parseEndpointResult()
       ...(isSet(MacAddress) ? { macAddress: MacAddress as MacAddress } : {}), // likewise
     };
   }
@@ -136,7 +136,7 @@ export class RemoteDriver extends ImperativeDriver {
       staticRoutes: Array.isArray(routes) ? routes.map(staticRoute) : routes,
       disableGatewayService: response.DisableGatewayService ?? false,
     };
-    return joined as unknown as JoinResult; // see checkedJoinAnswer()
+    return joined as unknown as JoinResult; // see parseJoinResult()
   }
 
   leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void> {
@@ -181,7 +181,7 @@ export class RemoteDriver extends ImperativeDriver {
       }
   }
 
-  /** Attributes kernel errors to the plugin, since weft only applies its Join response. */
+  /** Blames the plugin for kernel errors, since weft only applies the settings the plugin returned. */
   explainError(_network: DriverNetwork, endpoint: DriverEndpoint, cause: KernelError): WeftError {
     return new WeftError(
       "INVALID_DRIVER_RESPONSE",

@@ -64,7 +64,6 @@ export class AddressSet {
     return this.#layout.address(position);
   }
 
-  /** Whether the address at `position` is allocated. */
   has({ region, low }: PoolPosition): boolean {
     return this.#bitmaps.get(region)?.has(low) ?? false;
   }

@@ -76,9 +76,9 @@ export class PoolTable {
 
   /**
    * Allocates the lowest predefined subnet that overlaps no allocated pool and nothing in `exclude` or
-   * `avoid`. Failing that, it uses part (never all) of the broadest `avoid` prefix with free space. `size` is
-   * the prefix length, and defaults to each block's configured size. Throws POOLS_EXHAUSTED if no subnet is
-   * free, or INVALID_POOL if no block is large enough for `size`.
+   * `avoid`. If there is none, it picks a smaller subnet inside an `avoid` prefix, trying the broadest first.
+   * `size` is the prefix length, and defaults to each block's configured size. Throws POOLS_EXHAUSTED if no
+   * subnet is free, or INVALID_POOL if no block is large enough for `size`.
    */
   allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): PoolSlice {
     const pools = this.#predefined.filter(({ base }) => size === undefined || base.length <= size);
@@ -115,13 +115,12 @@ export class PoolTable {
     return this.#add(prefix, bitsOfPrefix(prefix), subPool);
   }
 
-  /** Returns the slice for `prefix` and `subPool`, or undefined when it is not allocated. */
   find(prefix: Prefix, subPool: Prefix | undefined): PoolSlice | undefined {
     const entry = this.#entries.get(prefix);
     return subPool === undefined ? entry?.whole : entry?.children.get(subPool);
   }
 
-  /** Releases a slice, and its pool if no slices remain. Returns false if the slice wasn't allocated. */
+  /** Releases a pool or sub-pool allocation. Returns false if it wasn't allocated. */
   release(prefix: Prefix, subPool: Prefix | undefined): boolean {
     const entry = this.#entries.get(prefix);
     if (entry === undefined || this.find(prefix, subPool) === undefined) return false;

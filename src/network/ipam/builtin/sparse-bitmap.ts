@@ -180,7 +180,6 @@ function countWithin(
   return count;
 }
 
-/** Whether bit `index` is set. */
 function chunkHas(chunk: Chunk, index: number): boolean {
   if (typeof chunk === "number") return chunk >= 0 ? chunk === index : ~chunk !== index;
   return (((chunk[index >>> 5] ?? 0) >>> (index & 31)) & 1) === 1;
@@ -243,7 +242,6 @@ function firstClear(chunk: Chunk, from: number, size: number): number {
   return index < size ? index : -1;
 }
 
-/** Counts the set bits in a chunk of `size` bits. */
 function countBits(chunk: Chunk, size: number): number {
   if (typeof chunk === "number") return chunk >= 0 ? 1 : size - 1;
   let count = 0;

@@ -114,7 +114,7 @@ test("draws connectivity loss as an edge between nodes, and truncates long port 
   ]);
 });
 
-test("a large map collapses cards except pinned and failing ones, and maps every item to a card", () => {
+test("collapses the cards on a large map, except for pinned and failing ones", () => {
   const large = fabricOf({ ...withFaults(sampleCluster({ nodes: 20, stacks: 2, replicas: 20 })), flows: [] });
   const fold: View["fold"] = (cards) => foldCards(cards, ({ title }) => title === "shop_report");
   const graph = draw({ groupBy: "node", fold }, large);
@@ -163,7 +163,7 @@ test("a collapsed map puts all networks after the first 100 in one group", () =>
   assert.equal(draw({}, { ...fabric, items }).groups.length, 102);
 });
 
-test("collapses external servers into their own group regardless of the network count", () => {
+test("keeps external servers in a separate group even when there are 100 networks", () => {
   const items = Array.from({ length: 100 }, (_, at) => [
     { ...plainItem("container", `${at}`), networks: [`network:${at}`] },
     plainItem("external", `s${at}`),
@@ -172,7 +172,7 @@ test("collapses external servers into their own group regardless of the network 
   assert.equal(groupsOf(draw({ fold }, { ...fabric, items })).outbound, "s0 s1 s2 97 more");
 });
 
-test("shows a local task count for a service that a worker knows only through its tasks", () => {
+test("counts only local tasks when the service's details aren't available, as on a worker", () => {
   const items = [plainItem("service", "web"), { ...plainItem("container", "web.1"), service: "service:web" }];
   assert.equal(draw({}, { ...fabric, items }).cards[0]?.subtitle, "1/1 here");
 });

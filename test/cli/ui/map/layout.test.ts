@@ -138,7 +138,7 @@ test("the node view places nodes side by side, each above its containers", () =>
   assert.equal(picture(graph, layoutOf(graph, 4))[0], "node1 node2 node3");
 });
 
-test("frames grow and shrink at the bottom, and new cards reuse free cells", () => {
+test("resizes a group's frame as cards are added and removed, reusing free cells", () => {
   let layout: Layout | undefined;
   const show = (...names: readonly string[]) => {
     const graph = graphWith({ only: new Set(names.map((name) => `service:shop_${name}`)) });
@@ -153,7 +153,7 @@ test("frames grow and shrink at the bottom, and new cards reuse free cells", () 
   assert.equal(show("report", "app"), "shop_report,shop_app,1+1");
 });
 
-test("edges between the same two cards share no corners, and are straight for adjacent cards", () => {
+test("routes opposite edges between two cards along separate paths", () => {
   const frames = [{ group: "", column: 0, row: 0, columns: 3, rows: 3 }];
   const lines = [
     ["a", "b"],
@@ -178,7 +178,7 @@ test("edges between the same two cards share no corners, and are straight for ad
   }
 });
 
-test("rounds corners using at most half of each segment", () => {
+test("limits a rounded corner to half the length of the adjoining segment", () => {
   assert.equal(
     pathOf([
       [0, 0],

@@ -40,7 +40,7 @@ test("suggests a port the client has used, falling back to one allowed for other
     assert.equal(likelyPort(fabric, item(client), item(server)), port);
 });
 
-test("maps each trace hop to its card or its node's card, and draws no edges for the return path", () => {
+test("highlights the cards along a trace's forward path, but not its return path", () => {
   const cardOf = new Map([
     ["container:web@a", "web"],
     ["container:web@b", "other web"],

@@ -211,7 +211,7 @@ test("expands a service's tasks without moving other cards, and filters them fro
     assert.deepEqual(Object.keys(await map.positions()), ["shop_db.1"]);
   }));
 
-test("disconnects from the daemon after the tab is hidden for five minutes, and reconnects when shown", () => {
+test("disconnects a tab that has been hidden for five minutes, and reconnects when it is visible", () => {
   const streams: AbortSignal[] = [];
   const events: AllOperations["events"] = ({ signal }) => {
     streams.push(signal);

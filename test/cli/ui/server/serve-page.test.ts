@@ -142,7 +142,7 @@ test("forwards daemon errors with bidi control characters replaced", () =>
     },
   ));
 
-test("the login ticket is single-use and is rejected for other OS users", () =>
+test("the browser login URL works only once, and only for the OS user running weft ui", () =>
   withPage({}, async ({ send, path, ticketPath, origin }) => {
     await assert.rejects(
       promisify(execFile)("busybox", ["wget", "-Y", "off", "-qO-", origin + ticketPath], {

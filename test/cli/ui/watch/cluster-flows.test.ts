@@ -5,7 +5,7 @@ import { ClusterFlows } from "../../../../src/cli/ui/watch/cluster-flows.ts";
 import { sampleFlow, toAsync } from "../../../api/fake-service.ts";
 import { TestClock } from "../../../network/cnm/deterministic.ts";
 
-test("a node that floods or never completes its response affects only its own flows", async () => {
+test("keeps other nodes' flows intact when one node sends too many or stops responding", async () => {
   const flows = new ClusterFlows(new TestClock());
   await flows.follow(
     toAsync([
@@ -27,7 +27,7 @@ test("a node that floods or never completes its response affects only its own fl
   assert.deepEqual([flows.list(), flows.gaps()], [[], []]);
 });
 
-test("excludes historical bytes from the rate and measures it from each node's first report", async () => {
+test("excludes bytes transferred before monitoring started from flow rates", async () => {
   const flows = new ClusterFlows({ monotonic: () => 60_000 });
   await flows.follow(
     toAsync<FlowReport>([{ Type: "complete", Node: "east" }, sampleFlow, { ...sampleFlow, Node: "west" }]),

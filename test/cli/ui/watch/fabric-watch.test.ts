@@ -146,7 +146,7 @@ for (const [code, gaps, pings] of [
       assert.ok(calls.some(([name]) => name === "doctor"));
     }));
 
-test("reports missing flows until they recover, and excludes historical bytes from the rate", () => {
+test("warns about incomplete flow data until the affected nodes report normally again", () => {
   let reports: FlowReport[] = [
     { Type: "missing", Node: "node2", Reason: "it is down" },
     { Type: "lost", Node: "node1", Source: "scanner", Count: 9 },
@@ -164,7 +164,7 @@ test("reports missing flows until they recover, and excludes historical bytes fr
   });
 });
 
-test("reopens streams after a node is renamed and resolves its address to the new name", () =>
+test("shows traffic under a node's new name after the node is renamed", () =>
   withWatch({}, async ({ change, shows }) => {
     const nodes = sampleCluster().nodes.map((node) => ({
       ...node,
@@ -205,7 +205,7 @@ test("rechecks a new problem with exponential backoff", () => {
   });
 });
 
-test("reports a restarting container, missing checks and flow aggregation on the map", () =>
+test("shows notices for a restarting container, an unchecked node and aggregated flows", () =>
   withWatch(
     { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
     async ({ change, shows }) => {
@@ -238,7 +238,7 @@ test("picks up a node's new address without reopening the stream", () =>
     await shows("traffic", /"to":"node:node2"/);
   }));
 
-test("keeps the last 200 events sorted by time, and refreshes early when the stream ends", () => {
+test("keeps only the last 200 events received, sorted by time", () => {
   const all = Array.from({ length: 201 }, (_, at) => ({
     ...sampleEvent(at),
     Time: new Date(1000 - at).toISOString(),

@@ -56,7 +56,7 @@ test("keys flows by endpoints, port and protocol, and merges all external client
   assert.deepEqual(rows().slice(4), ["allowed 1 1000", "allowed 2 2000"]);
 });
 
-test("a port scan fills only that client's quota, and expired flows free capacity", () => {
+test("limits the number of flows per client so that a port scan can't fill the table", () => {
   const { time, table, add } = newTable();
   const scan = (Name: string) =>
     Array.from({ length: 1001 }, (_, Port) => add({ Port, From: { ...sampleFlow.From, Name } })).filter(

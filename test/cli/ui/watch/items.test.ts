@@ -88,7 +88,7 @@ for (const [what, task, container, Failure, shown] of cases)
     assert.equal(words.filter(Boolean).join(" "), shown);
   });
 
-test("keeps same-named containers and local networks separate per node, but merges cluster networks", () => {
+test("shows local networks and containers once per node, and cluster networks only once", () => {
   const items = itemsIn({
     networks: [
       sampleNetwork,
@@ -181,7 +181,7 @@ test("a container cannot pose as a task through image labels or from another nod
   );
 });
 
-test("shows a container's image, and its status only if weft runs it and the node responds", () => {
+test("omits a container's uptime if another engine runs it or its node is unreachable", () => {
   for (const [Engine, Failure, status] of [
     [undefined, undefined, { Status: "Up 3 minutes" }],
     ["docker", undefined, {}],

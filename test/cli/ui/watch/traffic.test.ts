@@ -121,7 +121,7 @@ test("drops the lowest-traffic flows and their servers when over the limit, and 
   assert.match(gaps.join(), /flows are hidden/);
 });
 
-test("a malicious node cannot evict another node's flow or claim it for its own container", () => {
+test("a malicious node cannot hide or misattribute flows reported by another node", () => {
   const forged = Array.from(
     { length: 2000 },
     (_, Port): Flow => ({ ...sampleFlow, Node: "node1", Verdict: "denied", Port }),
@@ -133,7 +133,7 @@ test("a malicious node cannot evict another node's flow or claim it for its own 
   assert.equal(traffic.find(({ verdict }) => verdict === "allowed")?.to, "container:db@node2");
 });
 
-test("lists one row per port and verdict, with external client IPs and node-qualified duplicate names", () => {
+test("lists one traffic row per port and policy verdict", () => {
   const flow: Flow = {
     ...sampleFlow,
     From: { Kind: "external", Name: "192.0.2.9", Address: "192.0.2.9" },

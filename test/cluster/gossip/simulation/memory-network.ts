@@ -205,7 +205,6 @@ class MemoryTransport implements Transport {
  */
 class MemoryStream implements Stream {
   readonly remote: SocketAddress;
-  /** The other end. */
   peer: MemoryStream | undefined;
   onSent: (bytes: number) => void = () => {};
   onClosed: () => void = () => {};

@@ -10,7 +10,7 @@ export interface SimulationInit {
   /** Packet duplication rate, from 0 to 1. */
   readonly duplication: number;
   readonly profile: "lan" | "wan" | "local";
-  /** Encrypts with AES-GCM. This costs real time, but no virtual time. */
+  /** Whether to encrypt with AES-GCM. This slows the run but doesn't affect simulated timings. */
   readonly encrypt: boolean;
 }
 
@@ -20,7 +20,7 @@ export const fractions = [0.5, 0.9, 0.99, 1] as const;
 /** Results of a simulation. Times are in virtual ms. */
 export interface SimulationResult {
   readonly init: SimulationInit;
-  /** Number of updates made, and how many reached every node before the next one. */
+  /** Number of updates published. `complete` counts those that reached every node in time. */
   readonly updates: number;
   readonly complete: number;
   /**
@@ -35,9 +35,9 @@ export interface SimulationResult {
   readonly packetsPerNodeSecond: number;
   /** Number of failed probes of healthy nodes. */
   readonly falseSuspicions: number;
-  /** Number of times a healthy node was reported dead to a delegate. */
+  /** Number of times that any node wrongly declared a healthy peer dead. */
   readonly falseDeaths: number;
-  /** Time until one, half and all peers detected the failure. Undefined if the run ended first. */
+  /** Time until one, half and all peers detected the killed node. Undefined if the run ended first. */
   readonly detection: {
     readonly first: number | undefined;
     readonly half: number | undefined;

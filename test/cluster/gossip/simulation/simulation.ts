@@ -17,7 +17,7 @@ import { curveStep, fractions, median, type SimulationInit, type SimulationResul
 import { seededRandom } from "./seeded-random.ts";
 import { VirtualTimers } from "./virtual-timers.ts";
 
-/** The update schedule: start time and interval in virtual ms, and the maximum count. */
+/** When the first metadata update is published, and the gap between updates, in simulated ms. */
 const firstUpdate = 10_000;
 const updateGap = 5_000;
 const maxUpdates = 5;

@@ -5,8 +5,8 @@ import type { Fixture } from "./fixture.ts";
 import { readSecret } from "./service-model.ts";
 
 /**
- * Invariants: a slot never moves away from its local volume, and two writers never overlap on reachable
- * hosts. Checked against the containers and the network, never the managers' records.
+ * Checks that a replica never moves away from its local volume, and that two of its tasks never run
+ * concurrently unless one was partitioned. Uses the simulated containers and network, not the managers' view.
  */
 export function dataIsSafe(fixture: Fixture): () => void {
   const homes = new Map<string, MemoryHost>();

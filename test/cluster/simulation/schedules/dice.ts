@@ -2,10 +2,7 @@ import assert from "node:assert/strict";
 import { type Id, newId, type Random } from "../../../../src/core/index.ts";
 import { seededRandom } from "../../../network/cnm/deterministic.ts";
 
-/**
- * Random choices for a schedule. Uses its own generator, so they do not depend on how much randomness the
- * nodes consume.
- */
+/** Makes the simulation's random choices, using a seeded generator that the nodes don't share. */
 export class Dice {
   readonly #random: Random;
 

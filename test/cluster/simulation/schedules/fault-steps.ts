@@ -20,7 +20,8 @@ const all = ({ hosts }: Fixture) => hosts;
 const up = (fixture: Fixture) => fixture.up;
 const down = ({ hosts }: Fixture) => hosts.filter(({ isUp }) => !isUp);
 /**
- * Excludes managers in a multi-manager cluster: reaching etcd but no manager port is a separate failure mode.
+ * Hosts whose connections to managers may be blocked. In a multi-manager cluster this excludes the managers:
+ * they would still reach etcd, which is a different failure mode.
  */
 const blockable = ({ hosts, managers }: Fixture) =>
   managers.length === 1 ? hosts : hosts.slice(managers.length);
@@ -62,8 +63,8 @@ function fillDisk(host: MemoryHost): void {
 }
 
 /**
- * Most waits are around the heartbeat timeout. Waits beyond the restart grace period are rare, because each
- * costs as much as several schedules.
+ * Advances time by a random amount, usually close to the heartbeat timeout. Only rarely waits longer than the
+ * restart grace period, because that is slow to simulate.
  */
 function wait(fixture: Fixture): Promise<void> {
   const { dice } = fixture;

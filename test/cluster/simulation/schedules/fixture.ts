@@ -7,7 +7,7 @@ import type { MemoryCluster, MemoryHost } from "../memory-cluster.ts";
 import type { Dice } from "./dice.ts";
 import type { ServiceModel } from "./service-model.ts";
 
-/** A schedule action and its relative weight. */
+/** A simulation step, with a weight that sets how often it is picked. */
 export type ScheduleStep = readonly [weight: number, run: (fixture: Fixture) => Promise<void> | void];
 
 /** Networks that exist for the whole schedule. `back` is encrypted and dual-stack. */
@@ -16,7 +16,7 @@ export const fixedNetworks = ["front", "back"] as const;
 /** The interval between invariant checks, in virtual ms. */
 const checkEveryMs = 250;
 
-/** A simulated cluster and the history of what the schedule has done to it. */
+/** A simulated cluster, plus the history of operations needed to check its invariants. */
 export class Fixture {
   readonly cluster: MemoryCluster;
   readonly dice: Dice;
@@ -75,12 +75,11 @@ export class Fixture {
     return `${kind}${++this.#names}`;
   }
 
-  /** Writes a schedule step to the cluster log. */
+  /** Adds a marker line to the cluster log. */
   note(text: string): void {
     this.cluster.log.push(`${Math.round(this.cluster.time.monotonic())} ===== ${text}`);
   }
 
-  /** Checks the invariants. */
   check(): void {
     for (const check of this.invariants) check();
   }

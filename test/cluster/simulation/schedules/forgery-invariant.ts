@@ -5,9 +5,9 @@ import type { Fixture } from "./fixture.ts";
 import { overlaysOn } from "./network-steps.ts";
 
 /**
- * Invariant: hosts accept the attacker's endpoints only with its own VTEP, and as backends (weight at most 1)
- * only for services it was assigned a task of. Past tasks count too, because a partitioned host may not know
- * that they stopped.
+ * Checks that no host accepts a forged endpoint. The attacker's endpoints must use its own tunnel address,
+ * and may only be backends (with weight at most 1) of services scheduled on it. Stopped tasks still count,
+ * because a partitioned host may not know that they stopped.
  */
 export function noForgeryAccepted(fixture: Fixture): () => void {
   const { attacker } = fixture;

@@ -100,7 +100,7 @@ async function sendMalformed(fixture: Fixture): Promise<void> {
   await fixture.wait(10);
 }
 
-/** Deletes, modifies or hijacks a legitimate entry, or adds one in its author's name. */
+/** Forges gossip that deletes, modifies, takes over or duplicates another node's endpoint. */
 async function forgeAuthor(fixture: Fixture): Promise<void> {
   const { dice, attacker } = fixture;
   const network = forgeEndpoint(fixture)?.network;

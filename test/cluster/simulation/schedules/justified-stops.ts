@@ -9,9 +9,9 @@ import { LivenessOracle } from "./liveness-oracle.ts";
 import { readSecret } from "./service-model.ts";
 
 /**
- * Invariant: weft stops a healthy container only if an event in the schedule justifies it. A container is
- * healthy once its node has a record with both actual and desired state `running`. Until then, a manager may
- * reassign the task.
+ * Checks that weft stops a healthy container only for a reason, such as an update, a drain or a node failure.
+ * A container counts as healthy once its task's actual and desired states are both `running`. Until then, a
+ * manager may reassign the task.
  */
 export function stopsAreJustified(fixture: Fixture): () => void {
   const liveness = new LivenessOracle(fixture);
@@ -52,7 +52,7 @@ function hasReason(
     (fixture.lastEviction.get(host) ?? 0) >= created
   )
     return true;
-  // A writer is stopped before its replacement starts, and the replacement may never start.
+  // A task with a volume is stopped before it is replaced, so there may be no replacement yet.
   const failsOver = fixture.services.some(({ kind }) => kind.name === name && kind.failover === "auto");
   if (failsOver && liveness.wasLost(host, created)) return true;
   // Global service tasks all use slot 0 and replace each other only on the same host.
@@ -62,7 +62,7 @@ function hasReason(
       (one) => one.event === "start" && one.service === service && one.slot === slot && one.task !== task,
     );
   if (liveness.wasLost(host, created) && siblings.some((sibling) => sibling.created > created)) return true;
-  // A manager that was isolated prefers the original task when it reappears.
+  // After a partition heals, the manager keeps the original task and stops the replacement.
   return siblings.some(
     (sibling) =>
       sibling.created < created && liveness.wasIsolated(sibling.created) && ranAt(fixture, sibling, created),

@@ -4,7 +4,7 @@ import type { MemoryHost, RpcExchange } from "../memory-cluster.ts";
 import type { Fixture } from "./fixture.ts";
 
 const { heartbeatTimeout, restartGrace } = defaultTimes;
-/** Timing tolerance in ms: managers probe every 500 ms, while the schedule samples every 250 ms. */
+/** Timing tolerance. Managers probe hosts every 500 ms, and this oracle samples every 250 ms. */
 const slackMs = 1000;
 const never = Number.NEGATIVE_INFINITY;
 
@@ -12,22 +12,22 @@ const never = Number.NEGATIVE_INFINITY;
 interface HostTimes {
   /** When a manager with quorum last received a heartbeat. */
   heartbeat: number;
-  /** When it last qualified for the grace period: reachable, and running or gracefully restarting. */
+  /** When the host was last reachable with its daemon either running or restarting gracefully. */
   inGrace: number;
-  /** When the managers were last entitled to mark the host down. */
+  /** The last time at which it would have been correct to mark the host down. */
   lost: number;
-  /** The daemon run that announced a restart. Cleared by a heartbeat from a new run. */
+  /** Run ID of the daemon that announced a restart. Cleared when the new daemon sends a heartbeat. */
   stoppedRun?: string | undefined;
 }
 
 /**
- * Determines when the managers were entitled to mark a host down, using only network and power state. Never
- * consults a manager.
+ * Works out when it would be correct to mark a host down, from the simulated network and power state. This
+ * gives an independent check on the managers' decisions.
  */
 export class LivenessOracle {
   readonly #fixture: Fixture;
   readonly #times = new Map<MemoryHost, HostTimes>();
-  /** When quorum was last missing, and when a sole manager was last without worker heartbeats. */
+  /** The last time that quorum was lost, and that a single manager was cut off from all workers. */
   #noQuorumAt = never;
   #isolatedAt = never;
   /** When a manager could last reach any other host. */
@@ -36,8 +36,8 @@ export class LivenessOracle {
   constructor(fixture: Fixture) {
     this.#fixture = fixture;
     fixture.cluster.exchanges.subscribe((exchange) => this.#listen(exchange));
-    // Invariant checks pause while a daemon stops, but a stopping manager keeps evaluating liveness for a few
-    // seconds.
+    // Sample on a timer too. Invariant checks pause while a daemon is stopping, but a manager can still mark
+    // nodes down during those seconds.
     const poll = () => {
       this.sample();
       fixture.cluster.time.after(slackMs / 4, poll);

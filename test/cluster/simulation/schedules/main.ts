@@ -1,5 +1,5 @@
-// Runs the schedules for seeds 1 to N, or FROM-TO. With a single seed, a failure also prints the steps and
-// node logs.
+// Runs one randomized cluster simulation per seed. The argument is N (seeds 1 to N) or FROM-TO. With a single
+// seed, a failure also prints the steps and node logs.
 import { messageOf } from "../../../../src/core/index.ts";
 import { MemoryCluster } from "../memory-cluster.ts";
 import { runSchedule } from "./schedule.ts";

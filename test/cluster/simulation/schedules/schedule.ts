@@ -33,7 +33,7 @@ const convergeMs = 180_000;
  */
 const quietMs = 10_000;
 
-/** Runs a seed's schedule on an empty cluster. Throws if an invariant is violated. */
+/** Runs one seeded simulation on an empty cluster. Throws if an invariant is violated. */
 export async function runSchedule(cluster: MemoryCluster, seed: number): Promise<void> {
   const dice = new Dice(seed);
   const fixture = await setUp(cluster, dice);

@@ -8,7 +8,7 @@ export interface ServiceConfig {
   readonly generation: number;
 }
 
-/** A service command issued by the schedule. */
+/** A request to create, update or remove a service. */
 interface Change {
   /** Undefined for a removal. */
   readonly config: ServiceConfig | undefined;

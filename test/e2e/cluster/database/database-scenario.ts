@@ -120,7 +120,7 @@ export function runDatabaseScenario(
       await afterBoot?.(node);
     };
 
-    // Start the database on a worker. The idle manager then becomes the scheduler's preferred node.
+    // Start the database on a worker, so that an incorrect reschedule would move it to the idle manager.
     await setAvailability(manager, "pause");
     assert.match(await deploy(), sharedDirectory ? /created\n$/ : /will not fail over/);
     if (!sharedDirectory) await setAvailability(manager, "active");

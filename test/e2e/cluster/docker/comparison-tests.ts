@@ -6,7 +6,7 @@ import { repositoryDir } from "../../../support/fixture-file.ts";
 import { DockerApi } from "../../../support/peers/docker-api.ts";
 import { type DockerFixture, type DockerTests, serve } from "./docker-fixture.ts";
 
-/** Fields that are expected to differ, each with a phrase from its note in docs/reference/engines.md. */
+/** API fields that are expected to differ, each with a phrase that engines.md must contain. */
 const knownDifferences: readonly (readonly [RegExp, string])[] = [
   [/^network\.(Driver|IPAM\.Driver)$/, "driver: weft"],
   [
@@ -28,7 +28,7 @@ const containers = {
   exposed: "--expose 80",
 };
 
-/** Runs the scenario with the given driver flags. Returns Docker's view, with random values masked. */
+/** Runs the containers on a new network and returns Docker's API responses, with random values masked. */
 async function observe({ sh, nodes: [one] }: DockerFixture, driver: string): Promise<Map<string, string>> {
   const api = new DockerApi(`/proc/${one.pid}/root/run/docker.sock`);
   const subnets = "--subnet 10.66.0.0/24 --gateway 10.66.0.1 --ipv6 --subnet fd66::/64 --gateway fd66::1";

@@ -9,7 +9,7 @@ import { type ClusterFixture, clusterTests, outsideAddresses, type TestNode } fr
 /** A lab with Docker Engine on its first node. */
 export interface DockerFixture extends ClusterFixture {
   readonly release: DockerRelease;
-  /** The Engine's major version. */
+  /** Docker Engine's major version. */
   readonly major: number;
   /** Runs a shell script on a node (default: the first) and returns its output. Throws on failure. */
   sh(script: string, node?: TestNode): Promise<string>;
@@ -22,7 +22,7 @@ export interface DockerFixture extends ClusterFixture {
 /** Test functions, keyed by title. */
 export type DockerTests = Readonly<Record<string, (fixture: DockerFixture) => Promise<void>>>;
 
-/** Registers tests for one Docker release. Each gets a fresh Engine and must leave no drift behind. */
+/** Registers tests for one Docker release. Each starts a fresh dockerd and ends with a drift check. */
 export function runDockerTests(release: DockerRelease, tests: DockerTests, { joined = true } = {}): void {
   const clusterTest = clusterTests({ joined });
   const version = versionOf(release);
@@ -74,7 +74,7 @@ function fixtureOf(cluster: ClusterFixture, release: DockerRelease, major: numbe
   };
 }
 
-/** `docker run` arguments for a web server on /etc and for an idle container. Both stop instantly. */
+/** `docker run` arguments: `serve` serves /etc over HTTP and `wait` idles. Both stop instantly. */
 export const serve = "--stop-signal KILL box httpd -f -h /etc";
 export const wait = "--stop-signal KILL box sleep 100000";
 

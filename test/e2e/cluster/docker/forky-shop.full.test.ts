@@ -3,7 +3,10 @@ import { addDocker } from "../engines.ts";
 import { runShopScenario } from "../example-stacks.ts";
 import { clusterTests } from "../test-cluster.ts";
 
-clusterTests()(`the shop runs unchanged on nodes with Docker ${versionOf(newestDocker)}`, async (fixture) => {
-  await Promise.all(fixture.nodes.map((node) => addDocker(fixture.lab, node)));
-  await runShopScenario(fixture);
-});
+clusterTests()(
+  `examples/shop runs unchanged on nodes with Docker ${versionOf(newestDocker)}`,
+  async (fixture) => {
+    await Promise.all(fixture.nodes.map((node) => addDocker(fixture.lab, node)));
+    await runShopScenario(fixture);
+  },
+);

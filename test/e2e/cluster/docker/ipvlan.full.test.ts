@@ -30,5 +30,5 @@ const tests: DockerTests = {
   },
 };
 
-// No cluster: on emulated CPUs, gossip and heartbeats make Docker time out waiting for containerd.
+// Don't form a cluster: under CPU emulation, the extra load makes Docker time out waiting for containerd.
 runDockerTests(newestDocker, tests, { joined: false });

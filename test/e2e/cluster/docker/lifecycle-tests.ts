@@ -48,7 +48,7 @@ export const lifecycleTests: DockerTests = {
     for (let i = 0; i < 5; i++)
       assert.match(await sh("docker run --rm --network app box wget -qO- http://web/passwd", two), /^root:/);
 
-    // After a crash, the Engine restarts its containers without ever reporting that they stopped.
+    // After a crash, dockerd restarts its containers without telling weft that they had stopped.
     await sh(restartDocker("KILL"));
     await eventually(page("client"), /^root:/, two);
     // Remove a container while weft is down.
@@ -75,7 +75,7 @@ export const lifecycleTests: DockerTests = {
     await two.ok("engine", "rm", "podman");
   },
 
-  async "resolves external names via a loopback DNS server, with published ports, and while weft is down"(
+  async "containers resolve external names via the host's loopback DNS server, even while weft is down"(
     fixture,
   ) {
     const { lab, nodes, sh, eventually, createNetwork } = fixture;
@@ -181,7 +181,7 @@ for i in $(seq 20); do
   [ $((i % 2)) = 0 ] || docker rm --force c$i
 done > /dev/null 2>&1; true`;
 
-/** Diagnostics on mismatch: prints each Docker container's state and addresses, and the dockerd log. */
+/** Debug script that prints each Docker container's state and addresses, and the dockerd log. */
 const showContainers = `set +e
 for id in $(docker ps --quiet); do
   docker inspect --format '{{.Name}} {{json .State}}' $id

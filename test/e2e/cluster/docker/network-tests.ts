@@ -1,4 +1,4 @@
-// Tests networks created through Docker or weft, and Docker's container options on them.
+// Tests Docker's network commands and container options on weft networks.
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { dockerCompose } from "../../../support/peers/conda.ts";
@@ -81,7 +81,7 @@ export const networkTests: DockerTests = {
     ]);
   },
 
-  async "a network that Docker rejects blocks only the tasks that use it"({
+  async "failing to create a network in Docker affects only the tasks on that network"({
     nodes: [one],
     major,
     sh,
@@ -173,7 +173,7 @@ export const networkTests: DockerTests = {
     await assert.rejects(sh(`docker run -d --network app -p 9200:80 ${serve}`), taken);
     await one.remove();
 
-    // A container's second interface is reachable only through published ports.
+    // Other networks can reach the container's docker_gwbridge address only through published ports.
     const second = await sh("docker exec both ip -4 -o address | grep -o '169.254.[0-9.]*' | head -1");
     const fromOther = (address: string) =>
       sh(`docker run --rm --network other box sh -c 'timeout 2 wget -qO- http://${address}/passwd; exit'`);
@@ -257,7 +257,7 @@ export const networkTests: DockerTests = {
     assert.ok(!nodes.some(({ ipv4 }) => ipv4 === address), address);
     const fetch = `timeout 2 busybox wget -qO- http://${address}/passwd`;
     await eventually(fetch, /^root:/, two);
-    // The link has moved into the container. weft must not report it as missing or delete it as stale.
+    // The macvlan link is now inside the container, so a restarted weft must not recreate or delete it.
     await lab.ok("kill", one.name);
     await lab.ok("start", one.name);
     assert.deepEqual(await one.client.drift(), []);

@@ -1,5 +1,5 @@
-// A TCP and UDP echo server combined with a probe client. Each input line is a list of probes to send
-// concurrently. Each output line lists the tokens that were echoed, plus those the server received since the
+// A TCP and UDP echo server and probe client. Each stdin line is a JSON list of probes to send concurrently.
+// Each stdout line lists the probes that got a reply, and the probes that this server has received since the
 // previous line.
 
 import { createSocket } from "node:dgram";
@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { createInterface } from "node:readline";
 
-/** A connectivity probe. The server echoes its token. */
+/** A connectivity probe, identified by a token that the server echoes back. */
 export interface Probe {
   readonly token: string;
   readonly address: string;

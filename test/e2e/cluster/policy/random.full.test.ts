@@ -183,7 +183,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
       ...parties
         .filter(({ network }) => network === "app")
         .flatMap((client) => onAllPorts("VIP", client, tasks, { ipv4, ipv6 }[family])),
-      // Skip Docker containers with published ports, which would connect from their second interface.
+      // Skip Docker containers with published ports, because they would connect via docker_gwbridge.
       ...containers.flatMap(({ node, network, engine, published: port }, at) =>
         network !== "app" || (engine === "docker" && port !== undefined)
           ? []
@@ -283,7 +283,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
     );
     assert.deepEqual(await prober(node, [])(probes), ["1", "2"]);
   }
-  // `except` excludes a Docker container even when the traffic uses its second interface.
+  // A CIDR's `except` list must match a Docker container even if its traffic uses docker_gwbridge.
   await two.client.removePolicies({
     Names: (await two.client.policies({ filters: { network: ["side"] } })).map(({ Name }) => Name),
   });

@@ -31,7 +31,7 @@ test("onOperation can inject a failure into any operation", async () => {
   assert.deepEqual(kernel.operations, operations.slice(0, 1));
 });
 
-test("externally modified objects stay marked as weft's, and third-party objects are unmarked", async () => {
+test("tracks which objects weft owns, even after an external change", async () => {
   const kernel = new MemoryKernel();
   await kernel.apply([{ op: "create", object: bridge("own") }]);
   kernel.addForeign([bridge("own"), bridge("theirs")]);

@@ -9,7 +9,6 @@ function tableOf(kernel: MemoryKernel): NftTableObject | undefined {
   return tables.find(({ netns }) => netns === hostNetns);
 }
 
-/** Runs `work` against a fresh in-memory kernel. */
 export const onMemoryHost: OnHost = async (work) => {
   const kernel = new MemoryKernel();
   await work({

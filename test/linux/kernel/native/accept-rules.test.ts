@@ -183,7 +183,7 @@ test("a flushed accept rule is reported as missing and can be added again", () =
     assert.deepEqual(rules(host), [printed]);
   }));
 
-test("flags the accept rule as misplaced when a rule is appended after it, and moves it atomically", () =>
+test("moves the accept rule back to the end of the chain after another rule is appended", () =>
   onHost(async ({ host, kernel, run, found }) => {
     const specific = "-A FORWARD -s 10.9.9.9/32 -j DROP";
     const misplaced = { ...four, misplaced: true } as const;
@@ -202,7 +202,7 @@ test("flags the accept rule as misplaced when a rule is appended after it, and m
     }
   }));
 
-test("removes the accept rule from a chain that no longer acts as the catch-all", () =>
+test("removes the accept rule from a chain that the forward chain no longer jumps to", () =>
   onHost(async ({ host, run, found }) => {
     const called = acceptRule("inet", "t", "a");
     const base = (name: string) =>

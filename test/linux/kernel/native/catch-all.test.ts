@@ -23,7 +23,7 @@ function nft(policy: "accept" | "drop", rules: string, chains = ""): string {
 const some = "-s 10.9.9.9/32";
 const uplinks = ["up0"];
 
-/** Case name, ruleset, and expected position of weft's rule as `chain: start of the next rule`. */
+/** Each case is a name, a ruleset, and where weft's accept rule belongs (`chain: next rule`). */
 const rows: readonly (readonly [string, string, string | undefined])[] = [
   ["a drop policy", iptables("DROP", `FORWARD ${some} -j DROP`), "FORWARD: end"],
   ["specific drops only", iptables("ACCEPT", `FORWARD ${some} -j DROP`), undefined],
@@ -113,7 +113,7 @@ function positionsIn(listing: string): readonly string[] {
   });
 }
 
-test("inserts weft's accept rule just before another firewall's catch-all", (t) =>
+test("inserts weft's accept rule just before another firewall's catch-all drop or reject", (t) =>
   withNetns(["host"], async ({ host }) => {
     const [facts, kernel] = [new LinuxFacts(host.path), new LinuxKernel(host.path)];
     const check = async (rules: string, expected: string | undefined) => {

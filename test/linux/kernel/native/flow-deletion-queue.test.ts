@@ -33,7 +33,7 @@ class HeldBatches {
 }
 
 suite("FlowDeletionQueue", () => {
-  test("coalesces requests made during a batch into the next one, with separate results", async () => {
+  test("combines requests that arrive while a batch is running into the next batch", async () => {
     const held = new HeldBatches();
     const first = held.queue.add([effect(1)]);
     await held.untilStarted(1);

@@ -33,7 +33,7 @@ const first: Definition = {
   },
 };
 
-/** Differs from `first` in every way that a table from another weft version might. */
+/** The table as another weft version might define it, with different sets, chains and priorities. */
 const second: Definition = {
   ...first,
   comment: "second",

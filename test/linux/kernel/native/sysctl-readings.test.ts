@@ -6,7 +6,7 @@ import type { NetlinkSession } from "../../../../src/linux/kernel/native/session
 import type { Link } from "../../../../src/linux/kernel/netlink/rtnetlink/index.ts";
 import { type LinuxHost, onLinux } from "./on-linux.ts";
 
-/** Reads sysctls, using link dumps where possible for `namespaces` and /proc/sys otherwise. */
+/** Reads sysctls. Those in `namespaces` come from netlink where possible, the rest from /proc/sys. */
 async function values(
   { kernel }: LinuxHost,
   namespaces: readonly string[],
@@ -54,7 +54,7 @@ test("IPv6 sysctls read from netlink link messages match /proc/sys", async () =>
     const others = [
       sysctl(box, "net/ipv4/ip_unprivileged_port_start"),
       sysctl(hostNetns, "net/ipv6/conf/d.0/ra_defrtr_metric"),
-      // A link whose MTU is too small for IPv6, two missing links, and a missing namespace.
+      // Sysctls that don't exist: the MTU is too small for IPv6, or the link or namespace is missing.
       sysctl(hostNetns, "net/ipv6/conf/small/disable_ipv6"),
       sysctl(hostNetns, "net/ipv6/conf/none0/disable_ipv6"),
       sysctl(box, "net/ipv6/conf/d.0/disable_ipv6"),

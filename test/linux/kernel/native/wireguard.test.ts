@@ -51,7 +51,7 @@ async function read(kernel: Kernel): Promise<ReadonlyMap<string, KernelObject>> 
   return new Map(found.flatMap(({ object, marked }) => (marked ? [[identityOf(object), object]] : [])));
 }
 
-test("configures WireGuard as shown by wg, and reads it back without the private key", () =>
+test("configures a WireGuard device and reads it back without exposing the private key", () =>
   onLinux(async ({ kernel, host }) => {
     // Enough allowed IPs to span several netlink messages.
     const many = Array.from({ length: 1500 }, (_, i) => route(`10.1.${i >> 8}.${i & 255}/32`, 2));

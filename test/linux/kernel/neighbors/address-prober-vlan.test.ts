@@ -36,7 +36,7 @@ test("an address in use on one VLAN is free on the parent link and on other VLAN
     machine.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=1");
     machine.exec("ip", "address", "add", "192.0.2.5/24", "dev", "w0.10");
     machine.exec("ip", "address", "add", "2001:db8::5/64", "dev", "w0.10", "nodad");
-    // Generate background ARP requests, which must count as claims only on their own VLAN.
+    // Generate ARP traffic on VLAN 10. Probes on other links must not mistake it for a conflict.
     const pinger = machine.start("busybox", ["sh", "-c", "while :; do ping -c 1 -W 1 192.0.2.77; done"], {
       stdio: "ignore",
     });

@@ -70,7 +70,7 @@ const packetSockets = (host: TestNetns) =>
     .trim()
     .split("\n").length - 1;
 
-/** Retries until all addresses are detected, because replies can be late under load. */
+/** Probes until every address is reported as in use. Replies can be late under load. */
 async function untilHeld(fixture: Fixture, addresses: AddressProbe["addresses"]) {
   for (;;) {
     const held = await fixture.probe({
@@ -257,7 +257,7 @@ test("falls back to a fixed-size socket filter for more than 60 addresses", () =
   }
 });
 
-test("a guard defends its addresses and detects hosts that claim them", async () => {
+test("guard() answers other hosts' probes for its addresses and reports conflicts", async () => {
   await onWire(async ({ host, machine }) => {
     const lower = new AddressProber(host.fd, systemClock); // hostMac is lower than machineMac
     const link = linkOf(host.path, "w0");
@@ -297,7 +297,7 @@ test("a guard defends its addresses and detects hosts that claim them", async ()
   });
 });
 
-test("a guard on a deleted link reports no conflicts", async () => {
+test("guard() reports no conflicts after its link is deleted", async () => {
   await onWire(async ({ host }) => {
     const prober = new AddressProber(host.fd, systemClock);
     const targets = { addresses: [free4], ours: [] };

@@ -114,7 +114,7 @@ test("readClaim() never throws and always returns canonical addresses", () => {
   );
 });
 
-test("claims with a multicast or all-zero MAC address are ignored", () => {
+test("never reports a multicast MAC as the owner of an address", () => {
   // If the advertisement's link-layer address option is multicast, the Ethernet source is used instead.
   const bytes = patched("answers a DAD solicitation", 80, "01005e000001");
   bytes.writeUInt16BE(0, 56);

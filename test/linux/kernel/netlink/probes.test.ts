@@ -17,7 +17,7 @@ const hosts = { source: parseAddress("192.0.2.1"), destination: parseAddress("19
 const hosts6 = { source: parseAddress("fd00::1"), destination: parseAddress("fd00::2") };
 const packets = { port: 4789, mark: 0x8000000 };
 
-/** weft's request for each captured command, in the same order. */
+/** The equivalent weft request for each command in the probes.json fixture, in order. */
 const ours: readonly NetlinkRequest[] = [
   genetlink.getFamily("nl80211"),
   xfrm.addState({ ...state, ...hosts, key }),
@@ -27,7 +27,7 @@ const ours: readonly NetlinkRequest[] = [
   xfrm.deletePolicy({ ...hosts, ...packets }),
 ];
 
-/** Returns the type, flags and body, ignoring socket-added flags and trailing padding. */
+/** Normalizes a hex-encoded request by dropping its length, padding, and REQUEST and ACK flags. */
 function comparable(hex: string): string {
   const flags = Number.parseInt(hex.slice(12, 14), 16) & ~(NLM_F_REQUEST | NLM_F_ACK);
   const body = hex.slice(16).replace(/(00)*$/, "");

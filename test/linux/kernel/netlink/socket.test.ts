@@ -51,7 +51,6 @@ test("errors include the call, the object and the kernel's extended ACK message"
         return true;
       },
     );
-    // Here the invalid attribute (the MTU) follows the header, the ifinfomsg and an 8-byte name.
     const [outcome] = socket.request([changeLink("lo", { mtu: 0xffffffff })]);
     assert.equal(outcome?.errnoName, "EINVAL");
   });

@@ -1,6 +1,5 @@
 import type { Controller, NetworkOptions } from "../../../../src/network/cnm/index.ts";
 
-/** An invalid request: a description, the call, and the expected error code and message. */
 export type InvalidCase = readonly [
   what: string,
   attempt: (controller: Controller) => Promise<unknown>,
@@ -8,7 +7,6 @@ export type InvalidCase = readonly [
   message: RegExp,
 ];
 
-/** Returns network options with these subnets. */
 export const subnets = (
   ...list: NonNullable<NonNullable<NetworkOptions["ipam"]>["subnets"]>
 ): NetworkOptions => ({

@@ -41,7 +41,7 @@ async function setUp(t: TestContext, host: TestHost, address: string) {
 }
 
 for (const family of families) {
-  test(`blocks only the container that fills the conntrack table over ${family}, then releases it`, (t) =>
+  test(`temporarily blocks only the container that fills the conntrack table over ${family}`, (t) =>
     withHost(async (host) => {
       const { attacker, neighbor, socket, open, offenders } = await setUp(t, host, outsiderGateways[family]);
       assert.equal(open(attacker, 1000), 1000);

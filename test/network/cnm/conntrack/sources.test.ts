@@ -4,7 +4,7 @@ import { parseAddress } from "../../../../src/core/index.ts";
 import { findOffenders, listSources } from "../../../../src/network/cnm/conntrack/sources.ts";
 import { RecordFixture } from "../policies/record-fixture.ts";
 
-test("attributes connections to a container, falling back to its network unless that has an uplink", () => {
+test("attributes excess connections to a container or network, but never to a LAN-attached network", () => {
   const fixture = new RecordFixture();
   for (const name of ["app", "lan"]) fixture.network(name);
   fixture.facts.underlayPorts = (bridge) => (bridge === "br-lan" ? ["eth0"] : []);

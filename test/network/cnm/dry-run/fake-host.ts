@@ -34,7 +34,7 @@ const loopback: HostLink = {
   ours: false,
 };
 
-/** Host facts backed by the in-memory kernel. */
+/** Answers queries about the host's links, addresses and sysctls from the in-memory kernel. */
 export class FakeHostFacts extends FixedFacts {
   /** Administrator-created VLAN links, by name. */
   readonly vlans = new Map<string, HostVlan>();
@@ -54,7 +54,7 @@ export class FakeHostFacts extends FixedFacts {
     return link.spec.type === "adopted" ? (this.links.get(name) ?? "bridge") : link.spec.type;
   }
 
-  /** Includes addresses assigned to the local link, as a real host would. */
+  /** Also reports addresses assigned to `link` itself as in use, as a real host would. */
   override async addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]> {
     const answered = await super.addressesInUse(link, probe);
     const own = this.#kernel.all().flatMap(({ object }) => {

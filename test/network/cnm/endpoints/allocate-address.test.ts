@@ -43,7 +43,7 @@ test("allocates from each pool in order until all are exhausted", async () => {
   assert.equal((await take(6))?.address, "fd00::2/64");
 });
 
-test("allocates avoided addresses only as a last resort", async () => {
+test("allocates from avoidedAddresses only when no other address is free", async () => {
   const take = await setUp();
   const avoided = ["10.0.0.2", "fd00::2", "fd00::4"].map(parseAddress);
   const taken: unknown[] = [];

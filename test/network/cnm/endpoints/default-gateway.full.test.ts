@@ -20,7 +20,7 @@ function setUp(both: boolean) {
 
 interface Action {
   readonly both: boolean;
-  /** The calls that the plugin receives. */
+  /** The plugin methods that this action calls. */
   readonly verbs: readonly PluginMethod[];
   readonly run: (world: World) => Promise<unknown>;
 }
@@ -73,7 +73,7 @@ async function dieAt(
   assert.deepEqual(world.events, []);
 }
 
-test("rejects an in-use address without hanging while the sandbox's gateway is being restored", {
+test("does not hang on an address conflict while restoring a sandbox's gateway after a crash", {
   timeout: 20_000,
 }, async () => {
   const prepare = async (world: World) => {
@@ -100,7 +100,7 @@ test("rejects an in-use address without hanging while the sandbox's gateway is b
 
 for (const [what, { both, verbs, run: action }] of Object.entries(actions)) {
   for (const verb of verbs) {
-    test(`plugin state recovers from a crash during ${verb} when the default gateway ${what} (in memory)`, async () => {
+    test(`recovers from a crash in the plugin's ${verb} when the default gateway ${what} (in memory)`, async () => {
       const setup = { inWorld: inMemory, part: "kernel", setUp: setUp(both) } as const;
       const { found: expected } = await round(setup, action);
       const { found } = await round(setup, (world, _fault, plugin) => dieAt(world, plugin, verb, action));

@@ -34,7 +34,7 @@ test("orders gateways by priority, external access, gateway count, then network 
   assert.deepEqual(order({ name: "a", internal: true, priority: 9 }, { name: "b" }), ["a", "b"]);
 });
 
-test("each address family uses the first attachment that has a gateway for it", () => {
+test("picks the first network that has a gateway for the address family", () => {
   const ordered = inGatewayOrder([
     attachment({ name: "four", priority: 2 }),
     attachment({ name: "both", gateways: ["10.9.0.1", "fd00::1"] }),

@@ -20,7 +20,7 @@ const link = (netns: string, name: string, spec: LinkSpec): KernelObject => ({
   spec,
 });
 
-/** Per driver: the link it plans for an interface, and the links expected to be handed over. */
+/** For each driver, a function that builds its link, and the links that Docker should take over. */
 const drivers: Readonly<
   Record<string, readonly [(netns: string, name: string) => KernelObject, readonly string[]]>
 > = {
@@ -36,7 +36,7 @@ const drivers: Readonly<
 };
 
 for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
-  test(`handing over a ${driver} link skips shared links and announces the interface once it is in the container`, () => {
+  test(`hands only the endpoint's own ${driver} link to Docker, and announces its addresses once it is in the container`, () => {
     const planAt = (netns: string, name: string): Wanted[] => [
       { object: link(hostNetns, "br0", { type: "bridge" }) },
       { object: { kind: "up", netns: hostNetns, link: "br0" } },

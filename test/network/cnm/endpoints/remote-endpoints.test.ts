@@ -107,7 +107,7 @@ const badFields: Readonly<Record<string, Partial<RemoteRecord>>> = {
 };
 
 for (const [what, fields] of Object.entries(badFields))
-  test(`a remote endpoint with ${what} does not break joins, mesh ports, restarts or other endpoints`, () =>
+  test(`keeps the network working when a remote endpoint has ${what}`, () =>
     withLinux(
       async (world) => {
         const { id: network } = await world.controller.createNetwork("overlay", "net", {
@@ -168,7 +168,7 @@ function withService(work: (world: World, network: Id) => Promise<void>): Promis
   return withFakeHost(prepared, { overlay: overlayFacts() });
 }
 
-test("announces a host's first endpoint only after programming the return path", () =>
+test("programs FDB entries for remote hosts before announcing the first local endpoint", () =>
   withService(async ({ controller, held, fakeKernel }, network) => {
     await controller.updateRemotes([update(network, 5, 2, "asker")]);
     const hadReturnPath: boolean[] = [];
@@ -220,7 +220,7 @@ for (const [vips, rounds] of [
   [[parseAddress("10.7.0.200")], 2],
   [[], 0],
 ] as const)
-  test(`a burst of new tasks updates a sandbox ${rounds} times when the service has ${vips.length} VIPs`, () =>
+  test(`ten concurrent new tasks cause ${rounds} sandbox updates for a service with ${vips.length} VIPs`, () =>
     withService(async (world, network) => {
       const { controller } = world;
       await controller.setServices([
@@ -241,7 +241,7 @@ for (const [vips, rounds] of [
     }));
 
 for (const change of ["starts", "leaves", "is deleted"] as const)
-  test(`while updates for a task that ${change} propagate, a container can join but cannot take its address`, () =>
+  test(`when a task ${change}, the load balancer update does not block new containers or free the task's address early`, () =>
     withService(async ({ controller }, network) => {
       const run = (i: number) =>
         controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
@@ -277,7 +277,7 @@ for (const change of ["starts", "leaves", "is deleted"] as const)
       assert.deepEqual([ended.slice(0, 2), await controller.drift()], [["container", "task"], []]);
     }));
 
-test("coalesces many simultaneous task failures into two service replans", () =>
+test("handles many simultaneous task failures with only two rounds of load balancer updates", () =>
   withService(async (world, network) => {
     const { controller } = world;
     await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
@@ -292,7 +292,7 @@ test("coalesces many simultaneous task failures into two service replans", () =>
     assert.equal(changes.mock.callCount(), 4, "host and sandbox, each before and after the conntrack scan");
   }));
 
-test("a task that reuses a dead task's address gets no traffic until all stale flows are flushed", () =>
+test("sends no traffic to a reused task address until its stale conntrack entries are flushed", () =>
   withService(async (world, network) => {
     const { controller, fakeKernel } = world;
     const vips = [parseAddress("10.7.0.200")];
@@ -331,7 +331,7 @@ test("a task that reuses a dead task's address gets no traffic until all stale f
     assert.deepEqual([wasTarget, isTarget()], [false, true]);
   }));
 
-test("replans a service when it regains a port that another process held", () =>
+test("stops rejecting traffic to a service's port once another process releases it", () =>
   withService(async (world, network) => {
     const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
     const vips = [parseAddress("10.7.0.200")];

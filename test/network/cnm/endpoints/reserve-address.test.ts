@@ -9,7 +9,7 @@ const ipam = { subnets: [{ subnet: "10.66.0.0/24" }] };
 const addressOf = async (network: Network, name: string, options = {}) =>
   (await network.createEndpoint(name, options)).record().addresses[0]?.address;
 
-test("a reserved address is assigned only on explicit request, until it is released", () =>
+test("assigns a reserved address only to an endpoint that requests it explicitly", () =>
   withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app", { ipam });
     const [taken, released] = [await network.reserveAddress(4), await network.reserveAddress(4)];

@@ -51,7 +51,7 @@ onBoth("runs the host resolver while any network is exposed, even across a resta
   assert.deepEqual(world.events, []);
 });
 
-test("host VIP rules track tasks and exist only while the network is exposed", () =>
+test("keeps the host's VIP rules in sync with a service's tasks while the network is exposed", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
@@ -78,7 +78,7 @@ test("host VIP rules track tasks and exist only while the network is exposed", (
     assert.deepEqual(await linesWith(world, hostState), []);
   }, inCluster));
 
-test("the host stays attached to an overlay while it is exposed or has published service ports", () =>
+test("keeps an overlay network's bridge while the network is exposed or a service publishes ports on it", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);

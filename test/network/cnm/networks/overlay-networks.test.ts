@@ -8,7 +8,7 @@ import { onBoth } from "../world.ts";
 const options = { [overlayOption.vni]: "70000" };
 
 onBoth(
-  "programs an overlay network lazily, using the host's state when the first endpoint joins",
+  "defers an overlay network's kernel setup until the first endpoint joins",
   async (world) => {
     const { controller, hand } = world;
     const network = await controller.createNetwork("overlay", "net", { options });

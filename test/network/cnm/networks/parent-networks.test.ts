@@ -10,7 +10,7 @@ import { onBoth, type World, withFakeHost } from "../world.ts";
 const hostObjects = (world: World, isWanted: (object: KernelObject) => boolean) =>
   world.fakeKernel.all().flatMap(({ object }) => (isWanted(object) ? [object] : []));
 
-test("only one of several conflicting networks gets a concurrently requested parent", () =>
+test("creates only one network when incompatible networks race for the same parent interface", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -52,7 +52,7 @@ test("concurrently created networks share a VLAN link until the last one is dele
     assert.deepEqual(world.events, []);
   }));
 
-test("does not recreate a deleted, externally managed VLAN link that a network still references", () =>
+test("fails instead of recreating an administrator's VLAN link that was deleted while in use", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -167,7 +167,7 @@ onBoth("rejects passthru mode on a parent that has IP addresses", async (world) 
   assert.equal(shared.joined, true);
 });
 
-test("rejects and releases an address that another host claims between the probe and the join", () =>
+test("fails a join if another host claims the address after the conflict probe", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     const { facts } = world.bare;

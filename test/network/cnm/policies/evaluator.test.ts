@@ -88,7 +88,7 @@ test("allows host traffic to local containers, but not forwarded packets with th
   );
 });
 
-test("evaluates DNS lookups against egress rules, and remembers removed containers until their denials expire", () => {
+test("evaluates DNS lookups, and connections to recently removed containers, against the policy", () => {
   const fixture = new RecordFixture();
   const network = fixture.network("app");
   const { id } = fixture.container("db", { app: "10.1.0.2" });

@@ -6,7 +6,7 @@ import { recordLookup, reopenAddresses } from "../../../../src/network/cnm/polic
 import { denialSeconds } from "../../../../src/network/policy-rules/index.ts";
 import { idOf, RecordFixture } from "./record-fixture.ts";
 
-test("caps and expires denied lookups, and counts overflow from external hosts separately", async () => {
+test("limits and expires the log of denied DNS lookups, and counts dropped entries per source", async () => {
   const fixture = new RecordFixture();
   const { context, facts } = fixture;
   fixture.network("app");
@@ -36,7 +36,7 @@ test("caps and expires denied lookups, and counts overflow from external hosts s
   assert.deepEqual([listDenials(context).denied, context.policyState.lookups.get(id)?.denied.size], [[], 0]);
 });
 
-test("deduplicates the names for an address and allows it again when the rules change", async () => {
+test("applies a new DNS egress rule to addresses that the container has already resolved", async () => {
   const fixture = new RecordFixture();
   const { context, effects } = fixture;
   const network = fixture.network("app");

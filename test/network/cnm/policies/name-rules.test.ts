@@ -7,7 +7,7 @@ import { onGwBridge, RecordFixture } from "./record-fixture.ts";
 
 const egress = [{ to: [{ dns: "a.org" }] }];
 
-test("the host forwards only to nameservers that would accept the container's queries", () => {
+test("forwards a container's DNS queries only to nameservers that would accept them directly", () => {
   const fixture = new RecordFixture();
   const vips = [parseAddress("10.1.0.200")];
   fixture.tables.services.set({ ...webOn(fixture.network("app")), vips, open: [] });
@@ -33,7 +33,7 @@ test("the host forwards only to nameservers that would accept the container's qu
   );
 });
 
-test("an unrestricted internal network does not enable DNS forwarding, but an allowed Docker --dns server does", () => {
+test("forwards arbitrary DNS queries only if the policy allows egress to the container's nameserver", () => {
   const fixture = new RecordFixture();
   fixture.network("app");
   fixture.network("inner", { internal: true });

@@ -5,7 +5,7 @@ import { localMembers, policyRecordOf } from "../../../../src/network/cnm/polici
 import { planInputOf } from "../../../../src/network/cnm/policies/plan-input.ts";
 import { binding, bridging, idOf, onGwBridge, RecordFixture } from "./record-fixture.ts";
 
-/** Summarizes each network's policy inputs as strings. Claims are shared, as within one plan. */
+/** Lists the bridges, endpoints and published ports that each network's policies apply to. */
 function summarize({ context, tables }: RecordFixture, ...names: string[]) {
   const claims = new Set<string>();
   return names.map((name) => {
@@ -30,7 +30,7 @@ function summarize({ context, tables }: RecordFixture, ...names: string[]) {
   });
 }
 
-test("assigns a docker_gwbridge port only to the container's first non-internal network with policies", () => {
+test("filters a container's docker_gwbridge traffic under its first non-internal network that has policies", () => {
   const fixture = new RecordFixture();
   fixture.network("inner", { internal: true });
   for (const name of ["bare", "first", "second"]) fixture.network(name);
@@ -50,7 +50,7 @@ test("assigns a docker_gwbridge port only to the container's first non-internal 
   ]);
 });
 
-test("assigns published ports to the default-route network, and mesh ports to the service's network", () => {
+test("filters a container's published ports under its gateway network, and a service's under the service's network", () => {
   const fixture = new RecordFixture();
   for (const name of ["a", "b"]) fixture.setPolicy(fixture.network(name).name);
   fixture.container(
@@ -78,7 +78,7 @@ test("assigns published ports to the default-route network, and mesh ports to th
   ]);
 });
 
-test("includes remote endpoints with known labels, except node endpoints and duplicates of local addresses", () => {
+test("skips remote endpoints that have unknown labels, belong to a node, or duplicate a local address", () => {
   const fixture = new RecordFixture();
   fixture.setPolicy(fixture.network("app").name);
   fixture.container("db", { app: "10.1.0.2" });

@@ -10,9 +10,7 @@ import { type World, withFakeHost } from "../world.ts";
 
 const closed: Policy = { name: "closed", network: "app", select: {}, ingress: [], egress: [] };
 
-/**
- * Defines a test on an in-memory host with the network `app`. `seen` records kernel operations and effects.
- */
+/** Defines a test on an in-memory host that has a network named `app` and records kernel calls. */
 function policyTest(
   name: string,
   work: (
@@ -57,7 +55,7 @@ async function fixtureIn(world: World) {
 }
 
 policyTest(
-  "installs a container's rules before its link, removes them after it, and keeps them on restart",
+  "keeps policy rules in place for the entire lifetime of a container's interface",
   async ({ world, set, create }, { steps }) => {
     await set(closed);
     await create("first");
@@ -84,7 +82,7 @@ policyTest(
 );
 
 policyTest(
-  "applying the first policy seeds conntrack with connections established on both ends",
+  "adds established connections to conntrack when the first policy is applied",
   async ({ set, create, facts }, { effects }) => {
     const [a, b] = [await create("a"), await create("b")];
     const socket = (own: number, port: number, peer: number, peerPort: number, isServer: boolean) => ({

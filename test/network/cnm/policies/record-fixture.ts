@@ -49,8 +49,8 @@ export function onGwBridge(address: string, ...engineBindings: PortBinding[]): P
 }
 
 /**
- * Records without a controller, for testing functions that only read them. Network N uses 10.N.0.0/24, and
- * the host is 192.0.2.1.
+ * Builds network and container records without running a controller. The Nth network uses 10.N.0.0/24, and
+ * the host's address is 192.0.2.1.
  */
 export class RecordFixture {
   readonly tables = new Tables();

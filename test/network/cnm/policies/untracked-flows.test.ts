@@ -7,7 +7,7 @@ import { startWatch } from "../../../../src/network/cnm/policies/watch.ts";
 import { containerZone } from "../../../../src/network/policy-rules/index.ts";
 import { idOf, RecordFixture } from "./record-fixture.ts";
 
-/** The client uses port 40000 and the server port 80. */
+/** Describes one end of a connection from client port 40000 to server port 80. */
 function socket(address: string, peer: string, isServer: boolean) {
   const [port, peerPort] = isServer ? [80, 40_000] : [40_000, 80];
   return { address: parseAddress(address), port, peer: parseAddress(peer), peerPort, isServer };
@@ -61,7 +61,7 @@ test("derives cross-host, VIP and routing mesh flows from an overlay container's
     assert.equal(await found(one), expected, JSON.stringify(one));
 });
 
-test("lists sockets instead of stale flows when a network bypasses conntrack", async () => {
+test("lists connections from container sockets when bridge traffic bypasses conntrack", async () => {
   const fixture = new RecordFixture();
   const { facts, context } = fixture;
   fixture.network("app");
@@ -82,7 +82,7 @@ test("lists sockets instead of stale flows when a network bypasses conntrack", a
   assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
 });
 
-test("adds the denied direction to conntrack first when both ends appear to be the server", async () => {
+test("tracks an ambiguous connection in both directions, starting with the one the policy denies", async () => {
   const fixture = new RecordFixture();
   const network = fixture.network("app");
   fixture.container("web", { app: "10.1.0.2" });

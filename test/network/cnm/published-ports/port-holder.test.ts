@@ -40,7 +40,7 @@ const v6 = "[::]:80/tcp fd00::2:8080";
 const v6ToV4 = "[::]:80/tcp 10.0.0.2:8080";
 const both = "0.0.0.0:80/tcp fd00::2:8080 for IPv4 10.0.0.2:8080";
 
-/** Published ports in reservation order, and the expected proxies. */
+/** Each case lists the ports to publish, in order, and the userland proxies that should result. */
 const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
   [[v4, v6], [both]],
   [
@@ -81,7 +81,7 @@ test("switches between any two port sets without leaking a proxy or socket", asy
       await handler.change?.(held(...after), held(...before));
       const what = `${before.join()} then ${after.join()}`;
       assert.deepEqual(sockets.opened, after.map((text) => text.split(" ")[0]).sort(), what);
-      // The socket count may differ, but the targets must match.
+      // Compare only the proxy targets, because IPv4 and IPv6 may or may not share a socket.
       assert.deepEqual(targets(served()), targets(after.filter((text) => !text.includes("sctp"))), what);
       await handler.release(held(...after));
       assert.deepEqual([served(), sockets.opened], [[], []], what);
@@ -89,7 +89,6 @@ test("switches between any two port sets without leaking a proxy or socket", asy
   }
 });
 
-/** Returns the unique proxy targets. */
 function targets(lines: readonly string[]): readonly string[] {
   return [...new Set(lines.flatMap((line) => line.split(/ for IPv4 | /).slice(1)))].sort();
 }

@@ -23,7 +23,7 @@ test("updating a record preserves fields written by a newer version", async () =
   assert.deepEqual(store.get(`networks/${newer.id}`), { ...newer, state: "ready" });
 });
 
-test("loads a stored backend weight that other hosts would reject", async () => {
+test("loads a stored endpoint even if its backend weight is out of range", async () => {
   const store = new MemoryStore();
   const endpoint = endpointRecord("net", "task", { sandbox: "box" });
   const backend = { service: idOf("web"), weight: 1000 };

@@ -68,14 +68,13 @@ export function records<R>(world: World, dir: string): readonly R[] {
   return [...world.bare.store.range(dir)].map(({ value }) => value as R); // the prefix implies the type
 }
 
-/** Dumps the test host's kernel objects, records and held objects as sorted lines. */
+/** Dumps the test host's kernel objects, store records and in-process resources as sorted lines. */
 export async function dumpState(world: World, names = new StableNames()): Promise<readonly string[]> {
   names.learn(world);
   const lines = [...(await kernelLines(world)), ...recordLines(world), ...heldLines(world)];
   return lines.map((line) => names.in(line)).sort();
 }
 
-/** Formats the kernel objects, one per line. */
 export async function kernelLines(world: World): Promise<readonly string[]> {
   const { netnsDir, fileDir } = world.paths;
   const sysctl = (key: string): KernelObject => ({ kind: "sysctl", netns: hostNetns, key, value: "" });

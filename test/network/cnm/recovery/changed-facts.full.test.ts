@@ -100,7 +100,7 @@ test("recreates child links with the current MTU when their parent reappears", (
     { selfRepair: true },
   ));
 
-test("a network created after an undetected MTU change gets the same MTU as its siblings", () =>
+test("gives all networks on a VLAN the new MTU, even one created before the change is detected", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 2000);
@@ -129,15 +129,14 @@ test("concurrent drift() calls and joins converge on the same MTU", () =>
     assert.equal((await mtus(world)).eth0, 3009);
   }));
 
-test("a network that is being deleted does not force its stale MTU on a new endpoint", () =>
+test("ignores the stale MTU of a network that is being deleted when connecting a new endpoint", () =>
   withFakeHost(async ({ controller, hand, fakeKernel }) => {
     hand.addUplink("eth0");
     const doomed = await controller.createNetwork("macvlan", "n1", { options: vlan });
     const network = await controller.createNetwork("macvlan", "n2", { options: vlan });
     const box = await controller.createSandbox("c1");
     hand.setMtu("eth0", 9000);
-    // Stall the kernel so that the network's objects are still in the desired state after its record is
-    // marked as deleted.
+    // Block the kernel so that the network's deletion is recorded but not yet applied.
     const apply = fakeKernel.apply.bind(fakeKernel);
     let unblock = () => {};
     const busy = new Promise<void>((resolve) => {
@@ -162,7 +161,7 @@ test("a network that is being deleted does not force its stale MTU on a new endp
     assert.deepEqual(await controller.drift(), []);
   }));
 
-test("reports unreadable host facts at startup and restores everything else", () =>
+test("reports a failed link lookup at startup and restores everything else", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     const facts = factsOf(world);
@@ -261,7 +260,7 @@ test("detects an administrator's replacement VLAN link at runtime", () =>
     { selfRepair: true },
   ));
 
-test("reports a replacement link with the wrong VLAN ID and recreates weft's link once it is removed", () =>
+test("reports an error while weft's VLAN link is replaced by one with the wrong VLAN ID", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     await world.kill(() => takeOver(world, 20));

@@ -56,7 +56,7 @@ async function snapshot(world: World, plugin: FakePluginDriver, netns: RuntimeNe
   ];
 }
 
-/** Lists the ports and addresses whose conntrack entries the operation flushed (in memory only). */
+/** Lists the ports and addresses flushed from conntrack. Always empty on a real kernel. */
 function flushedFlows({ bare: { kernel } }: World): readonly string[] {
   const effects = kernel instanceof FakeHostKernel ? kernel.effects : [];
   const flushed = effects.flatMap((one) =>
@@ -109,8 +109,8 @@ export async function round(
 }
 
 /**
- * Runs the operation cleanly, then once per step with a fault injected at that step, followed by `recover`.
- * Every run must reach the same final state. Returns the number of faults injected.
+ * Injects a fault at each step of the operation in turn, and asserts that `recover` always reaches the same
+ * state as a fault-free run. Returns the number of faults injected.
  */
 export async function eachFault(one: FaultCase, kind: FaultKind, recover: Recover): Promise<number> {
   const { found: expected } = await round(one, (world) => one.action(world));

@@ -13,7 +13,7 @@ async function settled(world: World): Promise<readonly string[]> {
   return dumpState(world);
 }
 
-/** Retries each step, moving the fault one operation later each time, until the step succeeds. */
+/** Fails each operation of each step in turn and checks the rollback. Returns the failure count. */
 async function failEach(world: World, fault: Fault, steps: readonly LifecycleStep[]): Promise<number> {
   let failures = 0;
   for (const { name, run } of steps) {
@@ -130,7 +130,7 @@ test("keeps published ports when a disconnect cannot be persisted", async () => 
   );
 });
 
-test("throws and rolls back if a held object cannot be acquired", () =>
+test("throws and rolls back if a port binding or DNS resource cannot be acquired", () =>
   withFakeHost(async (world) => {
     const fault = new Fault();
     world.held.onAcquire = ({ type }) => {
@@ -164,7 +164,7 @@ async function runAllOf(world: World, steps: readonly LifecycleStep[]): Promise<
   await world.controller.idle();
 }
 
-/** Calls `round` repeatedly, moving the fault one operation later until it no longer fires. */
+/** Runs `round` once per operation, with a fault injected at that operation. Returns the count. */
 async function forEachOperation(
   kind: FaultKind,
   options: (fault: Fault) => WorldOptions,
@@ -184,7 +184,7 @@ const onKernel = (fault: Fault): WorldOptions => ({ kernel: (kernel) => new Faul
 const onStore = (fault: Fault): WorldOptions => ({ store: (store) => new FaultyStore(store, fault) });
 
 for (const [what, options] of Object.entries({ kernel: onKernel, store: onStore })) {
-  test(`finishes or rolls back all work on restart after the ${what} starts failing at any point`, async () => {
+  test(`recovers on restart, no matter when the ${what} started failing`, async () => {
     const rounds = await forEachOperation("refused from then on", options, async (world, fault) => {
       await runAllOf(world, [...setUpSteps, ...tearDownSteps]);
       fault.disarm();

@@ -31,7 +31,6 @@ export class Fault {
   #left = 0;
   #kind: FaultKind = "refused";
   #dead = false;
-  /** Whether the fault has fired. */
   triggered = false;
 
   /** Arms the fault for the `at`-th operation from now (1-based). */
@@ -78,7 +77,7 @@ export class Fault {
   #onCrash: () => void = () => {};
 }
 
-/** Returns a promise that never resolves, like any call in a dead process. */
+/** Returns a promise that never resolves, to simulate a call made after the process has crashed. */
 function never(): Promise<never> {
   return new Promise(() => {});
 }

@@ -54,7 +54,7 @@ function createOverlay(controller: Controller, number: number): Promise<Network>
   });
 }
 
-/** Announces a remote endpoint to the controller, which queues a deferred insert. */
+/** Adds a remote endpoint. The controller writes its record lazily, so that write stays pending. */
 function addRemoteEndpoint(controller: Controller, network: Id): Promise<void> {
   const address = parseIpv4("10.7.1.77");
   const location = {
@@ -146,7 +146,7 @@ async function runCase(operation: Operation, capacity: number, allowsUpdates: bo
 
 for (const [name, operation] of Object.entries(operations))
   for (const allowsUpdates of [true, false])
-    test(`leaks nothing from ${name} when a full disk rejects ${allowsUpdates ? "additions" : "all writes"}`, async () => {
+    test(`cleans up after failing to create ${name} when a full disk rejects ${allowsUpdates ? "additions" : "all writes"}`, async () => {
       let capacity = 0;
       while (await runCase(operation, capacity, allowsUpdates)) capacity++;
       assert.ok(capacity > 0);

@@ -12,7 +12,7 @@ import {
   restart,
 } from "./fault-runner.ts";
 
-/** Creates a sandbox with a published UDP port and a plugin endpoint whose link is moved inside. */
+/** Creates a sandbox with a published UDP port, on a bridge network and a plugin network. */
 async function setUp({ controller }: World, netnsPath: string | undefined): Promise<void> {
   const plugged = await controller.createNetwork("plugin", "plugged");
   const bridged = await controller.createNetwork("bridge", "bridged");

@@ -34,7 +34,6 @@ async function processChanges(world: World): Promise<void> {
   for (let turn = 0; turn < 20; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
 
-/** Returns the names of the host's links. */
 async function linksIn(world: World): Promise<readonly string[]> {
   const found = await world.bare.kernel.read({ namespaces: [hostNetns], lookUp: [] });
   return found.flatMap(({ object }) =>
@@ -67,7 +66,7 @@ test("restores deleted rules, counts the repair and reports which process delete
     assert.ok(world.controller.repairs.repairedObjects > 5, "table elements are counted too");
   }));
 
-test("reports a deleted link by sandbox and network, without blaming an earlier rule change", () =>
+test("reports a repaired link by sandbox and network name, without attributing it to a process", () =>
   withNetwork(async (world) => {
     const { controller, hand } = world;
     await controller.createSandbox("web", { endpoints: [{ network: controller.network("n1") }] });
@@ -92,11 +91,11 @@ test("ignores changes that do not affect weft's objects", () =>
     assert.deepEqual(repaired(world), []);
   }));
 
-test("repairs deleted remote host entries only if they are in the desired state", () =>
+test("starts a repair for a deleted neighbor entry only if weft still needs the entry", () =>
   withNetwork(async (world) => {
     const bridge = `br-${world.controller.network("n1").id.slice(0, 12)}`;
     world.hand.deleteLink(bridge);
-    // No network has remote host entries yet, so the bridge stands in for a desired entry.
+    // A bridge network has no neighbor entries, so use the bridge itself as the needed object.
     for (const [entry, repairs] of [
       [neighborIdentity(hostNetns, bridge, parseAddress("10.0.0.9")), 0],
       [linkIdentity(hostNetns, bridge), 1],
@@ -107,7 +106,7 @@ test("repairs deleted remote host entries only if they are in the desired state"
     }
   }));
 
-test("coalesces rapid changes into one repair and backs off to 500 ms on repeated rule conflicts", () =>
+test("backs off up to 500 ms when another process keeps deleting weft's rules", () =>
   withNetwork(async (world) => {
     const before = world.clock.sleeps.length;
     for (let round = 0; round < 9; round++) {
@@ -120,7 +119,7 @@ test("coalesces rapid changes into one repair and backs off to 500 ms on repeate
     assert.deepEqual(waits, [50, 100, 200, 400, 500, 500, 500, 500, 500]);
   }));
 
-test("backs off on repeated link conflicts without delaying rule repairs", () =>
+test("backs off when a link keeps being deleted, without delaying firewall repairs", () =>
   withNetwork(async (world) => {
     const bridge = () => `br-${world.controller.network("n1").id.slice(0, 12)}`;
     const before = world.clock.sleeps.length;
@@ -170,7 +169,7 @@ test("defers changes seen during controller startup until the host is restored",
     assert.deepEqual(world.events.slice(events), []);
   }));
 
-test("adds an accept rule to a new firewall and removes it with the last network", () =>
+test("adds an accept rule to a third-party firewall, and removes it when the last network is deleted", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
@@ -238,7 +237,7 @@ test("emits an event when host change notifications stop", () =>
     assert.ok(world.events.some((event) => event.event === "follow-failed" && event.error === error));
   }));
 
-test("tracks the host's uplink bridges only while a firewall needs weft's packet mark", () =>
+test("tracks uplink bridges only while a third-party firewall might drop forwarded traffic", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const uplinks = () =>

@@ -162,7 +162,7 @@ for (const [what, ipv6Route, ipv6] of [
       assert.equal(engine.box.exec("ip", "-6", "route", "show", "default"), "");
     }));
 
-test("installs a task's VIPs once its namespace exists, and mesh rules once its interface does", () =>
+test("installs VIP rules when a task's namespace appears, and routing mesh rules when its interface appears", () =>
   withEngine(async (world, engine) => {
     const { controller } = world;
     const network = await controller.createNetwork("bridge", "app", { ipv6: true, ipam: { subnets } });

@@ -25,7 +25,7 @@ function relayed(answer: UpstreamAnswer, name: string, more: Packet = {}, age = 
   return decodeResponse(message);
 }
 
-test("takes the ID, name case, RD and CD from the query, and the rcode and records from upstream", () => {
+test("combines the client's query ID, name case and flags with the upstream's records", () => {
   const answer = upstream("web.example.org", {
     rcode: 0,
     flags: 0x0400,
@@ -60,7 +60,7 @@ test("TTLs decrease with the age of the answer, down to 0", () => {
   assert.deepEqual(ttls(30), [30, 0, 0]);
 });
 
-test("AD is set only if the client asked for it", () => {
+test("sets the AD (authenticated data) flag only if the client asked for it", () => {
   const signed = upstream("web", { flags: 0x0020, answers: aRecords("web", 60, "192.0.2.1") });
   const unsigned = upstream("web", { answers: aRecords("web", 60, "192.0.2.1") });
   const table: readonly (readonly [answer: UpstreamAnswer, more: Packet, ad: boolean])[] = [

@@ -33,12 +33,12 @@ export class ForwardRig {
     this.forwarder.set(sandbox, { servers: servers(...addresses) });
   }
 
-  /** Forwards a query from sandbox `who` and returns the raw response. */
+  /** Forwards a query on behalf of a sandbox and returns the raw response. */
   async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", who: Id = sandbox) {
     return this.forwarder.upstreamsOf(who)?.({ query: toQuery(query), transport });
   }
 
-  /** Forwards a query from sandbox `who` and returns the decoded response. */
+  /** Forwards a query on behalf of a sandbox and returns the decoded response. */
   async ask(
     query: Uint8Array = queryFor("www.example.org"),
     transport: "udp" | "tcp" = "udp",

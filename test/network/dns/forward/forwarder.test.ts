@@ -11,7 +11,7 @@ const a = "10.0.0.1";
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
 const query = queryFor("www.example.org");
 
-test("forwards queries with weft's EDNS size, a lowercase name and the client's RD, CD and DO flags", () => {
+test("normalizes a forwarded query's name and EDNS size but keeps its RD, CD and DO flags", () => {
   const { sockets, forwarder } = new ForwardRig([a]);
   const forward = forwarder.upstreamsOf(sandbox);
   void forward?.({
@@ -188,7 +188,7 @@ test("temporarily disables EDNS for an upstream that does not support it", async
   dropping.forwarder.close();
 });
 
-test("changing upstreams affects new queries while in-flight lookups complete", async () => {
+test("sends new queries to the new upstream after a change, and lets in-flight lookups finish", async () => {
   const rig = new ForwardRig([a]);
   const before = rig.ask();
   rig.forwarder.set(sandbox, { servers: servers("10.0.0.9") });

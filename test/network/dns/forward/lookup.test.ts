@@ -86,7 +86,7 @@ test("races the next upstream against a slow one and uses the first answer", asy
   }
 });
 
-test("holds a fallback upstream's negative answer until the primary responds or times out", async () => {
+test("waits for the primary upstream before accepting a negative answer from a fallback", async () => {
   const inTime = rig(a, b);
   const first = inTime.ask();
   inTime.timers.advance(400);

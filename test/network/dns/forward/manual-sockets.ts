@@ -40,7 +40,6 @@ export class ManualSockets implements UpstreamSockets {
   /** Opening a socket to these servers throws ENETUNREACH. */
   readonly unreachable = new Set<string>();
 
-  /** Number of open sockets. */
   get open(): number {
     return this.sent.filter(({ closed }) => !closed).length;
   }

@@ -122,8 +122,8 @@ test("fails over when an upstream's port is closed or its network namespace is g
 
 test("reaches a link-local upstream through its interface", async () => {
   await withResolver(async ({ host, sandbox, forward }) => {
-    // Use an interface index that does not exist in the resolver thread's namespace, a case in which Node's
-    // own sockets drop the responses. See pollSocket.
+    // Use an interface index that does not exist in the resolver thread's namespace. Node's built-in sockets
+    // would drop these responses (see pollSocket).
     const peer = ["peer", "name", "up0", "netns", host.path];
     sandbox.exec("ip", "link", "add", "eth0", "index", "471147", "type", "veth", ...peer);
     for (const [netns, link, address] of [

@@ -17,7 +17,7 @@ function questionOf({ query }: SentQuery): string {
   return Buffer.from(toQuery(query).question.bytes).toString("hex");
 }
 
-/** Returns the probes in flight. */
+/** Returns the health probes that are still waiting for a response. */
 function probes(rig: ForwardRig): readonly SentQuery[] {
   return rig.sockets.sent.filter((sent) => !sent.closed && questionOf(sent) === root);
 }
@@ -32,7 +32,7 @@ async function answerFromFallback(rig: ForwardRig): Promise<void> {
   await Promise.all(replies);
 }
 
-/** Returns a rig whose first server is down. */
+/** Creates a test forwarder whose first upstream is already marked down. */
 async function withFirstDown(...addresses: readonly string[]): Promise<ForwardRig> {
   const rig = new ForwardRig(addresses);
   await answerFromFallback(rig);
@@ -66,7 +66,7 @@ test("does not mark an upstream down when it ignores only certain names", async 
   }
 });
 
-test("still tries a suspect upstream first and holds the fallback's negative answer", async () => {
+test("still prefers an unresponsive upstream while its health probe is pending", async () => {
   const rig = new ForwardRig([a, b]);
   await answerFromFallback(rig);
   const reply = rig.ask();
@@ -85,7 +85,7 @@ test("still tries a suspect upstream first and holds the fallback's negative ans
   );
 });
 
-test("discards a negative answer if the socket limit skipped a preferred upstream", async () => {
+test("distrusts a fallback's NXDOMAIN if no socket was available to query the primary", async () => {
   const rig = new ForwardRig([a, b], { sockets: 24 });
   for (let i = 0; i < 8; i++) void rig.raw(queryFor(`n${i}.example.net`));
   const reply = rig.ask(queryFor("intranet.company.test"));
@@ -104,7 +104,7 @@ test("tries a down upstream last so that it does not delay clients", async () =>
   assert.equal((await reply).rcode, "NXDOMAIN", "without waiting");
 });
 
-test("marks a suspect upstream down immediately if it is unreachable", async () => {
+test("marks an upstream down immediately when its health probe gets a socket error", async () => {
   const rig = new ForwardRig([a, b]);
   for (let i = 0; i < 3; i++) {
     const reply = rig.ask(queryFor(`n${i}.example.net`));
@@ -154,7 +154,7 @@ test("a probe gives up after two attempts", async () => {
   await inBackoff;
 });
 
-test("a probe continues if its copy of the client's query fails", async () => {
+test("keeps probing a down upstream when one of the probe's two queries fails", async () => {
   const rig = await withFirstDown(a, b);
   rig.timers.advance(1000);
   const probing = rig.ask(queryFor("tarpit.example.net"));

@@ -67,7 +67,7 @@ test("returns a CNAME to the name found in the search domain", async () => {
   );
 });
 
-test("returns NODATA, not NXDOMAIN, for an AAAA query on an IPv4-only search domain match", async () => {
+test("returns NODATA for an AAAA query when the search domain has only an A record for the name", async () => {
   const { rcode, answers } = await search("kafka0", "AAAA");
   assert.deepEqual([rcode, answers?.map(({ type }) => type)], ["NOERROR", ["CNAME"]]);
 });

@@ -50,7 +50,7 @@ function record(name: string, type: number, data: Buffer | string): Buffer {
   return Buffer.concat([Buffer.from(name, "hex"), fixed, bytes]);
 }
 
-test("forwards the records in captured responses unchanged", () => {
+test("forwards records from real DNS server responses unchanged", () => {
   const kinds = new Map<string, string>();
   for (const one of captured()) {
     const why = `${one.server}: ${one.what}, ${one.edns ? "EDNS" : "plain"}`;
@@ -273,7 +273,7 @@ test("classifies 100,000 corrupted responses and forwards only well-formed ones"
     const seed = seeds[random(seeds.length)];
     if (seed === undefined) throw new Error("never");
     const message: Buffer = Buffer.from(seed.reply);
-    // Mostly mutate bytes after the question, or almost no response would match its query.
+    // Usually leave the header and question intact, so that the response still matches its query.
     const from = random(10) === 0 ? 0 : seed.query.length - (seed.edns ? 11 : 0);
     for (let changes = 1 + random(4); changes > 0; changes--) {
       message[from + random(message.length - from)] = random(3) === 0 ? 0xc0 : random(256);

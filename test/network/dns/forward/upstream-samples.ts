@@ -2,14 +2,12 @@ import { type Answer, encode, type Packet, type SoaAnswer } from "dns-packet";
 import type { Query } from "../../../../src/network/dns/query.ts";
 import { parseQuery } from "../../../../src/network/dns/query.ts";
 
-/** Parses a query, throwing if it is invalid. */
 export function toQuery(message: Uint8Array): Query {
   const incoming = parseQuery(message);
   if (incoming.kind !== "answer") throw new Error(`no query: ${incoming.kind}`);
   return incoming.query;
 }
 
-/** Builds A records for `name`. */
 export function aRecords(name: string, ttl: number, ...data: readonly string[]): Answer[] {
   return data.map((address) => ({ type: "A", name, ttl, class: "IN", data: address }));
 }

@@ -30,7 +30,7 @@ test("marks an upstream suspect after three consecutive failures", () => {
   }
 });
 
-test("only a failed probe marks an upstream down, and one response marks it up", () => {
+test("marks an upstream down only after a failed probe, and up after any response", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   failing(upstream, 100);
@@ -77,7 +77,7 @@ test("doubles the retry delay after each failed probe, up to one minute", () => 
   assert.deepEqual(delays, [1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000, 60_000]);
 });
 
-test("orders down upstreams last", () => {
+test("queries healthy upstreams before those marked down", () => {
   const [a, b, c] = upstreams(3);
   assert.ok(a && b && c);
   failing(c, 3); // suspect, but not down
@@ -105,7 +105,7 @@ test("scales the fallback delay with the upstream's round-trip time", () => {
   }
 });
 
-test("retries omit EDNS until the upstream has answered an EDNS query", () => {
+test("omits EDNS from retries unless the upstream is known to support it", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   assert.deepEqual([upstream.wantsEdns(0, false), upstream.wantsEdns(0, true)], [true, false]);

@@ -13,7 +13,7 @@ const [known, unknown] = [parseMac("02:00:00:00:00:01"), parseMac("02:00:00:00:0
 const small = { count: 15_000, bytes: 18 };
 const large = { count: 900, bytes: 60_000 };
 
-/** The host sends from its bridges, and each sandbox from the peer of a bridge port. */
+/** One simulated sandbox per test case, each connected to a bridge by a veth pair. */
 const sandboxes = ["frames", "bytes", "unknown", "ipv6", "tagged", "unicast", "local"] as const;
 type Sender = (typeof sandboxes)[number] | "br0" | "br1";
 
@@ -26,7 +26,7 @@ const links = [
   ]),
 ];
 
-test("applies per-sender frame and byte limits only to traffic flooded into a tunnel", () =>
+test("rate-limits each sender's flooded tunnel traffic, but not known unicast or local traffic", () =>
   withNetns(["host"], async ({ host }) => {
     // Disable IPv6 so that the links generate no background traffic.
     host.exec(

@@ -7,13 +7,13 @@ import { until } from "../../../e2e/until.ts";
 import { withNetns } from "../../../support/netns-fixture.ts";
 import { sendFrom } from "../../../support/packets/datagram.ts";
 
-/** Each peer sits behind a bridge of the same name. The host is address 1 and the peer address 2. */
+/** Each peer is a namespace, connected to the host through a bridge that has the peer's name. */
 const peers = ["joiner", "node", "uplink", "docker", "isolated", "virbr0"] as const;
 type Peer = (typeof peers)[number];
 const mac = "02:00:00:00:00:01";
 
 for (const family of [4, 6])
-  test(`blocks containers from cluster ports, and internal overlays from the host (IPv${family})`, () =>
+  test(`blocks container access to cluster ports and isolates internal overlays (IPv${family})`, () =>
     withNetns(["host", ...peers], async (netns) => {
       const { host } = netns;
       const at = (peer: Peer, last: number) =>

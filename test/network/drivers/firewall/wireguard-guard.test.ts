@@ -42,7 +42,7 @@ function send(
   }
 }
 
-test("confines the tunnel subnet to WireGuard, and WireGuard traffic to that subnet", () =>
+test("keeps traffic from leaking into or out of the WireGuard subnet", () =>
   withNetns(["host", "node", "outsider", "neighbor", "container"], async (netns) => {
     const { host, node, outsider, neighbor, container } = netns;
     const mac = "02:00:00:00:00:01";

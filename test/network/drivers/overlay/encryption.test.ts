@@ -24,7 +24,7 @@ function states(own: EncryptingHost, other: EncryptingHost, sends: boolean) {
     );
 }
 
-test("installs an inbound SA for every secret, including one matching the peer's outbound SA", () => {
+test("installs one inbound IPsec SA per secret, and the first matches the peer's outbound SA", () => {
   const [one, two] = [host(1, "b"), host(2)];
   for (const [from, to] of [[one, two] as const, [two, one] as const]) {
     const sent = states(from, to, true);
@@ -35,7 +35,7 @@ test("installs an inbound SA for every secret, including one matching the peer's
   }
 });
 
-test("every SA has a unique key and SPI, even across epochs", () => {
+test("derives a unique key and SPI for each peer, direction, secret and epoch", () => {
   const all = [
     ...states(host(1), host(2), true),
     ...states(host(1, "b"), host(2), true),

@@ -222,7 +222,7 @@ test("endpoints on the same network share its host-side objects", async () => {
   for (const [i, wanted] of one.slice(0, -own).entries()) assert.equal(wanted, two[i]);
 });
 
-test("a remote endpoint gets VXLAN and bridge FDB entries and one neighbor entry per address", async () => {
+test("plans FDB and neighbor entries for a remote endpoint", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const network = { ...request(), answer: await driver.createNetwork(request(), []) };
   const macAddress = parseMac("02:42:0a:58:00:04");
@@ -251,7 +251,7 @@ test("a node with no networks still firewalls the tunnels and reserves their por
       new OverlayDriver(plainHost, { ...overlayFacts(), tunnelEnds: () => ends }).cluster.planHost(part),
     );
   };
-  // A replaced node may still have a record with the same address.
+  // The duplicate address simulates the stale record of a node that was replaced.
   assert.deepEqual(plan("guard", "192.0.2.1", "192.0.2.2", "192.0.2.2"), [
     "table inet weft-overlay",
     "hosts4 192.0.2.1",
@@ -287,7 +287,7 @@ test("derives an endpoint's MAC address from its IP unless the user specifies on
   assert.equal(nodeMac(258), "02:57:00:00:01:02");
 });
 
-test("always refreshes node info, but refreshes forwarding state only while the bridge is absent", async () => {
+test("refreshState rereads the host's forwarding settings only while the bridge does not exist", async () => {
   const recorded = new OverlayDriver(
     { ...plainHost, linksWithAdvertisedRoute: () => ["eth0", "eth1"] },
     overlayFacts(),
@@ -311,7 +311,7 @@ test("always refreshes node info, but refreshes forwarding state only while the 
   assert.equal(now([bridge], {}, { mtu: 9000 })?.node.mtu, 9000);
 });
 
-test("stops skipping a link once its MTU is large enough for IPv6", async () => {
+test("resumes configuring IPv6 on a link once the link's MTU is large enough", async () => {
   const small = { ...plainHost, linksWithAdvertisedRoute: () => ["eth0"], smallLinks: () => ["eth0"] };
   const both = { ipv6: true, pools: [v4, v6] };
   const created = {
@@ -401,7 +401,7 @@ test("requires kernel ESP support only for encrypted networks", async () => {
   );
 });
 
-test("a lan network floods to hosts with a container or node endpoint, and rejects icc=false", async () => {
+test("an overlay in LAN mode floods to every host that has an endpoint, and rejects icc=false", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const lan = request({ options: { [overlayOption.lan]: "" } });
   const network = { ...lan, answer: await driver.createNetwork(lan, []) };

@@ -88,7 +88,7 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
     },
   ],
   [
-    "a missing VLAN sub-interface of a bridge port, which keeps sending its own frames to the bridge",
+    "a missing VLAN sub-interface of a bridge port",
     "eth3.5",
     { origin: "created", link: "eth3.5", mtu: 1500, vlan: { parent: "eth3", id: 5 }, ipv6Available: true },
   ],
@@ -238,7 +238,7 @@ test("rejects a parent that has conflicting third-party child links", () => {
   assert.doesNotMatch(String(find("eth0", "bridge port", child("vlan"))), /:/);
 });
 
-test("checks the mode and flag of third-party child links for conflicts", () => {
+test("rejects a parent whose existing macvlan or ipvlan links use a conflicting mode or flag", () => {
   const outcome = (use: ParentUse, kind: string, onParent: HostLink["onParent"], spec?: IpvlanSpec) => {
     const other = hostLink("other", { kind, onParent, vlan: { parent: "eth0", id: 0, protocol: "802.1Q" } });
     const given = parentFacts({ links: [hostLink("eth0"), other] });
@@ -269,7 +269,7 @@ test("checks the mode and flag of third-party child links for conflicts", () => 
   assert.match(outcome("ipvlan", "ipvtap", undefined, ipvlan("l2")), /mode unknown, flag unknown/);
 });
 
-test("networks share a weft-created VLAN subinterface and its recorded settings", () => {
+test("a second macvlan network reuses the VLAN subinterface that weft created for the first", () => {
   const made = {
     origin: "created",
     link: "eth1.9",

@@ -173,7 +173,7 @@ const plans: readonly (readonly [string, Overrides, readonly string[]])[] = [
 for (const [what, request, expected] of plans)
   test(what, async () => assert.deepEqual(await endpointLines(request), expected));
 
-test("omits IPv6 sysctls on a kernel without IPv6, and ra_defrtr_metric before Linux 5.12", async () => {
+test("omits IPv6 sysctls that the kernel does not support", async () => {
   const links = [hostLink("eth0")];
   assert.deepEqual(await endpointLines({}, parentFacts({ links, ipv6: false })), [
     own,
@@ -184,7 +184,7 @@ test("omits IPv6 sysctls on a kernel without IPv6, and ra_defrtr_metric before L
   assert.deepEqual(old, [own, ...advertised.slice(0, 3), ...dual, `up, announce ${mac}`]);
 });
 
-test("the default route uses the gateway, is on-link in l3 mode and is omitted for internal networks", async () => {
+test("chooses the default route based on the network's gateway, mode and internal flag", async () => {
   const gateways = {
     ipv6: true,
     pools: [pool("192.0.2.0/24", "192.0.2.1/24"), pool("198.51.100.0/24", "198.51.100.1/24"), v6],
@@ -293,7 +293,7 @@ test("a parent MTU change updates the driver state and endpoint plans", async ()
   assert.equal(mtuWith(9000), 1400, "capped at the configured MTU");
 });
 
-test("an IPv6 join fails only when the parent MTU drops below 1280", async () => {
+test("rejects joining an IPv6 network if the parent's MTU is below 1280", async () => {
   const links = [hostLink("eth0")];
   const given = parentFacts({ links });
   const options = { "com.docker.network.driver.mtu": "1400" };

@@ -32,7 +32,6 @@ export function parentFacts({
   /** Maps interface altnames to primary names. */
   readonly altnames?: Readonly<Record<string, string>>;
   readonly users?: readonly ParentUser[];
-  /** Addresses by link. */
   readonly addresses?: Readonly<Record<string, readonly string[]>>;
   readonly missing?: readonly string[];
   readonly ipv6?: boolean;

@@ -83,7 +83,7 @@ for (const [what, answer, objects] of plans)
     ),
   );
 
-test("refreshParent tracks the MTU of the parent, or of a weft-created VLAN's lower link", () => {
+test("refreshParent picks up an MTU change on the underlying interface", () => {
   const own = hostLink("eth0.10", { mtu: 1500, ours: true });
   const facts = parentFacts({ links: [hostLink("eth0", { mtu: 9000 }), own] });
   assert.deepEqual(refreshParent(created, request, facts), { ...created, mtu: 9000 });

@@ -76,7 +76,7 @@ test("a plugin can opt out of gateway allocation", () =>
     async (driver) => assert.deepEqual(await driver.checkNetwork(network), { skipGateway: [6] }),
   ));
 
-test("calls AllocateNetwork with the user's options, then FreeNetwork, on a global plugin", () =>
+test("allocates and frees a network through a global plugin, passing the user's options", () =>
   withPlugin({ ...activation, GetCapabilities: { Scope: "global" } }, async (driver, calls) => {
     const id = "7".repeat(64) as Id; // 64 hex digits
     const pools = [
@@ -95,7 +95,7 @@ test("calls AllocateNetwork with the user's options, then FreeNetwork, on a glob
     ]);
   }));
 
-test("a local plugin with global connectivity scope still has local scope", () =>
+test("takes a plugin's scope from its Scope capability, not ConnectivityScope", () =>
   withPlugin(
     { ...activation, GetCapabilities: { Scope: "local", ConnectivityScope: "global" } },
     async (driver) => assert.equal(await driver.queryScope(), "local"),

@@ -7,12 +7,11 @@ import {
 } from "../../../../src/network/ipam/index.ts";
 import { errorWith } from "../error-with.ts";
 
-/** Returns an allocator with no pools allocated. */
 export function builtin(): BuiltinAllocator {
   return new BuiltinAllocator({ hostId: "host-1" });
 }
 
-/** Builds a LocalDefault pool request with overrides. The family follows `pool` (default: IPv4). */
+/** Builds a pool request, inferring the IP family from `init.pool` (IPv4 if it is omitted). */
 export function request(init: Partial<PoolRequest> = {}): PoolRequest {
   const family = init.pool?.includes(":") ? 6 : 4;
   return { addressSpace: "LocalDefault", options: {}, exclude: [], family, ...init };

@@ -202,7 +202,7 @@ describe("overlapping static pools", () => {
     assert.throws(() => allocator.releasePool(whole), /does not contain/);
     allocator.releasePool(sub1);
     assert.throws(() => allocator.requestPool(request(within)), overlap);
-    // The address was never released, and the remaining sub-pool keeps the pool alive.
+    // 10.0.1.0 still counts as in use: it was never released, and `sub2` keeps the pool alive.
     assert.equal(allocator.poolStatus(sub2).inUse, 3n);
     allocator.releasePool(sub2);
     assert.equal(take(allocator, allocator.requestPool(request(aSub1)).poolId), "10.0.1.0/16");

@@ -78,7 +78,7 @@ describe("PrefixTrie", () => {
     });
   }
 
-  it("finds no free block when an allocated or excluded prefix covers the whole base", () => {
+  it("finds no free block if the whole search range is allocated or excluded", () => {
     const trie = new PrefixTrie();
     const base = bitsOfPrefix(parsePrefix("10.1.0.0/16"));
     assert.notEqual(trie.lowestFree(base, 24, []), undefined);

@@ -93,7 +93,7 @@ function matchesTuple(filter: TupleFilter = {}, tuple: FlowTuple): boolean {
   );
 }
 
-/** Prefilter that skips most flows undecoded. Every flow of interest has one of these addresses or ports. */
+/** Addresses and ports used to prefilter a dump. Flows that match none needn't be decoded. */
 export interface FlowHints {
   /** Matched against the original source and destination, and the reply source. */
   readonly addresses: Iterable<IpAddress>;

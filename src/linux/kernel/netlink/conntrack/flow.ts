@@ -26,7 +26,7 @@ export function familyNumber(family: Family | undefined): number {
 export interface FlowTuple {
   readonly source: IpAddress;
   readonly destination: IpAddress;
-  /** IPPROTO_*. */
+  /** IP protocol number (IPPROTO_*). */
   readonly protocol: number;
   /** Only for protocols with ports. */
   readonly sourcePort?: number | undefined;
@@ -74,7 +74,7 @@ const addresses = attributes({
   destination6: attribute(4, ipAddress),
 });
 
-/** CTA_PROTO_*. */
+/** Transport-layer fields of a conntrack tuple (CTA_PROTO_*). */
 const transport = attributes({
   protocol: attribute(1, u8),
   sourcePort: attribute(2, u16be),
@@ -87,7 +87,7 @@ const transport = attributes({
   icmp6Id: attribute(7, u16be),
 });
 
-/** CTA_TUPLE_*. */
+/** Attributes of a conntrack tuple (CTA_TUPLE_*). */
 const tuple = attributes({
   addresses: nested(1, addresses),
   transport: nested(2, transport),
@@ -104,10 +104,10 @@ const tcp = attributes({
   replyFlags: attribute(5, u16be),
 });
 
-/** CTA_COUNTERS_*. */
+/** Traffic counters for one direction of a flow (CTA_COUNTERS_*). */
 const counters = attributes({ bytes: attribute(2, u64be) });
 
-/** CTA_*. */
+/** Top-level attributes of a conntrack entry (CTA_*). */
 export const flowAttributes = attributes({
   original: nested(1, tuple),
   reply: nested(2, tuple),
@@ -124,7 +124,6 @@ export const flowAttributes = attributes({
 
 type TupleWire = typeof tuple extends Codec<infer T> ? T : never;
 
-/** A partial {@link FlowTuple}. */
 export type PartialTuple = { readonly [P in keyof FlowTuple]?: FlowTuple[P] | undefined };
 
 /** Converts a full or partial tuple to netlink attributes. */

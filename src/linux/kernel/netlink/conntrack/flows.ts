@@ -51,7 +51,7 @@ export function listFlowsAsync(
   );
 }
 
-/** Either a random sample of up to `max` flows, or a superset of the flows that match the hints. */
+/** Which flows to read: a sample of up to `max`, or those that may match the hints. */
 export type FlowSelection = { readonly max: number } | FlowHints;
 
 /** Reads part of a possibly huge conntrack table. The socket can't be reused. Rejects with KernelError. */
@@ -71,7 +71,7 @@ function matching(filter: FlowFilter): (message: NetlinkMessage) => Flow | undef
   };
 }
 
-/** CTA_STATS_GLOBAL_*. */
+/** Conntrack table statistics (CTA_STATS_GLOBAL_*). */
 const statistics = attributes({ entries: attribute(1, u32be) });
 
 /**
@@ -127,9 +127,9 @@ export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): numb
 /** An established TCP connection that conntrack isn't tracking. `zone` applies to both directions. */
 export type UntrackedFlow = Pick<Flow, "original" | "zone">;
 
-/** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
+/** Status bits of an established connection: IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
 const openStatus = 0x2 | 0x4 | 0x8;
-/** IP_CT_TCP_FLAG_BE_LIBERAL and its mask, needed since the sequence numbers and windows are unknown. */
+/** IP_CT_TCP_FLAG_BE_LIBERAL and its mask. Skips window checks, as sequence numbers are unknown. */
 const liberal = 0x0808;
 /** Default value of nf_conntrack_tcp_timeout_established. */
 const establishedSeconds = 432_000;

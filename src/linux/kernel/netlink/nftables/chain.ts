@@ -84,7 +84,6 @@ function hookFromWire(family: TableFamily, wire: HookWire): Pick<ChainHook, "hoo
   return compact({ hook: found[0] as HookName, priority: wire.priority ?? 0, devices });
 }
 
-/** Identifies a chain. */
 export interface ChainName extends TableName {
   readonly chain: string;
 }

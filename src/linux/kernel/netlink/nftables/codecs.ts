@@ -136,8 +136,8 @@ export const register: Codec<Register> = {
 };
 
 /**
- * An expression's kernel name and attribute codec. Several kinds can share a name; for example, "meta" is
- * used both to load and to set packet metadata.
+ * The kernel name and attribute codec of an nftables expression. One codec may handle several expression
+ * kinds: "meta" both loads and sets packet metadata.
  */
 export interface ExpressionCodec<E> {
   readonly name: string;

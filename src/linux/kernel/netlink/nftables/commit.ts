@@ -6,13 +6,12 @@ import type { NetlinkSocket } from "../socket.ts";
 import { u32be } from "../wire.ts";
 import { batchMarker } from "./protocol.ts";
 
-/** One request in a transaction. Builders return arrays of changes so that callers can concatenate them. */
+/** One netlink request in an nftables transaction. */
 export interface Change extends NetlinkRequest {
-  /** Maps a byte offset in the message to the object there, such as a set element, for error messages. */
+  /** Describes the object (such as a set element) at a byte offset in the request. Used in errors. */
   readonly objectAt?: (offset: number) => string | undefined;
 }
 
-/** Options for creating an object. */
 export interface CreateOptions {
   /**
    * Fail with EEXIST if the object exists. By default the kernel keeps the existing object and updates only
@@ -21,7 +20,6 @@ export interface CreateOptions {
   readonly exclusive?: boolean;
 }
 
-/** Options for deleting an object. */
 export interface DeleteOptions {
   /** Don't fail if the object doesn't exist. Requires Linux 6.3; older kernels return EINVAL. */
   readonly ifExists?: boolean;
@@ -35,7 +33,6 @@ export function createFlags(options: CreateOptions | undefined): number {
 /** Codec for the NFNL_BATCH_* attributes. */
 const batchAttributes = attributes({ generation: attribute(1, u32be) });
 
-/** Options for {@link commit} and {@link tryCommit}. */
 export interface CommitOptions {
   /** Commit only if the ruleset is still at this generation (see {@link getGeneration}). */
   readonly generation?: number;

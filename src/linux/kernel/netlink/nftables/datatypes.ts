@@ -72,7 +72,6 @@ const presence = { missing: 0, exists: 1 } as const;
 /** A string for addresses, names and symbols, or a number for ports, marks and other integers. */
 export type FieldValue = string | number;
 
-/** Describes an nft data type. */
 export interface Datatype {
   /** nft's type ID. IDs fit in six bits, so a concatenation can pack several into one integer. */
   readonly id: number;

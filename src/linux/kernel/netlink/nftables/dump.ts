@@ -121,8 +121,8 @@ export function listElements(socket: NetlinkSocket, name: SetName, type: SetType
 }
 
 /**
- * Whether all keys are unique. After a bulk insert, the kernel resizes a set's hash table asynchronously, and
- * a dump that overlaps the resize repeats some elements and misses others.
+ * Detects an inconsistent set dump by checking for duplicate keys. If the kernel is resizing the set's hash
+ * table, as it does after a bulk insert, a dump can repeat some elements and miss others.
  */
 function areDistinct(elements: readonly ElementWire[]): boolean {
   const keys = elements.map(({ key }) => Buffer.from(key?.value ?? []).toString("latin1"));

@@ -46,7 +46,7 @@ export interface SetElement {
 const NFT_SET_ELEM_INTERVAL_END = 1;
 const NFT_SET_ELEM_CATCHALL = 2;
 
-/** Attribute numbers NFTA_SET_ELEM_KEY and NFTA_SET_ELEM_DATA, and NFTA_DATA_VALUE inside both. */
+/** Attribute numbers: NFTA_SET_ELEM_KEY, NFTA_SET_ELEM_DATA and NFTA_DATA_VALUE. */
 const keyNumber = 1;
 const dataNumber = 2;
 const valueNumber = 1;
@@ -67,7 +67,7 @@ const elementAttributes = attributes({
   objectName: attribute(9, text),
 });
 
-/** Attributes of one list entry. Single-field interval sets use two entries per element. */
+/** Wire format of a set element. In a single-field interval set, each bound is a separate entry. */
 export type ElementWire = typeof elementAttributes extends Codec<infer T> ? T : never;
 
 /**
@@ -96,8 +96,7 @@ function writeElement(writer: Writer, type: SetType, element: SetElement): void 
   const { key, data, comment, timeoutMs } = element;
   const isPlain = key !== "*" && type.interval !== true && comment === undefined && timeoutMs === undefined;
   if (isPlain && (data === undefined || isList(data))) {
-    // Fast path for plain elements, which can number in the thousands. Produces the same bytes without
-    // allocating an object per attribute.
+    // Fast path for simple elements, which can number in the thousands: skip the intermediate objects.
     const start = beginAttribute(writer, listEntry, true);
     writeValue(writer, keyNumber, type.key, singles(key));
     if (data !== undefined) writeValue(writer, dataNumber, dataFields(type), data);
@@ -365,7 +364,7 @@ function chunks(type: SetType, elements: readonly SetElement[]): readonly Chunk[
   return found;
 }
 
-/** Names the element at a message offset for errors, e.g. `element 10.0.0.1 . tcp . 80 of set ...`. */
+/** Describes the set element at a byte offset in a request, for use in error messages. */
 function elementAt(name: SetName, change: Change, chunk: Chunk, offset: number): string | undefined {
   const writer = new Writer();
   change.body(writer);

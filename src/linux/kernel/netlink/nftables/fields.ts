@@ -22,7 +22,7 @@ export interface RawField {
 /** The type of one field in a set key or map value. */
 export type FieldType = DatatypeName | IntegerField | RawField;
 
-/** nft doesn't assign type ID 0, so we use it for sets whose type nft doesn't need to know. */
+/** Type ID for opaque fields. nft doesn't assign ID 0 to any data type. */
 const rawId = 0;
 const integerId = 4;
 const maxIntegerBytes = 6;
@@ -138,7 +138,7 @@ function splitId(id: number): readonly number[] {
   return ids;
 }
 
-/** Looks up a fixed-size data type by ID. Returns undefined for integers, whose ID implies no size. */
+/** Looks up a fixed-size data type by ID. Returns undefined for integers, which vary in size. */
 function sized(id: number): FieldType | undefined {
   for (const size of [1, 2, 4, 6, 16]) {
     const field = fieldFromId(id, size, "network");
@@ -178,7 +178,7 @@ export function decodeFields(fields: readonly FieldType[], bytes: Uint8Array): r
   return splitFields(fields, bytes).map(({ field, bytes }) => decodeField(field, bytes));
 }
 
-/** Splits a key into an unpadded view of `bytes` per field. Throws RangeError if `bytes` is too short. */
+/** Splits an encoded key into its fields, without padding. Throws RangeError if it is too short. */
 export function splitFields(fields: readonly FieldType[], bytes: Uint8Array) {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   let at = 0;

@@ -25,7 +25,6 @@ export const generationAttributes = attributes({
   process: attribute(3, text),
 });
 
-/** Decodes a {@link Generation} from message attributes. */
 export function generationFromWire(wire: typeof generationAttributes extends Codec<infer T> ? T : never) {
   return { id: wire.id ?? 0, pid: wire.pid ?? 0, process: wire.process ?? "" } satisfies Generation;
 }
@@ -61,7 +60,7 @@ export interface GenerationsFilter {
   readonly exceptThread: number;
 }
 
-/** Buffers a transaction's notifications until the final one identifies the thread that committed it. */
+/** Drops one thread's nftables notifications. Buffers each transaction until its sender is known. */
 export class GenerationFilter {
   readonly #exceptThread: number;
   #held: Uint8Array[] = [];

@@ -16,7 +16,7 @@ import { type Rule, ruleAttributes, ruleFromWire } from "./rule.ts";
 import { type NftSet, type SetName, type SetType, setAttributes, setFromWire } from "./set.ts";
 import { type Table, tableAttributes, tableFromWire } from "./table.ts";
 
-/** An NFNLGRP_NFTABLES event. The kernel sends one per change in a transaction, then the new generation. */
+/** A ruleset change notification (NFNLGRP_NFTABLES). Each transaction ends with a "generation" event. */
 export type Notification =
   | { readonly event: "new-table" | "delete-table"; readonly table: Table }
   | { readonly event: "new-chain" | "delete-chain"; readonly chain: Chain }
@@ -89,7 +89,6 @@ export interface TouchedTable extends TableName {
   readonly what: "table" | "chain" | "rule" | "set" | "elements" | "other";
 }
 
-/** Maps message types to the kind of object they describe. */
 const objectKinds: Readonly<Partial<Record<MessageName, TouchedTable["what"]>>> = {
   NFT_MSG_NEWTABLE: "table",
   NFT_MSG_DELTABLE: "table",

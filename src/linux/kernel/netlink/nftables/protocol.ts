@@ -59,7 +59,6 @@ export const messageTypes = {
   NFT_MSG_DESTROYSETELEM: 30,
 } as const;
 
-/** The symbolic name of an nftables message type. */
 export type MessageName = keyof typeof messageTypes;
 
 const namesByType = new Map(
@@ -80,7 +79,6 @@ export function messageName(type: number): MessageName | undefined {
   return undefined;
 }
 
-/** Identifies a table. */
 export interface TableName {
   readonly family: TableFamily;
   readonly table: string;
@@ -102,7 +100,6 @@ export interface RequestInit<T> {
   readonly value: T;
 }
 
-/** Builds an nftables request. */
 export function request<T>(init: RequestInit<T>): NetlinkRequest {
   const family = init.family === undefined ? 0 : familyNumber(init.family);
   return {

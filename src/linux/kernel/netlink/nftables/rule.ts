@@ -14,7 +14,7 @@ import { commentOf, commentUserdata } from "./userdata.ts";
 /** A lookup in an anonymous set, as in `tcp dport { 80, 443 }`. The set is deleted with its rule. */
 export interface AnonymousLookup {
   readonly kind: "lookup-anonymous";
-  /** Omits `size`, because an anonymous set never grows. */
+  /** The set's key and value types. There is no `size`, because an anonymous set never grows. */
   readonly type: Pick<SetType, "key" | "data" | "interval">;
   /** Sorted by encoded key; see {@link sortElements}. */
   readonly elements: readonly SetElement[];
@@ -23,7 +23,6 @@ export interface AnonymousLookup {
   readonly inverted?: true;
 }
 
-/** One step in a rule definition. */
 export type RuleStep = Expression | AnonymousLookup;
 
 /** A rule's steps and comment, without the kernel-assigned handle. */
@@ -55,7 +54,6 @@ export const ruleAttributes = attributes({
 
 type Wire = typeof ruleAttributes extends Codec<infer T> ? T : never;
 
-/** Decodes a {@link Rule} from message attributes. */
 export function ruleFromWire(family: TableFamily, wire: Wire): Rule {
   return {
     family,
@@ -70,7 +68,6 @@ export function ruleFromWire(family: TableFamily, wire: Wire): Rule {
 /** Where to insert a rule: at the start of the chain or next to a given handle. Omit to append. */
 export type InsertAt = "first" | { readonly after: bigint } | { readonly before: bigint };
 
-/** Identifies a rule. */
 export interface RuleName extends ChainName {
   readonly handle: bigint;
 }
@@ -96,7 +93,6 @@ export function addRule(chain: ChainName, rule: RuleDefinition, at?: InsertAt): 
   return [...sets, change];
 }
 
-/** Builds a change that deletes a rule. */
 export function deleteRule(name: RuleName, options?: { readonly ifExists?: boolean }): readonly Change[] {
   const call = options?.ifExists ? "NFT_MSG_DESTROYRULE" : "NFT_MSG_DELRULE";
   const { chain, handle } = name;
@@ -121,11 +117,11 @@ function ruleRequest(
 /** The most recent anonymous set ID. IDs only need to be unique within a batch, so wraparound is safe. */
 let lastSetId = 0;
 
-/** Lowers a step to a kernel expression, appending the changes for any anonymous set to `sets`. */
+/** Converts a rule step to a kernel expression. Requests to create anonymous sets go in `sets`. */
 function lowerStep(table: TableName, step: RuleStep, sets: Change[]): Expression {
   if (step.kind !== "lookup-anonymous") return step;
   lastSetId = (lastSetId + 1) >>> 0;
-  // The kernel fills in %d, so requests in this batch must refer to the set by ID.
+  // The kernel picks the final set name by replacing %d, so this batch must refer to the set by ID.
   const name = { ...table, set: step.type.data === undefined ? "__set%d" : "__map%d" };
   sets.push(setRequest(name, sizedType(step), { id: lastSetId, anonymous: true }));
   sets.push(...addElements(name, step.type, step.elements, { setId: lastSetId }));

@@ -29,7 +29,7 @@ import {
 export interface SetType {
   /** Key field types. Multiple fields form a concatenation. */
   readonly key: readonly FieldType[];
-  /** Makes the set a map with these value field types, or a verdict map if "verdict". */
+  /** Value field types if this is a map, or "verdict" for a verdict map. Omit for a plain set. */
   readonly data?: readonly FieldType[] | "verdict";
   /** Keys may be ranges and prefixes. */
   readonly interval?: true;
@@ -37,7 +37,7 @@ export interface SetType {
   readonly timeoutMs?: number | true;
   /** How often the kernel removes expired elements, in milliseconds. */
   readonly gcIntervalMs?: number;
-  /** Lets rules add elements. Requires `size`, since a kernel-chosen size would show up as drift. */
+  /** Lets rules add elements. Requires `size`, or the kernel's default would be reported as drift. */
   readonly dynamic?: true;
   /** Makes the set immutable once a rule references it. */
   readonly constant?: true;
@@ -47,12 +47,11 @@ export interface SetType {
   readonly policy?: "memory";
   /** Makes the nft tool merge adjacent intervals. The kernel ignores this. */
   readonly autoMerge?: true;
-  /** nft `typeof` expressions. Required for integers in a concatenation, whose size is otherwise lost. */
+  /** nft `typeof` declaration. Required to read back the size of integers in a concatenated key. */
   readonly typeof?: { readonly key: readonly TypeofField[]; readonly data?: readonly TypeofField[] };
   readonly comment?: string;
 }
 
-/** Identifies a set or map. */
 export interface SetName extends TableName {
   readonly set: string;
 }
@@ -120,7 +119,7 @@ export const setAttributes = attributes({
 
 type Wire = typeof setAttributes extends Codec<infer T> ? T : never;
 
-/** Whether intervals are one element with start and end keys (pipapo) rather than two elements (rbtree). */
+/** Whether the set stores an interval as one element (pipapo backend) instead of two (rbtree). */
 export function hasKeyEnds(type: SetType): boolean {
   return type.interval === true && type.key.length > 1;
 }

@@ -12,7 +12,6 @@ import { addRule, flushChain, type Rule, type RuleDefinition, type RuleStep } fr
 import { addSet, deleteSet, type NftSet, type SetType } from "./set.ts";
 import { addTable, deleteTable, type Table, type TableFlag } from "./table.ts";
 
-/** A chain and its ordered rules. */
 export interface ChainDefinition {
   /** Absent for regular chains, which are only reachable through a jump. */
   readonly hook?: ChainHook;
@@ -66,9 +65,8 @@ export interface TablesRead {
 }
 
 /**
- * Reads the tables in any family whose name satisfies `isWanted`. An unmodified table is deeply equal to the
- * definition passed to {@link createTable}, except for `kept`. Throws KernelError (EAGAIN if the ruleset
- * keeps changing).
+ * Reads the tables, in any family, whose name satisfies `isWanted`. Definitions round-trip through
+ * {@link createTable}, except for the `kept` flag. Throws KernelError (EAGAIN if the ruleset keeps changing).
  */
 export function readTables(socket: NetlinkSocket, isWanted: (name: string) => boolean): TablesRead {
   return consistentRead(socket, "tables", () => {
@@ -121,7 +119,7 @@ function define(socket: NetlinkSocket, rule: Rule, anonymous: ReadonlyMap<string
   return { steps, ...compact({ comment: rule.comment }) };
 }
 
-/** Converts a dumped expression to definition form: strips counter values and inlines anonymous sets. */
+/** Normalizes an expression read from the kernel: strips counter values and inlines anonymous sets. */
 function step(
   socket: NetlinkSocket,
   expression: Expression,

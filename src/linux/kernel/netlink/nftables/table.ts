@@ -35,7 +35,6 @@ export const tableAttributes = attributes({
 
 type Wire = typeof tableAttributes extends Codec<infer T> ? T : never;
 
-/** Decodes a {@link Table} from message attributes. */
 export function tableFromWire(family: TableFamily, wire: Wire): Table {
   const bits = (wire.flags ?? 0) & (tableFlags.dormant | tableFlags.owner | tableFlags.persist);
   const names = flagNames(tableFlags, bits);
@@ -53,7 +52,6 @@ export interface NewTable extends TableName {
   readonly comment?: string;
 }
 
-/** Builds a change that creates a table. */
 export function addTable(table: NewTable, options?: CreateOptions): readonly Change[] {
   return [
     request({

@@ -10,7 +10,7 @@ const NFT_MSG_TRACE = 17;
 
 /** An nftrace event that describes how a chain handled a packet. */
 export interface NftTraceEvent extends ChainName {
-  /** Trace ID, shared by all of a packet's events until it crosses a link. */
+  /** Trace ID that correlates a packet's events. It changes when the packet crosses a link. */
   readonly packet: number;
   /** `rule`: a rule matched. `return`: a called chain ended. `policy`: a base chain's policy applied. */
   readonly type: "rule" | "return" | "policy";
@@ -33,7 +33,7 @@ export interface TracedHeaders {
   readonly out?: number | undefined;
 }
 
-/** NFTA_TRACE_*. */
+/** Codec for the NFTA_TRACE_* attributes. */
 const traceAttributes = attributes({
   table: attribute(1, text),
   chain: attribute(2, text),
@@ -51,7 +51,7 @@ const traceAttributes = attributes({
 
 /** Indexed by enum nft_trace_types. */
 const types = [undefined, "policy", "return", "rule"] as const;
-/** Indexed by NF_DROP, NF_ACCEPT, NF_STOLEN and NF_QUEUE. Higher bytes hold a queue number or errno. */
+/** Verdict names by the low byte of the verdict code: NF_DROP, NF_ACCEPT, NF_STOLEN, NF_QUEUE. */
 const verdicts = ["drop", "accept", "drop", "queue"] as const;
 
 /** Decodes NFT_MSG_TRACE. Returns undefined for other messages. */

@@ -86,7 +86,7 @@ function fieldEntries(field: TypeofField): readonly UserdataEntry[] {
     const values = [field.numgen === "random" ? 1 : 0, field.modulus, field.offset ?? 0];
     return [u32Entry(0, EXPR_NUMGEN), { type: 1, value: tlv(values.map((v, i) => u32Entry(i, v))) }];
   }
-  // Header 0, field 0 denotes a raw payload, followed by its position. nft numbers the bases from 1.
+  // nft encodes a raw payload as header 0, field 0, then the base (numbered from 1), offset and length.
   const values = [0, 0, payloadBases[field.payload] + 1, field.offsetBits, field.lengthBits];
   return [u32Entry(0, EXPR_PAYLOAD), { type: 1, value: tlv(values.map((v, i) => u32Entry(i, v))) }];
 }

@@ -53,9 +53,9 @@ export interface LinkAddress {
   /** Peer address on a point-to-point link. If set, the prefix length in `address` applies to the peer. */
   readonly peer?: IpAddress | undefined;
   readonly broadcast?: IpAddress | undefined;
-  /** IPv4 only. Starts with the interface name. */
+  /** Address label, such as `eth0:1`. IPv4 only. */
   readonly label?: string | undefined;
-  /** IFA_F_*. */
+  /** Address flags (IFA_F_*). */
   readonly flags?: number | undefined;
   /** RT_SCOPE_*; 0 is global. */
   readonly scope?: number | undefined;

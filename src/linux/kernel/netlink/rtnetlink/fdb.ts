@@ -29,9 +29,9 @@ export interface FdbEntry {
   readonly via?: number | undefined;
   /** VLAN of a bridge entry. */
   readonly vlan?: number | undefined;
-  /** NUD_*. Requests default to NUD_PERMANENT for VXLAN and NUD_NOARP (static) for bridges. */
+  /** Entry state (NUD_*). Defaults to NUD_PERMANENT for VXLAN and NUD_NOARP (static) for bridges. */
   readonly state?: number | undefined;
-  /** NTF_* except NTF_SELF and NTF_MASTER. */
+  /** NTF_* flags, other than NTF_SELF and NTF_MASTER, which are set through `owner`. */
   readonly flags?: number | undefined;
   /** Interface index of the bridge. Only present in replies. */
   readonly master?: number | undefined;
@@ -105,7 +105,7 @@ export function decodeFdbEntry(message: NetlinkMessage): FdbEntry | undefined {
     ...rest,
     link: header.link,
     mac,
-    // Entries in a bridge's FDB are reported with neither flag set.
+    // The kernel doesn't set NTF_MASTER on the bridge entries it reports, so test NTF_SELF.
     owner: (header.flags & NTF_SELF) !== 0 ? "self" : "master",
     state: header.state,
     flags: header.flags & ~(NTF_SELF | NTF_MASTER),

@@ -4,8 +4,8 @@ import type { NetlinkSocket } from "../socket.ts";
 import { RTM_DELROUTE, RTM_NEWROUTE } from "./protocol.ts";
 import { decodeRoute, type Route, RTM_F_CLONED, routeQuery } from "./route.ts";
 
-// A router may carry a million constantly changing Internet routes. This module identifies them without
-// decoding, as BGP-learned routes whose destination can't be a private address.
+// Filters out Internet routes, of which a router may have a million, without fully decoding them. An Internet
+// route is one that was learned over BGP and has a public destination.
 
 /** RTPROT_ZEBRA, RTPROT_BIRD and RTPROT_BGP from include/uapi/linux/rtnetlink.h. */
 const bgpProtocols = [11, 12, 186];
@@ -35,7 +35,7 @@ export function listSiteRoutes(socket: NetlinkSocket): Route[] {
     .filter(({ flags = 0 }) => (flags & RTM_F_CLONED) === 0);
 }
 
-/** Returns a classic BPF filter that drops notifications for routes {@link listSiteRoutes} excludes. */
+/** Returns a classic BPF filter that drops notifications about Internet routes learned over BGP. */
 export function siteRoutesFilter(): Buffer {
   const pass = [bpf.return, 0, 0, 0xffff_ffff] as const;
   const passUnless = (at: number, values: readonly number[]) => [

@@ -60,7 +60,6 @@ const layout = attributes({
   info: nested(18, attributes({ kind: attribute(1, text) })),
   group: attribute(27, u32),
 });
-/** The link properties that the filter tracks. */
 interface LinkState {
   readonly name: string | undefined;
   readonly up: boolean;
@@ -73,13 +72,13 @@ interface LinkState {
 }
 
 /**
- * Implements {@link LinkDriftSpec} by comparing each link message with the link's last known state. The first
- * message for a link in the group only sets the baseline.
+ * Detects link drift by comparing each notification with the link's last known state. See
+ * {@link LinkDriftSpec} for what is reported.
  */
 export class LinkDriftFilter {
   readonly #filter: LinkDriftSpec;
   readonly #links = new Map<number, LinkState>();
-  /** States of the links outside the group. */
+  /** Last known state of each link outside the watched group, by interface index. */
   readonly #foreign = new Map<number, LinkState>();
 
   constructor(filter: LinkDriftSpec) {
@@ -150,8 +149,8 @@ export class LinkDriftFilter {
   }
 
   /**
-   * Whether to report a message about a link outside the group. `state` is undefined if the link was deleted.
-   * A link first seen in a dump doesn't count as newly created.
+   * Whether a link outside the watched group was added, deleted or changed. `state` is undefined for a
+   * deleted link. Links discovered by a dump don't count as added.
    */
   #isForeignChange(index: number, state: LinkState | undefined, isDump: boolean): boolean {
     const previous = this.#foreign.get(index);

@@ -39,7 +39,7 @@ export function kindName(kind: LinkKind): string {
   return kind.kind === "other" ? kind.name : kind.kind;
 }
 
-/** IFLA_BR_* from include/uapi/linux/if_link.h. Omitted options are left unchanged; dumps include all. */
+/** Bridge options (IFLA_BR_* in include/uapi/linux/if_link.h). Omitted options are left unchanged. */
 export const bridgeOptions = attributes({
   /** Time a port spends listening and learning before it forwards. Only applies with STP. */
   forwardDelayMs: attribute(1, clockTicks),
@@ -66,7 +66,7 @@ export const bridgeOptions = attributes({
 
 export type BridgeOptions = Attributes<typeof bridgeOptions>;
 
-/** The peer end of a new veth pair. It can't be created up (ENOTCONN) or as a bridge port. */
+/** The peer end of a new veth pair. It must start out down (else ENOTCONN) and without a master. */
 export interface VethPeer {
   readonly name?: string | undefined;
   /** Interface index in the peer's namespace. Ignored unless the primary end's index is also set. */
@@ -133,7 +133,7 @@ export type MacvlanOptions = Attributes<typeof macvlanOptions>;
 /** enum ipvlan_mode from include/uapi/linux/if_link.h. */
 const ipvlanMode = enumerated(u16, { l2: 0, l3: 1, l3s: 2 });
 
-/** ipvlan flags. Setting neither is what ip-link(8) calls `bridge`. */
+/** ipvlan isolation flags. If neither is set, the link is in `bridge` mode; see ip-link(8). */
 export const IPVLAN_F_PRIVATE = 1;
 export const IPVLAN_F_VEPA = 2;
 
@@ -255,7 +255,6 @@ export const bridgePortOptions = attributes({
   locked: attribute(39, bool8),
 });
 
-/** A link's bridge port settings. */
 export type BridgePort = Attributes<typeof bridgePortOptions>;
 
 type KnownKind = Exclude<LinkKind["kind"], "other">;

@@ -49,15 +49,14 @@ export interface NewLink extends LinkSettings {
   readonly index?: number | undefined;
   /** IFLA_LINK: parent interface index for a macvlan, ipvlan or VLAN link. */
   readonly lower?: number | undefined;
-  /** The netnsid of `lower` as seen from the socket's namespace. Omit if it is in the same namespace. */
+  /** Namespace ID (netnsid) of the parent interface. Omit if it is in the socket's namespace. */
   readonly lowerNetnsId?: number | undefined;
   readonly numTxQueues?: number | undefined;
   readonly numRxQueues?: number | undefined;
 }
 
-/** An update to an existing link. */
 export interface LinkChange extends LinkSettings {
-  /** New name. Requires referring to the link by index and, before Linux 6.2, that the link is down. */
+  /** New name. The link must be specified by index and, before Linux 6.2, must be down. */
   readonly name?: string | undefined;
   /** Human-readable description; an empty string clears it. Can't be set at creation time. */
   readonly alias?: string | undefined;
@@ -66,7 +65,7 @@ export interface LinkChange extends LinkSettings {
   readonly addrGenMode?: Value<typeof addrGenMode> | undefined;
   /** New type-specific settings. The link type itself can't be changed. */
   readonly kind?: LinkKind | undefined;
-  /** Bridge port settings. The link must already be attached; setting `master` here is too late. */
+  /** Bridge port settings. The link must have been attached to the bridge by an earlier request. */
   readonly port?: BridgePort | undefined;
 }
 
@@ -76,7 +75,7 @@ export interface Link {
   readonly name: string;
   /** ARPHRD_* from include/uapi/linux/if_arp.h; 1 is Ethernet. */
   readonly type: number;
-  /** IFF_*. */
+  /** Interface flags (IFF_*). */
   readonly flags: number;
   /** Whether the link is administratively up (IFF_UP). */
   readonly up: boolean;
@@ -91,7 +90,7 @@ export interface Link {
   readonly master?: number | undefined;
   /** IFLA_LINK: index of the parent interface or veth peer. */
   readonly lower?: number | undefined;
-  /** The netnsid of `lower` if it is in another namespace. Only valid in the socket's namespace. */
+  /** Namespace ID (netnsid) of a parent or peer in another namespace, as seen from this socket. */
   readonly lowerNetnsId?: number | undefined;
   readonly addrGenMode?: Value<typeof addrGenMode> | undefined;
   /** Absent when the kernel or the link has no IPv6. */
@@ -173,7 +172,7 @@ export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
   if (typeof link === "string" && rest.name !== undefined) {
     throw new TypeError(`cannot rename link ${link} by name. Use its index instead`);
   }
-  // RTM_SETLINK ignores IFLA_LINKINFO, so use RTM_NEWLINK, which only updates without NLM_F_CREATE.
+  // RTM_SETLINK ignores IFLA_LINKINFO, so use RTM_NEWLINK without NLM_F_CREATE to update it.
   const hasInfo = kind !== undefined || port !== undefined;
   return linkMessage({
     call: hasInfo ? "RTM_NEWLINK" : "RTM_SETLINK",
@@ -250,7 +249,7 @@ function linkFrom(header: Value<typeof ifinfomsg>, found: Attributes<typeof link
   };
 }
 
-/** Returns `{ [name]: value }`, or `{}` for undefined, so that decoded links compare as deeply equal. */
+/** Returns `{ [name]: value }`, or `{}` if the value is undefined, so deep comparisons work. */
 function present<K extends string, T>(name: K, value: T | undefined): { readonly [N in K]?: T } {
   return value === undefined ? {} : ({ [name]: value } as { [N in K]: T }); // the only key is `name`
 }
@@ -320,11 +319,10 @@ export function getLink(socket: NetlinkSocket, link: LinkRef): Link | undefined 
   return socket.get(request, decodeLink, ["ENODEV"]);
 }
 
-/** A link's promiscuous mode state. */
 export interface Promiscuity {
   /** IFLA_PROMISCUITY: the reference count for promiscuous mode. */
   readonly count: number;
-  /** Whether the count includes the IFF_PROMISC flag, as set by `ip link set promisc on`. */
+  /** Whether promiscuous mode was enabled explicitly (IFF_PROMISC), as by `ip link set promisc on`. */
   readonly byFlag: boolean;
 }
 

@@ -54,7 +54,7 @@ export interface Neighbor {
   readonly address: IpAddress;
   /** Absent for proxy entries and unresolved addresses. */
   readonly mac?: MacAddress | undefined;
-  /** NUD_*. Defaults to NUD_PERMANENT when creating an entry. */
+  /** Neighbor state (NUD_*). Defaults to NUD_PERMANENT when creating an entry. */
   readonly state?: number | undefined;
   /** NTF_* flags such as NTF_PROXY, from include/uapi/linux/neighbour.h. */
   readonly flags?: number | undefined;

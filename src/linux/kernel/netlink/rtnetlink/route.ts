@@ -99,7 +99,7 @@ export interface NextHop {
   readonly link?: number | undefined;
   /** 1 to 256. The kernel distributes traffic in proportion to the weights. */
   readonly weight: number;
-  /** RTNH_F_*. */
+  /** Next hop flags (RTNH_F_*). */
   readonly flags: number;
 }
 
@@ -179,7 +179,7 @@ export interface Route {
   readonly priority?: number | undefined;
   /** Defaults to RT_TABLE_MAIN. */
   readonly table?: number | undefined;
-  /** RTPROT_*. Defaults to RTPROT_STATIC when adding a route, and to a wildcard when deleting one. */
+  /** Route origin. Defaults to RTPROT_STATIC when adding a route, and matches any when deleting. */
   readonly protocol?: number | undefined;
   /** RT_SCOPE_*. By default, inferred from `type` and the gateway. */
   readonly scope?: number | undefined;
@@ -196,7 +196,7 @@ export interface Route {
   /** IPv6 only: the route applies only to packets from this prefix. */
   readonly source?: Prefix | undefined;
   readonly tos?: number | undefined;
-  /** RTNH_F_* and RTM_F_*. */
+  /** Route flags (RTNH_F_* and RTM_F_*). */
   readonly flags?: number | undefined;
 }
 
@@ -343,7 +343,7 @@ export function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest 
 /** Returns the routes in the socket's namespace, excluding cached routes. Throws KernelError. */
 export function listRoutes(socket: NetlinkSocket, filter: RouteFilter = {}): Route[] {
   const { family, table, protocol, link, type } = filter;
-  // Dump each family separately, since a combined dump stops at the first family missing the table.
+  // Dump IPv4 and IPv6 separately: a combined dump stops early if one of them doesn't have the table.
   const families: readonly Family[] = family === undefined ? [4, 6] : [family];
   return families.flatMap((one) =>
     dumpFiltered(socket, {

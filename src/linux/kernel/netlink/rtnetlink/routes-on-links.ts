@@ -13,12 +13,11 @@ const scopeAt = headerSize + 6;
 const oneSettingBytes = headerSize + 4 + 2 * 8;
 
 /**
- * Returns a classic BPF filter for a route monitoring socket. A router may have a million gateway routes, so
- * their notifications are dropped, except for default routes and those with a protocol in `protocols`. IPv6
- * routes have no scope, so they are all treated as gateway routes.
+ * Returns a classic BPF filter that drops irrelevant rtnetlink notifications:
  *
- * To avoid needless wakeups, it also drops two kinds of notifications that accompany every new link: new
- * neighbors, and full netconf messages, which are longer than single-setting updates.
+ * - Gateway routes, of which a router may have a million. IPv6 routes have no scope, so they all count
+ *  as gateway routes. Default routes and routes with one of `protocols` are kept.
+ * - New neighbors and full netconf messages, which the kernel sends for every new link.
  */
 export function onLinkRouteFilter(protocols: readonly number[]): Buffer {
   const pass = [bpf.return, 0, 0, 0xffff_ffff] as const;

@@ -79,7 +79,7 @@ export interface Rule {
   /** Firewall mark to match, after applying `mask` (default: all bits). */
   readonly mark?: number | undefined;
   readonly mask?: number | undefined;
-  /** IPPROTO_*. */
+  /** IP protocol to match (IPPROTO_*). */
   readonly ipProtocol?: number | undefined;
   readonly sourcePorts?: Value<typeof portRange> | undefined;
   readonly destinationPorts?: Value<typeof portRange> | undefined;
@@ -91,7 +91,7 @@ export interface Rule {
   readonly l3mdev?: number | undefined;
   /** RTPROT_*: the origin of the rule. */
   readonly protocol?: number | undefined;
-  /** FIB_RULE_*. */
+  /** Rule flags (FIB_RULE_*). */
   readonly flags?: number | undefined;
 }
 

@@ -52,7 +52,7 @@ const policyHeader = struct({
 /** struct xfrm_userpolicy_id. */
 const policyId = struct({ selector, index: padding(4), direction: u8, pad: padding(3) });
 
-/** struct xfrm_user_tmpl: the state that a policy requires. */
+/** struct xfrm_user_tmpl: describes the security association (SA) that a policy requires. */
 const template = struct({
   destination: xfrmAddress,
   spi: u32be,
@@ -87,7 +87,7 @@ export interface PolicySelector {
   readonly mark: number;
 }
 
-/** Forces matching packets through one transport-mode ESP state, dropping them if it is missing. */
+/** An IPsec policy that requires a transport-mode ESP SA. Packets are dropped if the SA is missing. */
 export interface EspPolicy extends PolicySelector {
   readonly spi: number;
   readonly reqid: number;
@@ -166,7 +166,7 @@ export function deletePolicy(policy: PolicySelector): NetlinkRequest {
   };
 }
 
-/** Returns the policies that require a state with this reqid. Throws KernelError. */
+/** Returns the IPsec policies with the given reqid. Throws KernelError. */
 export function listPolicies(socket: NetlinkSocket, reqid: number): readonly EspPolicy[] {
   return socket.dump(dumpOf("XFRM_MSG_GETPOLICY", XFRM_MSG_GETPOLICY, "policies"), ({ payload }) =>
     policyOf(payload, policyAttributes.read(payload.subarray(policyHeader.size)), reqid),

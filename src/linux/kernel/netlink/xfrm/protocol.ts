@@ -36,7 +36,7 @@ export const lifetime = struct({
   hardPackets: u64,
   seconds: padding(32),
 });
-/** XFRM_INF. */
+/** XFRM_INF, the lifetime value that means no limit. */
 const infinite = 0xffff_ffff_ffff_ffffn;
 /** A lifetime config that never expires. */
 export const unlimited = {

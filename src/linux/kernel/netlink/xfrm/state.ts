@@ -163,7 +163,7 @@ export function deletedState({ type, payload }: NetlinkMessage, reqid: number): 
   return found.state && stateOf(Buffer.from(found.state), found, reqid);
 }
 
-/** Skips keyless states, which are placeholders that reserve an SPI while waiting for an IKE daemon. */
+/** Decodes an SA with the given reqid. Skips keyless SAs, which only reserve an SPI for IKE. */
 function stateOf(
   header: Buffer,
   { key }: { readonly key?: Uint8Array | undefined },

@@ -35,7 +35,7 @@ function payloadOf({ original, reply }: { readonly original: FlowTuple; readonly
   return Buffer.from(writer.finish());
 }
 
-test("the prefilter accepts a flow with any hinted address or port", () => {
+test("the prefilter accepts only flows that contain one of the given addresses or ports", () => {
   fc.assert(
     fc.property(flows, flows, (flow, other) => {
       const payload = payloadOf(flow);

@@ -13,7 +13,7 @@ function repositoryRoot(): string {
 
 export const fixtureDir = join(repositoryRoot(), "test/fixtures/nftables");
 
-/** The netlink messages that nft sent for a ruleset, and its listing afterward. */
+/** The netlink messages that nft sent to load a ruleset, and the output of `nft list ruleset`. */
 export interface Capture {
   readonly messages: readonly NetlinkMessage[];
   readonly listing: string | undefined;

@@ -273,7 +273,6 @@ const address4 = bytesOf(4).map(addressFromBytes);
 const address6 = bytesOf(16).map(addressFromBytes);
 const port = fc.nat(65535);
 
-/** Generates pairs of a field type and a valid value. */
 const fields: fc.Arbitrary<readonly [FieldType, FieldValue]> = fc.oneof(
   fc.tuple(fc.constant("ipv4_addr" as const), address4),
   fc.tuple(fc.constant("ipv6_addr" as const), address6),

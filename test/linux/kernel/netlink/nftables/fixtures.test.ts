@@ -28,7 +28,7 @@ for (const [name, definition] of cases.filter(([name]) => name !== "slots")) {
   });
 }
 
-test("slots: the builder's output matches nft, except for a scratch register and a typeof", () => {
+test("builds the same load balancing table as nft, apart from one register and one typeof declaration", () => {
   const sent = decodeBatch(readCapture("slots").messages).definition;
   assert.deepEqual(sent.chains, {
     ...slots.chains,
@@ -38,7 +38,7 @@ test("slots: the builder's output matches nft, except for a scratch register and
   assert.deepEqual(sent.sets.multi, slots.sets.multi);
 });
 
-/** nft loads the hash input into register 7, weft into 4. Either works: both are past the lookup key. */
+/** Renumbers the hash input register from weft's choice (4) to nft's (7). Either is valid. */
 function scratchAsNft(rule: { readonly steps: readonly object[] }, index: number) {
   if (index !== 1) return rule;
   const moved = (register: Register) => (register === 4 ? 7 : register);
@@ -73,7 +73,7 @@ test("decodes set elements sent by nft", () => {
   });
 });
 
-test("round-trips every expression nft sends, treating only those weft never uses as unknown", () => {
+test("round-trips every expression that nft sends, including types that weft does not support", () => {
   const { definition } = decodeBatch(readCapture("language").messages);
   const steps = Object.values(definition.chains).flatMap(({ rules }) => rules.flatMap((rule) => rule.steps));
   assert.deepEqual(

@@ -37,7 +37,6 @@ export interface DecodedBatch {
   readonly elements: Readonly<Record<string, readonly SetElement[]>>;
 }
 
-/** Encodes changes as netlink messages. */
 export function toMessages(changes: readonly Change[]): readonly NetlinkMessage[] {
   const writer = new Writer();
   for (const [i, change] of changes.entries()) writeMessage(writer, change, 0, i);

@@ -25,7 +25,7 @@ import { type TestNetns, withNetns } from "../../../../support/netns-fixture.ts"
 const SOL_NETLINK = 270;
 const NETLINK_ADD_MEMBERSHIP = 1;
 
-/** Runs `work` and returns the nftables notifications for its three transactions. */
+/** Runs `work`, which must commit three transactions, and returns the resulting notifications. */
 function capture(host: TestNetns, work: () => void): readonly Notification[] {
   const fd = host.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_NETFILTER));
   try {
@@ -50,7 +50,7 @@ function capture(host: TestNetns, work: () => void): readonly Notification[] {
   }
 }
 
-test("a monitor receives each transaction's changes, followed by its generation", () =>
+test("reports each transaction's changes, followed by the new ruleset generation ID", () =>
   withNetns(1, ([host]) => {
     const socket = host.netlink(NETLINK_NETFILTER);
     const name = { family: "inet", table: "t", set: "s", chain: "c" } as const;

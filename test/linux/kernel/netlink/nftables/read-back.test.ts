@@ -46,7 +46,7 @@ for (const definition of [fabric, dns, vni, slots]) {
     }));
 }
 
-/** Only the rulesets that nft can list without crashing. */
+/** Skip the `slots` ruleset, because nft crashes when listing it. */
 for (const [name, definition] of [
   ["fabric", fabric],
   ["dns", dns],
@@ -74,7 +74,7 @@ function withoutHandles(json: string): unknown {
   return JSON.parse(json, (key, value: unknown) => (key === "handle" ? undefined : value));
 }
 
-test("nft lists weft's slot map with the expected typeof declaration", () =>
+test("nft lists the load balancing map with the expected typeof declaration", () =>
   inNamespace((socket, host) => {
     commit(socket, createTable(slots));
     const listing = host.exec("nft", "list", "map", "ip", "slots", "slots");

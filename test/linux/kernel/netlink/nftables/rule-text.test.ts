@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { NETLINK_NETFILTER, nftables } from "../../../../../src/linux/kernel/netlink/index.ts";
 import { withNetns } from "../../../../support/netns-fixture.ts";
 
-/** Each rule as entered and, if different, as shown in a trace. */
+/** Each case is a rule in nft syntax, followed by the expected output if that differs. */
 const nftRules = [
   ["udp dport 4789 drop"],
   ["tcp dport { 22, 80 } accept"],

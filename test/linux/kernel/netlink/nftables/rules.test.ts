@@ -35,7 +35,7 @@ import { decodeBatch } from "./from-messages.ts";
 
 const language = decodeBatch(readCapture("language").messages).definition.chains.foreign?.rules ?? [];
 
-/** Builder equivalents of the rules in test/fixtures/nftables/language.nft, by rule index. */
+/** Rules from test/fixtures/nftables/language.nft, by index, rewritten with weft's rule builder. */
 const sameAsNft: readonly (readonly [number, string, readonly Clause[]])[] = [
   [
     0,

@@ -19,7 +19,7 @@ export interface CanonicalRequest {
   readonly attributes: readonly string[];
 }
 
-/** An attribute's payload: a string (NUL terminator optional), or a header and nested attributes. */
+/** How to parse an attribute: as a string (NUL optional), or as a header plus nested attributes. */
 type Layout = "text" | { readonly header: number; readonly members: Readonly<Record<number, Layout>> };
 
 const flat: Layout = { header: 0, members: {} };
@@ -64,7 +64,6 @@ function flatten(bytes: Buffer, members: Readonly<Record<number, Layout>>, path:
   return found;
 }
 
-/** Normalizes an encoded rtnetlink request for comparison. */
 export function canonical(bytes: Buffer): CanonicalRequest {
   const [message] = [...readMessages(bytes)];
   if (message === undefined) throw new Error("no message");

@@ -13,7 +13,7 @@ function link(socket: NetlinkSocket, ref: rt.LinkRef): rt.Link {
   return found;
 }
 
-test("creates a bridge with a fixed index, brings it up and adds addresses in one datagram", async () => {
+test("creates and configures a bridge in a single netlink batch", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const mac = parseMac("02:42:00:00:00:01");
@@ -103,7 +103,7 @@ test("the kernel ignores an index set only on a veth's peer, and rejects a dupli
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
     const veth = (name: string, peer: rt.VethPeer) => rt.createLink({ name, kind: { kind: "veth", peer } });
-    // The peer's index is honored only if the first end also specifies one.
+    // The kernel honors the peer's ifindex only if the request sets one for both ends of the pair.
     assertOk(socket.request([veth("v0", { name: "p0", index: 4000, netnsFd: b.fd })]));
     assert.notEqual(link(b.netlink(), "p0").index, 4000);
     const [outcome] = socket.request([
@@ -186,7 +186,7 @@ test("filters links by kind and by master", async () => {
     assert.deepEqual(names({ kind: "ifb" }), ["ifb0"]);
     assert.deepEqual(names({ master: 100 }), ["v0"]);
     assert.deepEqual(names({ master: 4711 }), []);
-    // The kernel ignores the filter if no module provides the kind, so weft must filter too.
+    // The kernel ignores a filter for an unknown link kind, so weft also filters in user space.
     assert.deepEqual(names({ kind: "nosuchkind" }), []);
   });
 });

@@ -367,7 +367,7 @@ function fdb(): Record<string, NetlinkRequest> {
 /** Strips iproute2 encoding quirks that make no difference to the kernel. */
 function withoutQuirks(command: string, request: CanonicalRequest): CanonicalRequest {
   const drop: RegExp[] = [];
-  // iproute2 sends the port kind as the link kind. The kernel ignores both here.
+  // iproute2 sends "bridge_slave" as the link kind rather than the port kind. The kernel ignores both.
   if (command.includes("bridge_slave")) drop.push(/^\/18\/[14]=/);
   // iproute2 includes an explicit destination for ::/0.
   if (command.startsWith("ip -6 route add default")) drop.push(/^\/1=0+$/);

@@ -26,7 +26,6 @@ import { type Codec, encode } from "../../../../../src/linux/kernel/netlink/wire
 import { requestBytes } from "./canonical.ts";
 import { addFdbEntry, addNeighbor, addRule, NTF_EXT_LEARNED } from "./more-requests.ts";
 
-// fast-check generators for wire-format values.
 const u8 = fc.integer({ min: 0, max: 0xff });
 const u16 = fc.integer({ min: 0, max: 0xffff });
 const u32 = fc.integer({ min: 0, max: 0xffffffff });

@@ -23,7 +23,7 @@ export interface Mask {
   readonly xor: Hex;
 }
 
-/** Shifts the value of `from` by `by` bits. `by` is a 32-bit integer in host order. */
+/** A bit shift of register `from`. The shift amount, `by`, is a 32-bit integer in host byte order. */
 export interface Shift {
   readonly kind: "shift";
   readonly direction: "left" | "right";
@@ -69,7 +69,7 @@ export const bitwiseCodec = expressionCodec(
   },
 );
 
-/** Converts `length` bytes of `size`-byte integers between host and network byte order. */
+/** Converts integers between host and network byte order. `size` is bytes per integer. */
 export interface ByteOrder {
   readonly kind: "byteorder";
   readonly to: "host" | "network";

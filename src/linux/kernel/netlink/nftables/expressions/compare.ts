@@ -7,7 +7,6 @@ const comparisons = { "==": 0, "!=": 1, "<": 2, "<=": 3, ">": 4, ">=": 5 } as co
 /** Values of enum nft_range_ops. */
 const rangeTests = { "==": 0, "!=": 1 } as const;
 
-/** A comparison operator. */
 export type Comparison = keyof typeof comparisons;
 
 /**

@@ -13,7 +13,7 @@ export interface Dynset {
   readonly set: string;
   readonly op: "add" | "update";
   readonly from: Register;
-  /** A stateful expression, instantiated per element. */
+  /** A counter or rate limit. Each set element gets its own instance. */
   readonly inner?: Counter | Limit;
 }
 

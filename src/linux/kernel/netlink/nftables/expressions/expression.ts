@@ -40,7 +40,7 @@ export interface UnknownExpression {
   readonly bytes?: Hex;
 }
 
-/** One step in a rule. The kernel evaluates them in order and stops at the first that doesn't match. */
+/** One step in an nftables rule. Steps run in order until one fails to match. */
 export type Expression =
   | ByteOrder
   | Compare
@@ -75,7 +75,7 @@ export type Expression =
 
 type KnownKind = Exclude<Expression["kind"], "unknown">;
 
-/** Codecs by expression kind. Each codec only receives the kinds it is registered for. */
+/** Codecs, keyed by expression kind. */
 const codecs = {
   byteorder: byteOrderCodec,
   cmp: compareCodec,
@@ -108,7 +108,7 @@ const codecs = {
   xfrm: xfrmCodec,
 } as const satisfies Readonly<Record<KnownKind, { readonly name: string }>>;
 
-// Each codec accepts the kind it is registered for, but TypeScript can't infer that from a union.
+// TypeScript can't tell that each codec only receives its own expression kind, so widen the type.
 type AnyCodec = ExpressionCodec<Expression>;
 const byKind = codecs as unknown as Readonly<Record<KnownKind, AnyCodec>>;
 const byName = new Map<string, AnyCodec>(Object.values(byKind).map((one) => [one.name, one]));

@@ -50,7 +50,7 @@ export interface Masquerade {
   readonly flags?: readonly NatFlag[];
 }
 
-/** Returns the end of a range, or undefined for a single value (dumped with end equal to start). */
+/** Returns the register holding the end of a range, or undefined if the range is a single value. */
 function end(from: Register | undefined, to: Register | undefined): Register | undefined {
   return to === from ? undefined : to;
 }

@@ -25,7 +25,7 @@ export type FibResult = keyof typeof fibResults;
 /** Looks up a route for the packet and loads a property of the route. */
 export interface Fib {
   readonly kind: "fib";
-  /** In the order saddr, daddr, mark, iif, oif, present. */
+  /** Packet fields to use in the lookup, in this order: saddr, daddr, mark, iif, oif, present. */
   readonly selectors: readonly FibSelector[];
   readonly result: FibResult;
   readonly into: Register;

@@ -18,8 +18,8 @@ export interface SetReference {
 export type Operand = KeyPart | SetReference | readonly KeyPart[] | readonly (readonly KeyPart[])[];
 
 /**
- * A match operator. "in" is an alias for "==" that reads better with sets. `has` matches if any of the given
- * bits is set, and `denied` if none are.
+ * A match operator. "in" is an alias for "==" that reads better with sets. "has" matches if any of the given
+ * bits is set, and "lacks" matches if none are.
  */
 export type MatchOperator = Comparison | "in" | "has" | "lacks";
 
@@ -52,7 +52,6 @@ export interface NatClause {
   readonly flags: readonly NatFlag[];
 }
 
-/** Options for {@link dnat} and {@link snat}. */
 export interface NatOptions {
   /** Defaults to "address-and-port". */
   readonly data?: NatClause["data"];
@@ -90,7 +89,6 @@ export function dnat(family: "ip" | "ip6", to: NatLiteral | MapTerm, options: Na
   return { clause: "nat", type: "dnat", family, to, data, flags };
 }
 
-/** Applies source NAT. */
 export function snat(family: "ip" | "ip6", to: NatLiteral | MapTerm, options: NatOptions = {}): Clause {
   const { data = "address-and-port", flags = [] } = options;
   return { clause: "nat", type: "snat", family, to, data, flags };
@@ -101,7 +99,7 @@ export function masquerade(...flags: readonly NatFlag[]): Clause {
   return { clause: "masquerade", flags };
 }
 
-/** Looks up `of` in a verdict map and applies the result. `map` is a map name or inline elements. */
+/** Looks up the key `of` in a verdict map (named or inline) and applies the resulting verdict. */
 export function verdictMap(of: Term, map: string | readonly SetElement[]): Clause {
   return { clause: "verdict-map", of, map };
 }

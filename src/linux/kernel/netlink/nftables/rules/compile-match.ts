@@ -11,8 +11,8 @@ import { load } from "./load.ts";
 import { fieldsOfTerm, type Term } from "./term.ts";
 
 /**
- * Compiles a match, excluding the protocol checks that must precede it. Throws RangeError, INVALID_ADDRESS or
- * INVALID_PREFIX if the operand is invalid for the term.
+ * Compiles a match clause. The caller must emit any protocol checks first. Throws RangeError, INVALID_ADDRESS
+ * or INVALID_PREFIX if `right` is not a valid value for `left`.
  */
 export function compileMatch(left: Term, op: MatchOperator, right: Operand): readonly RuleStep[] {
   if (isSet(right)) return [...load(left), lookup(op, right.set)];
@@ -85,7 +85,7 @@ function cmp(op: Comparison, value: Buffer): Expression {
 
 const isOrder = (op: Comparison) => op !== "==" && op !== "!=";
 
-/** Loads a value, converting it to network order for "<" and the like, since the kernel uses memcmp. */
+/** Loads a value to compare. The kernel uses memcmp, so "<" and ">" need network byte order. */
 function loadComparable(left: Term, field: FieldType, op: Comparison): readonly Expression[] {
   const { order, size } = fieldDatatype(field);
   if (!isOrder(op) || order === "network" || size === 1) return load(left);
@@ -110,7 +110,7 @@ function inRange(left: Term, op: Comparison, { from, to }: FieldRange): readonly
   return [...loaded, { kind: "range", from: 0, op, ...range }];
 }
 
-/** Compiles a prefix match. Byte-aligned prefixes on header fields use a shorter load instead of a mask. */
+/** Compiles a CIDR match. For a byte-aligned prefix, loads just those bytes instead of masking. */
 function inPrefix(left: Term, op: Comparison, text: string): readonly Expression[] {
   const field = single(left);
   const { low, high } = boundsOf(field, text);

@@ -173,8 +173,8 @@ class KnownProtocols {
   }
 
   /**
-   * Returns the protocol checks that a term still needs. Throws RangeError if they contradict the table's
-   * family or the rule's earlier checks.
+   * Returns the protocol checks that must be added before the rule can read `term`. Throws RangeError if they
+   * contradict the table's family or the rule's earlier checks.
    */
   require(term: Term): readonly Expression[] {
     return needsOf(term).flatMap(([layer, wanted]) => this.#requireLayer(layer, wanted));

@@ -36,7 +36,7 @@ const udp = { transport: "udp" } as const;
 const sctp = { transport: "sctp" } as const;
 const icmp = { network: "ipv4", transport: "icmp" } as const;
 const icmpv6 = { network: "ipv6", transport: "icmpv6" } as const;
-/** TCP, UDP and SCTP share the same port offsets, so the rule must check the protocol explicitly. */
+/** For port fields common to TCP, UDP and SCTP. No protocol check is added automatically. */
 const anyTransport = {} as const;
 
 /** Header fields, keyed by nft name. */

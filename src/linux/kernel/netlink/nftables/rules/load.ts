@@ -26,7 +26,7 @@ function slotsOfTerm(term: Term): number {
   return fieldsOfTerm(term).reduce((sum, field) => sum + slotsOf(fieldDatatype(field).size), 0);
 }
 
-/** Returns the steps that load a term starting at slot 0. Throws RangeError if it doesn't fit. */
+/** Returns expressions that load `term` at register slot 0. Throws RangeError if it is too large. */
 export function load(term: Term): readonly Expression[] {
   const width = term.term === "map" ? keySlots(term) : slotsOfTerm(term);
   if (width > slotCount)

@@ -123,7 +123,7 @@ export function map(key: Term, name: string, data?: readonly FieldType[]): MapTe
   return { term: "map", key, map: name, ...compact({ data }) };
 }
 
-/** Returns a term's field types (several for a concatenation). Throws RangeError for an untyped map. */
+/** Returns the type of each field in a term. Throws RangeError for a map with no declared data type. */
 export function fieldsOfTerm(term: Term): readonly FieldType[] {
   switch (term.term) {
     case "meta":
