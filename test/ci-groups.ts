@@ -63,8 +63,8 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/packaging/npm.full.test.ts",
     "test/packaging/workflow.full.test.ts",
     "test/docs/quick-start.full.test.ts",
-    "test/docs/readme.full.test.ts",
-    "test/cli/ui/page/looks.full.test.ts",
+    "test/docs/guides.full.test.ts",
+    "test/cli/ui/page/appearance.full.test.ts",
   ],
   /** IPsec, WireGuard, VLANs, ipvlan and AppArmor. Run in a VM if the host kernel is missing a feature. */
   kernel: [

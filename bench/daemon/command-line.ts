@@ -31,8 +31,8 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
         const docker = [newestDockerClient(), "-H", `unix://${dockerd.socketPath}`] as const;
         await dockerd.importBusybox();
         await daemon.ok("run", "-d", "--name", "leadership", "--rootfs", "/", ...idleCommand);
-        const leadership = ["run", "-d", "--name", "leadership", dockerImage, "sleep", "1000000"];
-        await runProgram(ownNetns, docker[0], [...docker.slice(1), ...leadership]);
+        const runArgs = ["run", "-d", "--name", "leadership", dockerImage, "sleep", "1000000"];
+        await runProgram(ownNetns, docker[0], [...docker.slice(1), ...runArgs]);
         figures.push(
           ...(await timeInterleaved(rounds * 4, [
             ...weftCommands(daemon),

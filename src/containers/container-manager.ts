@@ -192,7 +192,7 @@ export class ContainerManager implements ContainerOperations {
     const record = this.#init.registry.find(reference);
     const stops = preventsRestart(record, signal);
     const run = this.#lifecycle.run(record.id);
-    if (run === undefined) return this.#killNext(record.id, signal, stops);
+    if (run === undefined) return this.#killUnderLock(record.id, signal, stops);
     await run.kill(signal);
     this.#emit("kill", record, { signal });
     const isStopping = this.#lifecycle.isStopping(record.id); // if so, the stop call handles the exit
@@ -341,7 +341,7 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Signals a container that may be starting or restarting, once its lock is free. */
-  #killNext(id: Id, signal: string, stops: boolean): Promise<void> {
+  #killUnderLock(id: Id, signal: string, stops: boolean): Promise<void> {
     return this.#locked(id, async (record) => {
       const run = this.#lifecycle.run(id);
       if (run === undefined && !(stops && record.restarting === true))

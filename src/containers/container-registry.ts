@@ -9,7 +9,7 @@ import {
   WeftError,
 } from "../core/index.ts";
 import { readRecord } from "../core/store/index.ts";
-import { type AppRecords, sameName } from "../network/cnm/index.ts";
+import { type AppRecords, findIgnoringCase } from "../network/cnm/index.ts";
 import { ContainerRecord, isOpen } from "./container-record.ts";
 
 /**
@@ -86,7 +86,7 @@ export class ContainerRegistry {
   }
 
   #isTaken(name: string): boolean {
-    return sameName(this.#names.keys(), name) !== undefined;
+    return findIgnoringCase(this.#names.keys(), name) !== undefined;
   }
 
   /** Generates an unused random name such as `brisk_tweed`, appending a number if necessary. */
@@ -100,7 +100,7 @@ export class ContainerRegistry {
 
   /** Reserves a name. Throws CONTAINER_EXISTS. */
   claim(name: string, id: Id): void {
-    const taken = sameName(this.#names.keys(), name);
+    const taken = findIgnoringCase(this.#names.keys(), name);
     const user = taken === undefined ? undefined : this.#names.get(taken);
     if (user !== undefined) {
       const spelling = taken === name ? "" : ` (as ${JSON.stringify(taken)})`;

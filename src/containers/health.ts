@@ -45,7 +45,7 @@ export class HealthChecker {
     const periodEnd = this.#clock.monotonic() + StartPeriod * 1000;
     const end = periodEnd + Interval * Retries * 1000;
     for (let attempt = 1; ; attempt++) {
-      const failure = await this.#failure(signal);
+      const failure = await this.#runOnce(signal);
       if (failure === undefined || (attempt >= Retries && this.#clock.monotonic() >= end)) return failure;
       await this.#clock.sleep(
         startDelayMs(this.#check, attempt, periodEnd - this.#clock.monotonic()),
@@ -58,7 +58,7 @@ export class HealthChecker {
   async untilUnhealthy(signal: AbortSignal): Promise<string> {
     for (let failures = 0; ; ) {
       await this.#clock.sleep(this.#check.Interval * 1000, signal);
-      const failure = await this.#failure(signal);
+      const failure = await this.#runOnce(signal);
       failures = failure === undefined ? 0 : failures + 1;
       if (failure !== undefined && failures >= this.#check.Retries) return failure;
     }
@@ -67,10 +67,10 @@ export class HealthChecker {
   /** Waits until an unhealthy container passes a check. */
   async untilRecovered(signal: AbortSignal): Promise<void> {
     do await this.#clock.sleep(this.#check.Interval * 1000, signal);
-    while ((await this.#failure(signal)) !== undefined);
+    while ((await this.#runOnce(signal)) !== undefined);
   }
 
-  async #failure(signal: AbortSignal): Promise<string | undefined> {
+  async #runOnce(signal: AbortSignal): Promise<string | undefined> {
     const { Args, Timeout } = this.#check;
     signal.throwIfAborted();
     const done = new AbortController();

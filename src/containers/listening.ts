@@ -75,7 +75,7 @@ export interface ListenerCheck {
 }
 
 /** Checks that a container listens on each of `ports` on at least one of its addresses. */
-export function listenProblem(
+export function checkListeningPorts(
   ports: readonly { readonly protocol: string; readonly port: number }[],
   endpoints: readonly Pick<Endpoint, "record">[],
   listenersOf: ListenersOf,

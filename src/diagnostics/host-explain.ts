@@ -41,7 +41,7 @@ export interface HostExplainInit extends TraceDeps {
 const doctorRpc = question({ name: "doctor", body: z.null(), item: Finding });
 const enginesRpc = question({ name: "engines", body: z.null(), item: Engine });
 const statsRpc = question({ name: "stats", body: z.null(), item: ContainerStats });
-const containersQuestion = question({
+const containersRpc = question({
   name: "containers",
   body: z.object({ filters: Filters, all: z.boolean() }),
   item: ContainerSummary,
@@ -64,7 +64,7 @@ export class HostExplain implements ExplainOperations {
     node.questions.answer(doctorRpc, () => host.doctor());
     node.questions.answer(enginesRpc, () => init.engines());
     node.questions.answer(statsRpc, () => this.stats());
-    node.questions.answer(containersQuestion, ({ filters, all }) =>
+    node.questions.answer(containersRpc, ({ filters, all }) =>
       host.containers(filters, { all }).map(truncateSummary),
     );
   }
@@ -120,7 +120,7 @@ export class HostExplain implements ExplainOperations {
     { all }: { readonly all: boolean },
   ): Promise<readonly NodeList<ContainerSummary>[]> {
     this.#init.host.containers(filters, { all }); // reject an invalid filter once, not per node
-    return this.#callAll(containersQuestion, { filters, all }, timeoutMs.list);
+    return this.#callAll(containersRpc, { filters, all }, timeoutMs.list);
   }
 
   async #callAll<Body, Item>(

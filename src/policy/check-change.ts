@@ -46,10 +46,10 @@ export function checkChange(
 
   const before = new Map(previous.map((policy) => [policy.name, policy]));
   const moves = put.flatMap(({ name: policy, network }) => {
-    const left = before.get(policy)?.network ?? network;
-    return left === network
+    const oldNetwork = before.get(policy)?.network ?? network;
+    return oldNetwork === network
       ? []
-      : { policy, path: "network", text: `this policy no longer applies to network ${left}` };
+      : { policy, path: "network", text: `this policy no longer applies to network ${oldNetwork}` };
   });
   const actionOf = (policy: Policy) =>
     !before.has(policy.name)
@@ -82,10 +82,10 @@ export function checkPolicySupport(
   throwOnIssues(
     put.flatMap(({ name: policy, network }) => {
       const found = networks.find(({ name }) => name === network);
-      const obstacle = found && optionBlockerOf(found);
-      return obstacle === undefined
+      const blocker = found && optionBlockerOf(found);
+      return blocker === undefined
         ? []
-        : { policy, path: "network", text: `${obstacle.text}: ${obstacle.advice}` };
+        : { policy, path: "network", text: `${blocker.text}: ${blocker.advice}` };
     }),
   );
 }

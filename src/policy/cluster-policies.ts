@@ -101,18 +101,18 @@ export class PolicyFollower {
 
   async #follow(): Promise<void> {
     while (true) {
-      const copies = this.#records.all(policyTable);
-      const policies = () => [...copies.values()].map(({ policy }) => policy);
+      const snapshot = this.#records.all(policyTable);
+      const policies = () => [...snapshot.values()].map(({ policy }) => policy);
       const last =
-        this.#last?.copies === copies
+        this.#last?.copies === snapshot
           ? this.#last
-          : { copies, set: this.#policies.set({ scope: "global", policies: policies() }) };
+          : { copies: snapshot, set: this.#policies.set({ scope: "global", policies: policies() }) };
       this.#last = last;
       await last.set.catch((error: unknown) => {
         if (this.#last === last) this.#last = undefined;
         throw error;
       });
-      if (copies === this.#records.all(policyTable)) return;
+      if (snapshot === this.#records.all(policyTable)) return;
     }
   }
 }

@@ -232,7 +232,7 @@ export class HostPolicies implements PolicyOperations {
         ...(record.internal
           ? [`network ${name} is internal, so external traffic is blocked regardless of policy`]
           : []),
-        ...[optionBlockerOf(record)].flatMap((obstacle) => obstacle?.text ?? []),
+        ...[optionBlockerOf(record)].flatMap((blocker) => blocker?.text ?? []),
         ...(all.length === 0 ? [] : [...obstacles.map(({ text }) => text), ...warnings]),
         ...unreachable.map(({ Node, Reason }) => `containers on ${Node} are not shown: ${Reason}`),
         ...(groups.length === maxGroups ? [`the matrix shows only the first ${maxGroups} groups`] : []),

@@ -84,10 +84,10 @@ export function serveSurveys(deps: PolicyDeps): void {
       }),
     );
     const obstacles = networks.flatMap((network) => {
-      const obstacle = policies.blocker(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may not exist yet
-      return obstacle === undefined
+      const blocker = policies.blocker(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may not exist yet
+      return blocker === undefined
         ? []
-        : ({ kind: "obstacle", network, text: `${obstacle.text}: ${obstacle.advice}` } as const);
+        : ({ kind: "obstacle", network, text: `${blocker.text}: ${blocker.advice}` } as const);
     });
     const gaps = policies
       .gaps(proposed)

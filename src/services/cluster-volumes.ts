@@ -21,7 +21,7 @@ import {
   bindingKey,
   bindingTable,
   type Claim,
-  type Claims,
+  type VolumeClaims,
   claimants,
   claimTable,
   localVolumes,
@@ -34,7 +34,7 @@ const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
 /** Asks all nodes for existing copies of the services' volumes, skipping those bound to a node. */
-export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<Claims> {
+export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<VolumeClaims> {
   const users = new Map<string, ServiceSpec>();
   for (const spec of specs)
     for (const slot of statefulSlots({ id: noId, spec }))
@@ -50,7 +50,7 @@ export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]):
 async function survey(
   { manager, questions }: ClusterNode,
   users: ReadonlyMap<string, ServiceSpec | undefined>,
-): Promise<Claims> {
+): Promise<VolumeClaims> {
   const names = [...users.keys()];
   const responses = names.length === 0 ? [] : await questions.collect(volumesRpc, { names }, allNodes);
   const isUsable = ({ Name, Engine, RunsImages, Kind }: NodeVolume) => {

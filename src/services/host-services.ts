@@ -164,7 +164,7 @@ export class HostServices implements ServiceOperations {
     // An unrelated change, such as scaling, must not resolve the image to a new digest.
     const keepsImage = desired.Container.Command.Image === service.spec.Container.Command.Image;
     const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
-    const pinned = await pinImage(desired, service.spec, this.#withLoginsOf(service, access), this.#digestOf);
+    const pinned = await pinImage(desired, service.spec, this.#withAuthOf(service, access), this.#digestOf);
     const volumes = await this.#surveyVolumes([desired]);
     const updated = await services.update(
       reference,
@@ -202,7 +202,7 @@ export class HostServices implements ServiceOperations {
   }
 
   /** Adds the service's stored registry credentials, after those supplied by the user. */
-  #withLoginsOf(service: ServiceRecord | undefined, access: RegistryAccess): RegistryAccess {
+  #withAuthOf(service: ServiceRecord | undefined, access: RegistryAccess): RegistryAccess {
     const kept = service && loginTable.get(this.#node.manager.store, service.id);
     return { ...access, AuthConfigs: [...access.AuthConfigs, ...(kept ?? [])] };
   }
@@ -243,7 +243,7 @@ export class HostServices implements ServiceOperations {
     const pinned = await Promise.all(
       specs.map((spec) => {
         const service = deployed.get(spec.Name);
-        return pinImage(spec, service?.spec, this.#withLoginsOf(service, Registries), digestOf);
+        return pinImage(spec, service?.spec, this.#withAuthOf(service, Registries), digestOf);
       }),
     );
     const { store } = this.#node.manager;

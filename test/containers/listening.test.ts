@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
-import { listenersIn, listenProblem } from "../../src/containers/index.ts";
+import { listenersIn, checkListeningPorts } from "../../src/containers/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
 import type { EndpointRecord } from "../../src/network/cnm/index.ts";
 
@@ -10,7 +10,7 @@ import type { EndpointRecord } from "../../src/network/cnm/index.ts";
 function check(ports: string, listeners: readonly string[], addresses = ["fd00::2/64", "10.0.0.2/24"]) {
   const record = () =>
     ({ addresses: addresses.map((address) => ({ address })) }) as unknown as EndpointRecord; // partial record
-  const found = listenProblem(
+  const found = checkListeningPorts(
     ports
       .split(" ")
       .map((text) => ({ port: Number.parseInt(text, 10), protocol: text.split("/")[1] ?? "tcp" })),

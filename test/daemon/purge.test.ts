@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { networkLossWarnings } from "../../src/daemon/index.ts";
 import { removeTasks } from "../../src/daemon/purge.ts";
 import { disconnectUsers } from "../../src/engines/index.ts";
-import type { TaskContainer } from "../../src/services/agent/executor.ts";
+import type { ExecutorContainer } from "../../src/services/agent/executor.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { type TestDaemon, withDaemon } from "../e2e/daemon/test-daemon.ts";
 import { FakeEngine } from "../engines/fake-engine.ts";
@@ -114,8 +114,8 @@ test("purge stops and removes every task container, even if one fails", async ()
       calls.push(`${name} ${task}`);
       if (task === "stuck") throw new Error(`cannot ${name}`);
     };
-    const container: Partial<TaskContainer> = { stop: step("stop"), remove: step("remove") };
-    return container as TaskContainer; // a purge uses only these methods
+    const container: Partial<ExecutorContainer> = { stop: step("stop"), remove: step("remove") };
+    return container as ExecutorContainer; // a purge uses only these methods
   };
   await assert.rejects(removeTasks({ tasks: async () => ["stuck", "db"], find }), /cannot remove/);
   assert.deepEqual(calls, ["stop stuck", "remove stuck", "stop db", "remove db"]);

@@ -246,7 +246,7 @@ labTest(
       );
 
       const tables = async () =>
-        (await Promise.all([two, a].map((place) => place.exec("nft", "list", "tables")))).join("\n");
+        (await Promise.all([two, a].map((netns) => netns.exec("nft", "list", "tables")))).join("\n");
       const before = await tables();
       const traced = two.weft("trace", "a", "b:7777");
       await until("the trace tables are installed", async () => (await tables()) !== before);

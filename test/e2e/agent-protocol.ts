@@ -1,14 +1,14 @@
 export type Protocol = "tcp" | "udp" | "icmp";
 
 /** A DNS query and the server to send it to. */
-export interface NameQuestion {
+export interface DnsQuery {
   readonly name: string;
   readonly type: "A" | "AAAA" | "PTR";
   readonly transport: "udp" | "tcp";
   readonly server: string;
 }
 
-export interface NameAnswer {
+export interface DnsResult {
   /** For example, `NOERROR` or `NXDOMAIN`. */
   readonly rcode: string;
   /** The addresses or names, sorted. */
@@ -34,7 +34,7 @@ export interface AgentCalls {
   /** Lists the source addresses that have contacted this agent since the previous call. */
   heard: { readonly args: Record<string, never>; readonly answer: readonly string[] };
   /** Queries a DNS server directly. */
-  query: { readonly args: NameQuestion; readonly answer: NameAnswer };
+  query: { readonly args: DnsQuery; readonly answer: DnsResult };
   /** Resolves a name with getaddrinfo. Returns the sorted addresses or an error code. */
   lookup: { readonly args: { readonly name: string }; readonly answer: readonly string[] | string };
   read: { readonly args: { readonly path: string }; readonly answer: string };

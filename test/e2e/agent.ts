@@ -8,8 +8,8 @@ import {
   type AgentCalls,
   type AgentReply,
   agentPort,
-  type NameAnswer,
-  type NameQuestion,
+  type DnsResult,
+  type DnsQuery,
   type Protocol,
 } from "./agent-protocol.ts";
 
@@ -90,9 +90,9 @@ export class Agent {
   /** Queries the sandbox's embedded DNS resolver. */
   name(
     name: string,
-    type: NameQuestion["type"] = "A",
-    transport: NameQuestion["transport"] = "udp",
-  ): Promise<NameAnswer> {
+    type: DnsQuery["type"] = "A",
+    transport: DnsQuery["transport"] = "udp",
+  ): Promise<DnsResult> {
     return this.ask("query", { name, type, transport, server: "127.0.0.11" });
   }
 

@@ -19,7 +19,7 @@ import { hostAddresses } from "./uplink.ts";
 
 /** The port that each sandbox's resolver listens on, at 127.0.0.11. */
 const resolverPort = 61_053;
-const closed = { network: { options: { [bridgeOption.icc]: "false" } } };
+const iccDisabled = { network: { options: { [bridgeOption.icc]: "false" } } };
 
 /** Destination of a frame sent across the bridge. `target` defaults to the other sandbox's IP. */
 interface Destination {
@@ -125,7 +125,7 @@ attacks(
       }
     },
   },
-  closed,
+  iccDisabled,
 );
 
 attacks("a sandbox on a network with icc enabled", {

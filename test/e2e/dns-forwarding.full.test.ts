@@ -3,14 +3,14 @@ import { once } from "node:events";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { TestNetns } from "../support/netns-fixture.ts";
-import type { NameAnswer } from "./agent-protocol.ts";
+import type { DnsResult } from "./agent-protocol.ts";
 import { setHostResolvConf, type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { farAddresses, joinFarToHost, joinToHost, outsideAddresses } from "./uplink.ts";
 
 const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
 
-function resolved(...data: readonly string[]): NameAnswer {
+function resolved(...data: readonly string[]): DnsResult {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 

@@ -2,13 +2,13 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { type DecodedPacket, decode, encode, type Packet, RECURSION_DESIRED, streamEncode } from "dns-packet";
-import type { NameAnswer, NameQuestion } from "./agent-protocol.ts";
+import type { DnsResult, DnsQuery } from "./agent-protocol.ts";
 
 /** The DNS query timeout. The server is local, so only a broken one takes this long. */
 const timeoutMs = 5000;
 
 /** Queries a DNS server on port 53, like a stub resolver. Rejects if there is no answer. */
-export async function queryName({ name, type, transport, server }: NameQuestion): Promise<NameAnswer> {
+export async function queryName({ name, type, transport, server }: DnsQuery): Promise<DnsResult> {
   const packet: Packet = {
     type: "query",
     id: Math.floor(Math.random() * 65_536),

@@ -116,15 +116,15 @@ async function floodListTracksHosts({ hosts: [{ host, network }] }: OverlayFixtu
   host.netns.exec("bridge", "link", "set", "dev", link, "flood", "off");
   assert.deepEqual(await host.controller.repair(), []);
   assert.deepEqual([floodList(), await host.controller.drift()], [[second, third], []]);
-  const ofThird = host.controller.remotes(network.id).filter(({ vtep }) => vtep === third);
-  await host.controller.updateRemotes(ofThird.map(({ id }) => ({ kind: "end", id })));
+  const thirdRemotes = host.controller.remotes(network.id).filter(({ vtep }) => vtep === third);
+  await host.controller.updateRemotes(thirdRemotes.map(({ id }) => ({ kind: "end", id })));
   await host.controller.idle();
   assert.deepEqual(floodList(), [second]);
 }
 
 /** Registers the tests for an overlay with the `lan` option, over an IPv4 or IPv6 underlay. */
-export function lanOverlayTest(underlay: FamilyName, more: Readonly<Record<string, string>> = {}): void {
-  test(`an overlay with ${["lan", ...Object.keys(more)].join(" and ")} over ${underlay} acts as a single L2 segment`, (t) =>
+export function lanOverlayTest(underlay: FamilyName, extra: Readonly<Record<string, string>> = {}): void {
+  test(`an overlay with ${["lan", ...Object.keys(extra)].join(" and ")} over ${underlay} acts as a single L2 segment`, (t) =>
     withOverlay(
       underlay,
       async (fixture) => {
@@ -144,12 +144,12 @@ export function lanOverlayTest(underlay: FamilyName, more: Readonly<Record<strin
           macMoves(fixture, agent),
         );
         // Encrypted networks are tested in an emulator, which is too slow to hit the rate limit.
-        if (!(overlayOption.encrypted in more))
+        if (!(overlayOption.encrypted in extra))
           await t.test("rate-limits flooded frames but not known unicast", () => floodIsLimited(fixture));
         await t.test("floods only to hosts that have an endpoint on the network", () =>
           floodListTracksHosts(fixture, underlay),
         );
       },
-      { [overlayOption.lan]: "", ...more },
+      { [overlayOption.lan]: "", ...extra },
     ));
 }

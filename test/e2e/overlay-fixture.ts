@@ -117,11 +117,11 @@ function updatesOf(number: number, network: Id, vtep: IpAddress): readonly Remot
   ];
 }
 
-/** Runs `work` with an overlay whose underlay uses `family`. `more` holds extra network options. */
+/** Runs `work` with an overlay whose underlay uses `family`. `extra` holds extra network options. */
 export async function withOverlay(
   family: keyof PlainAddresses,
   work: (fixture: OverlayFixture) => Promise<void>,
-  more: NetworkOptions["options"] = {},
+  extra: NetworkOptions["options"] = {},
 ): Promise<void> {
   await withNetns(["wires", "neighbor"], async ({ wires, neighbor }) => {
     neighbor.exec("ip", "link", "set", "lo", "up");
@@ -137,8 +137,8 @@ export async function withOverlay(
       return withHost(
         async (host) => {
           plug(wires, host.netns, uplink, underlayOf(number));
-          hasPeers = overlayOption.encrypted in more;
-          await then(await joinOverlay(host, number, more));
+          hasPeers = overlayOption.encrypted in extra;
+          await then(await joinOverlay(host, number, extra));
         },
         { overlay: { ...facts, encryption: () => (hasPeers ? facts.encryption() : undefined) } },
       );
@@ -174,9 +174,9 @@ const options: NetworkOptions = {
 async function joinOverlay(
   host: TestHost,
   number: number,
-  more: NetworkOptions["options"],
+  extra: NetworkOptions["options"],
 ): Promise<OverlayHost> {
-  const all = { ...options, options: { ...options.options, ...more } };
+  const all = { ...options, options: { ...options.options, ...extra } };
   const network = await host.controller.createNetwork("overlay", "net", all);
   await host.controller.planHost("encryption");
   const { ipv4: ipv4Address, ipv6: ipv6Address } = sandboxOf(number);

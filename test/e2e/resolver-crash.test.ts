@@ -3,7 +3,7 @@ import { readdirSync } from "node:fs";
 import { suite, test } from "node:test";
 import type { Worker } from "node:worker_threads";
 import type { ControllerEvent } from "../../src/index.ts";
-import type { NameAnswer } from "./agent-protocol.ts";
+import type { DnsResult } from "./agent-protocol.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
 import { setHostResolvConf, withHost } from "./test-host.ts";
 
@@ -15,7 +15,7 @@ function startedThreads(): { readonly threads: readonly Worker[]; end(): void } 
   return { threads, end: () => void process.off("worker", note) };
 }
 
-function resolved(address: string): NameAnswer {
+function resolved(address: string): DnsResult {
   return { rcode: "NOERROR", data: [address] };
 }
 

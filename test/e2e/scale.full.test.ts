@@ -39,7 +39,7 @@ function children(): readonly string[] {
   );
 }
 
-async function fill(host: TestHost, network: Network, i: number): Promise<void> {
+async function addSandboxes(host: TestHost, network: Network, i: number): Promise<void> {
   for (let j = 0; j < sandboxesEach; j++)
     await host.controller.createSandbox(`box${i}-${j}`, { endpoints: [{ network }] });
 }
@@ -52,7 +52,7 @@ suite("a host with many networks", () => {
         const processes = children();
         const controller = await host.open();
         for (let i = 0; i < networkCount; i++)
-          await fill(host, await controller.createNetwork("bridge", `net${i}`, { ipv6: i % 2 === 0 }), i);
+          await addSandboxes(host, await controller.createNetwork("bridge", `net${i}`, { ipv6: i % 2 === 0 }), i);
         assert.equal(linksIn(host.netns).length, 1 + networkCount * (1 + sandboxesEach));
         assert.deepEqual(await controller.drift(), []);
 

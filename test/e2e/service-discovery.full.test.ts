@@ -3,15 +3,15 @@ import { once } from "node:events";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { parseAddress, reverseName } from "../../src/core/index.ts";
-import type { NameAnswer } from "./agent-protocol.ts";
+import type { DnsResult } from "./agent-protocol.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
 import { setHostResolvConf, type TestHost, withHost } from "./test-host.ts";
 
-const unknown: NameAnswer = { rcode: "NXDOMAIN", data: [] };
+const unknown: DnsResult = { rcode: "NXDOMAIN", data: [] };
 /** The answer for an external name when there is no upstream server. */
-const servfail: NameAnswer = { rcode: "SERVFAIL", data: [] };
+const servfail: DnsResult = { rcode: "SERVFAIL", data: [] };
 
-function resolved(...data: readonly string[]): NameAnswer {
+function resolved(...data: readonly string[]): DnsResult {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 

@@ -17,7 +17,7 @@ needsKernel("vxlan", "nftables bridge");
 
 const protocols = ["tcp", "udp"] as const;
 const wildcard = { ipv4: "0.0.0.0", ipv6: "::" };
-const wire = { ipv4: "192.0.2.1", ipv6: "fd57::1" };
+const uplinkIps = { ipv4: "192.0.2.1", ipv6: "fd57::1" };
 
 /** Connects the weft host to the external host with a veth pair. */
 async function prepare({ netns, outside }: TestHost): Promise<void> {
@@ -48,11 +48,11 @@ async function responders({ netns, outside }: TestHost) {
   };
   return {
     nat: await who([
-      [neighbor, wire.ipv4],
+      [neighbor, uplinkIps.ipv4],
       [local, "127.0.0.1"],
     ]),
     proxy: await who([
-      [neighbor, wire.ipv6],
+      [neighbor, uplinkIps.ipv6],
       [local, "::1"],
     ]),
   };
@@ -119,7 +119,7 @@ test("a service keeps its published port when another process binds it during a 
     assert.equal(await publish(), "");
   }));
 
-for (const addresses of [[""], [`${wire.ipv4}:`, `[${wire.ipv6}]:`, "127.0.0.1:", "[::1]:"]])
+for (const addresses of [[""], [`${uplinkIps.ipv4}:`, `[${uplinkIps.ipv6}]:`, "127.0.0.1:", "[::1]:"]])
   test(`a sandbox keeps its port on ${addresses.length === 1 ? "all" : "single"} addresses when another process binds it during a restart`, () =>
     withTask(
       addresses.flatMap((address) =>

@@ -26,7 +26,7 @@ const foreignPort = "up6";
 export function withTunnelFixture(
   underlay: FamilyName,
   work: (fixture: TunnelFixture) => Promise<void>,
-  more: NetworkOptions["options"] = {},
+  options: NetworkOptions["options"] = {},
 ): Promise<void> {
   const prepared = async (fixture: OverlayFixture) => {
     const [{ host: one }, { host: two }, three] = fixture.hosts;
@@ -56,7 +56,7 @@ export function withTunnelFixture(
       macvlanGuest,
     });
   };
-  return withOverlay(underlay, prepared, more);
+  return withOverlay(underlay, prepared, options);
 }
 
 function addAddresses(

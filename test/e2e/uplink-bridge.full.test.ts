@@ -51,11 +51,11 @@ interface Party {
 }
 
 /** Creates sandboxes on every host, and starts a test agent in each sandbox, host and machine. */
-async function populate(lan: Lan, way: keyof typeof attachMethods, options: Options) {
+async function populate(lan: Lan, method: keyof typeof attachMethods, options: Options) {
   const sandboxes: Party[] = [];
   for (const [i, host] of lan.hosts.entries()) {
     const { controller } = host;
-    await attachMethods[way]?.(host, (own) =>
+    await attachMethods[method]?.(host, (own) =>
       controller.createNetwork("bridge", "lan", lanNetwork(i, { ...options, ...own })),
     );
     for (const name of i === 0 ? ["first0", "second0"] : [`first${i}`]) {
@@ -94,11 +94,11 @@ async function mismatches(from: Party, to: Party, reached: boolean): Promise<rea
 }
 
 suite("bridge attached to a LAN", () => {
-  for (const way of Object.keys(attachMethods)) {
+  for (const method of Object.keys(attachMethods)) {
     for (const icc of ["true", "false"]) {
-      test(`puts sandboxes on the LAN when the uplink is attached ${way} (enable_icc=${icc})`, () =>
+      test(`puts sandboxes on the LAN when the uplink is attached ${method} (enable_icc=${icc})`, () =>
         withLan(async (lan) => {
-          const { sandboxes, others, hosts } = await populate(lan, way, { [bridgeOption.icc]: icc });
+          const { sandboxes, others, hosts } = await populate(lan, method, { [bridgeOption.icc]: icc });
           const [first, second] = sandboxes;
           const [machine, internet] = others;
           const [host0] = hosts;

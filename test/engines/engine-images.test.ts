@@ -11,25 +11,25 @@ const { signal } = new AbortController();
 
 /** Starts a fake engine that serves the given responses by path, and 404 otherwise. */
 async function engineWith(t: TestContext, responses: Readonly<Record<string, object>>) {
-  const logins: unknown[] = [];
+  const authHeaders: unknown[] = [];
   const server = createServer(({ url = "", headers }, response) => {
-    logins.push(headers["x-registry-auth"]);
+    authHeaders.push(headers["x-registry-auth"]);
     const body = responses[url.split("?")[0] ?? ""];
     response.writeHead(body === undefined ? 404 : 200).end(JSON.stringify(body ?? {}));
   });
   const socket = join(temporaryDir(t), "docker.sock");
   await once(server.listen(socket), "listening");
   t.after(() => server.close().closeAllConnections());
-  return { socket, logins, api: new EngineApi(socket) };
+  return { socket, logins: authHeaders, api: new EngineApi(socket) };
 }
 
 test("sends registry credentials as padded base64url, and only when pulling", async (t) => {
-  const { api, logins } = await engineWith(t, { "/images/create": {} });
+  const { api, logins: authHeaders } = await engineWith(t, { "/images/create": {} });
   await pullImage(api, "box", { Registry: "docker.io", Username: "ann", Password: "???>>>~" }, signal);
   await api.post("/images/create");
-  assert.equal(logins[1], undefined);
-  assert.match(String(logins[0]), /^([\w=-]{4})+$/);
-  assert.deepEqual(JSON.parse(Buffer.from(String(logins[0]), "base64url").toString()), {
+  assert.equal(authHeaders[1], undefined);
+  assert.match(String(authHeaders[0]), /^([\w=-]{4})+$/);
+  assert.deepEqual(JSON.parse(Buffer.from(String(authHeaders[0]), "base64url").toString()), {
     username: "ann",
     password: "???>>>~",
     serveraddress: "https://index.docker.io/v1/",

@@ -22,8 +22,8 @@ const cases: readonly (readonly [image: Labels | undefined, container: Labels, o
 ];
 
 test("distinguishes labels inherited from the image from labels set on the container", async () => {
-  for (const [Labels, labels, ofImage] of cases) {
+  for (const [Labels, labels, inherited] of cases) {
     const find = async <T>(_: string, schema: z.ZodType<T>) => Labels && schema.parse({ Config: { Labels } });
-    assert.deepEqual(await imageLabelsOf({ find }, "sha256:1", labels), ofImage);
+    assert.deepEqual(await imageLabelsOf({ find }, "sha256:1", labels), inherited);
   }
 });

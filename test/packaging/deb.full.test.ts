@@ -55,20 +55,20 @@ test("the package contains every file referenced by its systemd unit and docs", 
   execFileSync("dpkg-deb", ["--raw-extract", "new.deb", root], { cwd: packages });
   assert.equal(readFileSync(path.join(root, "DEBIAN/conffiles"), "utf8"), "/etc/default/weft\n");
   const unit = readFileSync(path.join(root, "usr/lib/systemd/system/weft.service"), "utf8");
-  const ofUnit = [...unit.matchAll(/(?:file:\/\/|EnvironmentFile=-)(\S+)/g)].map(([, file = ""]) =>
+  const unitRefs = [...unit.matchAll(/(?:file:\/\/|EnvironmentFile=-)(\S+)/g)].map(([, file = ""]) =>
     path.join(root, file),
   );
   const docs = path.join(root, "usr/share/doc/weft");
   const pages = readdirSync(docs, { recursive: true, encoding: "utf8" }).filter((file) =>
     file.endsWith(".md"),
   );
-  const ofPages = pages.flatMap((page) =>
+  const docLinks = pages.flatMap((page) =>
     [...readFileSync(path.join(docs, page), "utf8").matchAll(/\]\(([^)#:]+)[)#]/g)].map(([, link = ""]) =>
       path.join(docs, page, "..", link),
     ),
   );
   assert.deepEqual(
-    [...ofUnit, ...ofPages].filter((file) => !existsSync(file)),
+    [...unitRefs, ...docLinks].filter((file) => !existsSync(file)),
     [],
   );
   rmSync(root, { recursive: true });

@@ -75,7 +75,7 @@ async function failedChecksChangeNothing({ run, hosts: { a } }: Laptop): Promise
 }
 
 async function resumesInterruptedInstall({ run, start, hosts: { a } }: Laptop): Promise<void> {
-  const broke = /^weft: lost the SSH connection to root@a.*\. Run the command again to resume$/;
+  const connectionLost = /^weft: lost the SSH connection to root@a.*\. Run the command again to resume$/;
   const copying = start(addFirst);
   await until(
     "the upload is in progress",
@@ -84,14 +84,14 @@ async function resumesInterruptedInstall({ run, start, hosts: { a } }: Laptop): 
   );
   a.run(breakConnections);
   assert.equal(await copying.status, 1);
-  assert.match(lastLine(copying.printed()), broke);
+  assert.match(lastLine(copying.printed()), connectionLost);
 
   // Simulate a power loss: kill the whole SSH session after dpkg has unpacked the package.
   const hook = "/etc/dpkg/dpkg.cfg.d/break";
   a.run(
     `echo 'post-invoke=if [ -e /usr/bin/weft ]; then systemctl kill --signal KILL ssh; sleep 60; fi' > ${hook}`,
   );
-  assert.match(lastLine(await run(addFirst, 1)), broke);
+  assert.match(lastLine(await run(addFirst, 1)), connectionLost);
   a.run(`rm ${hook} && systemctl restart ssh`);
   assert.match(a.run("dpkg-query --status weft"), /^Status: install ok unpacked$/m);
 

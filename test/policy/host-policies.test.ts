@@ -11,7 +11,7 @@ import { dbPolicy, policyFixture } from "./policy-fixture.ts";
 const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
 
 test("apply waits for all reachable nodes to enforce the policy and lists the unreachable ones", async () => {
-  const { scene: fixture, apply, closedOn, address, during } = await policyFixture();
+  const { fixture, apply, closedOn, address, during } = await policyFixture();
   const [manager, worker] = [fixture.host(1), fixture.host(2)];
   assert.deepEqual((await apply([dbPolicy], { DryRun: true })).Changes, [{ Name: "db", Action: "created" }]);
   assert.deepEqual([closedOn(1), closedOn(2), manager.policies.policies({})], [[], [], []]);
@@ -59,7 +59,7 @@ test("apply waits for all reachable nodes to enforce the policy and lists the un
 });
 
 test("rejects the whole change if it breaks a policy test, and lists every failure", async () => {
-  const { scene: fixture, apply, during } = await policyFixture();
+  const { fixture, apply, during } = await policyFixture();
   const { policies } = fixture.host(1);
   const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
   const guard: Policy = {
@@ -93,7 +93,7 @@ test("rejects the whole change if it breaks a policy test, and lists every failu
 });
 
 test("rejects an unenforceable policy and warns about networks that remain open", async () => {
-  const { scene: fixture, apply, during, sandboxes } = await policyFixture();
+  const { fixture, apply, during, sandboxes } = await policyFixture();
   const worker = fixture.host(2);
   await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
   assert.deepEqual(
@@ -129,7 +129,7 @@ test("rejects an unenforceable policy and warns about networks that remain open"
 });
 
 test("keeps a local policy after its network is deleted and the node leaves the cluster", async () => {
-  const { scene: fixture, apply, during, run, closedOn, address } = await policyFixture();
+  const { fixture, apply, during, run, closedOn, address } = await policyFixture();
   const worker = fixture.host(2);
   const side = await during(worker.controller.createNetwork("bridge", "side"));
   await apply([dbPolicy]);
@@ -154,7 +154,7 @@ test("keeps a local policy after its network is deleted and the node leaves the 
 });
 
 test("a cluster policy can take a local policy's name only if it targets the same network name", async () => {
-  const { scene: fixture, apply, during } = await policyFixture();
+  const { fixture, apply, during } = await policyFixture();
   const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
   const own = { ...dbPolicy, network: "side" };
@@ -177,7 +177,7 @@ test("a cluster policy can take a local policy's name only if it targets the sam
 });
 
 test("allows routing mesh traffic to an isolated task only on the task's target port", async () => {
-  const { scene: fixture, apply } = await policyFixture();
+  const { fixture, apply } = await policyFixture();
   await fixture.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
   await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
   const { kernel, controller } = fixture.host(2);
@@ -198,7 +198,7 @@ test("allows routing mesh traffic to an isolated task only on the task's target 
 });
 
 test("a dry run lists the open connections that the change would block, without duplicates", async () => {
-  const { scene: fixture, apply, flow } = await policyFixture();
+  const { fixture, apply, flow } = await policyFixture();
   await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
   const flows = [
     flow(1, "web", "db", 5432),
@@ -223,7 +223,7 @@ test("a dry run lists the open connections that the change would block, without 
 });
 
 test("enforces a stack's policies before its first task starts and removes them with the stack", async () => {
-  const { scene: fixture, during, closedOn } = await policyFixture();
+  const { fixture, during, closedOn } = await policyFixture();
   const { node, policies } = fixture.host(1);
   const services = new HostServices(node, fixture.manager.clock, async () => "", policies);
   const service = (Name: string, role: string) => ({

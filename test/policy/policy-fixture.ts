@@ -36,7 +36,7 @@ export async function policyFixture() {
   const sandboxes = { web: await run(1, "web"), api: await run(1, "api"), db: await run(2, "db") };
   const address = (name: string) => addresses.get(name) ?? parseAddress(name);
   return {
-    ...{ scene: fixture, during, run, address, sandboxes },
+    ...{ fixture, during, run, address, sandboxes },
     apply: (Policies: Policy[], { DryRun = false, on = 1 } = {}) =>
       during(fixture.host(on).policies.applyPolicies({ Policies, DryRun })),
     /** Returns the addresses for which a host's kernel restricts ingress. */

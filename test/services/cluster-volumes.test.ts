@@ -22,7 +22,7 @@ async function threeHosts() {
     return result;
   };
   return {
-    scene: fixture,
+    fixture,
     services,
     run,
     addVolume: (number: number, Options = {}, Mountpoint = "") =>
@@ -46,7 +46,7 @@ async function threeHosts() {
 }
 
 test("schedules a service on the node that has its volume, and prints each warning once", async () => {
-  const { scene: fixture, services, run, addVolume, update, list } = await threeHosts();
+  const { fixture, services, run, addVolume, update, list } = await threeHosts();
   addVolume(3);
   const { Warnings } = await run(services.createService(specWith("db", [volume()])));
   assert.match(Warnings.join("\n"), /^.*existing volume data on host3\n.*will not fail over.*$/);
@@ -62,7 +62,7 @@ test("schedules a service on the node that has its volume, and prints each warni
 });
 
 test("recreates a missing volume only after the user releases it from its node", async () => {
-  const { scene: fixture, services, run, update, list } = await threeHosts();
+  const { fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await assert.rejects(run(services.releaseVolume("data", {})), { code: "VOLUME_IN_USE" });
   await assert.rejects(services.releaseVolume("data", { node: "host2" }), { code: "VOLUME_NOT_FOUND" });
@@ -76,7 +76,7 @@ test("recreates a missing volume only after the user releases it from its node",
 });
 
 test("releasing a lost node's volume moves the task to the node with the restored copy", async () => {
-  const { scene: fixture, services, run, addVolume, list } = await threeHosts();
+  const { fixture, services, run, addVolume, list } = await threeHosts();
   addVolume(2);
   await run(services.createService(specWith("db", [volume()])));
   await fixture.host(2).powerOff();
@@ -103,7 +103,7 @@ test("releasing a lost node's volume moves the task to the node with the restore
 });
 
 test("moves a task with an NFS volume when its node shuts down, but not when the daemon crashes", async () => {
-  const { scene: fixture, services, run, addVolume, list } = await threeHosts();
+  const { fixture, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
     addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
   await run(services.createService(specWith("db", [volume()])));
@@ -119,7 +119,7 @@ test("moves a task with an NFS volume when its node shuts down, but not when the
 });
 
 test("releasing a volume requires --to if other nodes hold older copies", async () => {
-  const { scene: fixture, services, run, addVolume, update } = await threeHosts();
+  const { fixture, services, run, addVolume, update } = await threeHosts();
   const release = (to?: string) => run(services.releaseVolume("data", { to }));
   const restart = async () => {
     await update({ Replicas: 1 });
@@ -147,7 +147,7 @@ test("releasing a volume requires --to if other nodes hold older copies", async 
 });
 
 test("moves a volume back to its original node after the data is copied there again", async (t) => {
-  const { scene: fixture, services, run, addVolume, update } = await threeHosts();
+  const { fixture, services, run, addVolume, update } = await threeHosts();
   const copyTo = (number: number) => {
     const directory = mkdtempSync(join(tmpdir(), "weft-volume-"));
     t.after(() => rmSync(directory, { recursive: true }));
@@ -166,7 +166,7 @@ test("moves a volume back to its original node after the data is copied there ag
 });
 
 test("fails a volume release while a node that may have the new copy is unreachable", async () => {
-  const { scene: fixture, services, run, update, list } = await threeHosts();
+  const { fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await update({ Replicas: 0 });
   await fixture.host(3).stop();

@@ -30,7 +30,7 @@ async function twoHosts() {
       fixture.host(number).policies,
     );
   return {
-    scene: fixture,
+    fixture,
     services: on(1),
     onWorker: on(2),
     during: <T>(work: Promise<T>) => fixture.cluster.during(work),
@@ -38,7 +38,7 @@ async function twoHosts() {
 }
 
 test("creates, lists, updates, rolls back and removes services, and shows their tasks and logs", async () => {
-  const { scene: fixture, services, onWorker, during } = await twoHosts();
+  const { fixture, services, onWorker, during } = await twoHosts();
   await assert.rejects(onWorker.createService(specOf("web")), { code: "NOT_A_MANAGER" });
   await services.createService(specOf("web", "front", { Replicas: 2, Labels: { tier: "front" } }));
   await services.createService(specOf("agent", "front", { Mode: "global" }));
@@ -83,7 +83,7 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
 });
 
 test("stack removal waits for its tasks and keeps a network that another service uses", async () => {
-  const { scene: fixture, services, during } = await twoHosts();
+  const { fixture, services, during } = await twoHosts();
   const Networks = ["shop_a", "shop_b"].map((Name) => ({ Name, Driver: "overlay" }));
   await services.deployStack(
     "shop",
@@ -114,7 +114,7 @@ test("stack removal waits for its tasks and keeps a network that another service
 });
 
 test("stack removal does not wait for the tasks of a concurrent redeploy", async () => {
-  const { scene: fixture, services, during } = await twoHosts();
+  const { fixture, services, during } = await twoHosts();
   const stack = StackSpec.parse({ Networks: [], Services: [specOf("shop_web")] });
   await services.deployStack("shop", stack);
   await fixture.pass(2);
@@ -125,7 +125,7 @@ test("stack removal does not wait for the tasks of a concurrent redeploy", async
 });
 
 test("filters tasks across services and reports which node runs a given task", async () => {
-  const { scene: fixture, services, onWorker } = await twoHosts();
+  const { fixture, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
   await services.createService(specOf("web", "front", { ...on("host2"), Labels: { tier: "front" } }));
   await services.createService(specOf("db", "front", on("host1")));
@@ -173,7 +173,7 @@ test("create and update warn when an alias collides with another service's name"
 });
 
 test("lists a task with its image and host-mode ports", async () => {
-  const { scene: fixture, services } = await twoHosts();
+  const { fixture, services } = await twoHosts();
   const hostPort = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
   const Ports = [hostPort, { Published: 82, Target: 80 }];
   const Container = { Command: { Image: "nginx:1" }, Networks: [{ Network: "front" }] };
@@ -184,7 +184,7 @@ test("lists a task with its image and host-mode ports", async () => {
 });
 
 test("sorts tasks by service and slot, newest first, and shows why a task is waiting", async () => {
-  const { scene: fixture, services } = await twoHosts();
+  const { fixture, services } = await twoHosts();
   await services.createService(specOf("web", "front", { Replicas: 2 }));
   await services.createService(specOf("db"));
   await fixture.pass(2);
@@ -205,7 +205,7 @@ test("sorts tasks by service and slot, newest first, and shows why a task is wai
 
 for (const action of ["create", "update", "deploy"] as const)
   test(`a network auto-created by ${action} avoids the service's DNS server and extra host IPs`, async () => {
-    const { scene: fixture, services } = await twoHosts();
+    const { fixture, services } = await twoHosts();
     const Container = {
       Command: { Args: ["serve"] },
       Dns: ["10.0.1.2"],
@@ -255,7 +255,7 @@ test("resolves image digests with the service's stored credentials unless new on
 });
 
 test("streams a snapshot of a service's tasks, then changes until the service is removed", async () => {
-  const { scene: fixture, services, during } = await twoHosts();
+  const { fixture, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));
   await fixture.pass(8);

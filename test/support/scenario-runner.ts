@@ -22,7 +22,7 @@ export const updating = process.env.WEFT_UPDATE_SCENARIOS === "1";
 
 /** Test drivers that scenarios can use in addition to the built-in ones. */
 export const scenarioOptions: WorldOptions = {
-  drivers: (_hand, facts) => [new StaticRouteDriver(facts), new WireDriver()],
+  drivers: (_admin, facts) => [new StaticRouteDriver(facts), new WireDriver()],
 };
 
 function dir(): string {

@@ -86,7 +86,7 @@ function namesFrom(context: CliContext): NameSource {
 }
 
 /** Which of the shell's built-in completions to add to the candidates. */
-type ShellWords = "none" | "files" | "folders" | "commands";
+type ShellDirective = "none" | "files" | "folders" | "commands";
 
 interface Candidate {
   readonly value: string;
@@ -95,7 +95,7 @@ interface Candidate {
 
 interface Completion {
   readonly candidates: readonly Candidate[];
-  readonly shellWords: ShellWords;
+  readonly shellWords: ShellDirective;
 }
 
 /** Fetches object names to complete. Returns empty lists if the daemon is unreachable. */
@@ -229,7 +229,7 @@ async function valuesOf(
   if (kind === "context") return byPrefix(names.contexts().map(candidate), current, prefix);
   const known = knownValues[kind];
   if (known !== undefined) return byPrefix(known.map(candidate), current, prefix);
-  return { candidates: [], shellWords: shellWordsOf[kind] ?? "none" };
+  return { candidates: [], shellWords: directiveByKind[kind] ?? "none" };
 }
 
 const knownValues: Readonly<Record<string, readonly string[]>> = {
@@ -240,7 +240,7 @@ const knownValues: Readonly<Record<string, readonly string[]>> = {
   signal: ["SIGHUP", "SIGINT", "SIGKILL", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"],
 };
 
-const shellWordsOf: Readonly<Record<string, ShellWords>> = {
+const directiveByKind: Readonly<Record<string, ShellDirective>> = {
   file: "files",
   path: "files",
   socket: "files",

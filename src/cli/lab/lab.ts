@@ -72,8 +72,8 @@ async function formCluster(nodes: readonly LabNode[], managers: number): Promise
   const [manager, ...others] = nodes.map((node) => new WeftClient({ socketPath: socketIn(node) }));
   if (manager === undefined) return;
   await manager.initCluster({});
-  const invitation = await manager.joinToken({ role: "worker" });
-  await all(others.slice(managers - 1).map((worker) => worker.joinCluster(invitation)));
+  const joinToken = await manager.joinToken({ role: "worker" });
+  await all(others.slice(managers - 1).map((worker) => worker.joinCluster(joinToken)));
   for (const node of others.slice(0, managers - 1))
     await node.joinCluster(await manager.joinToken({ role: "manager" }));
 }

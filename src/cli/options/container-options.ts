@@ -129,7 +129,7 @@ const fileOptions = {
   Rootfs: {
     flags: "--rootfs <dir>",
     help: "Use a copy of this directory, such as /, instead of an image",
-    parse: (path: string, _former: string | undefined, environment: CliEnvironment) =>
+    parse: (path: string, _previous: string | undefined, environment: CliEnvironment) =>
       daemonPath(path, environment),
   },
   ReadonlyRootfs: flag("--read-only", "Mount the root filesystem read-only"),

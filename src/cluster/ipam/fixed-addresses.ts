@@ -2,8 +2,8 @@ import type { Id, IpAddress } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import {
   assertAssignable,
-  fixedForOther,
-  inUse,
+  addressReservedError,
+  addressInUseError,
   type NameOf,
   subnetWith,
 } from "../records/address-errors.ts";
@@ -27,11 +27,11 @@ export function pinAddresses(
     const [previous, holder] = [fixedTable.get(transaction, key), takenTable.get(transaction, key)];
     if (previous === owner) continue;
     if (previous !== undefined && previous !== network.id)
-      throw fixedForOther(network, address, previous, nameOf);
+      throw addressReservedError(network, address, previous, nameOf);
     const subnet = subnetWith(network, address);
     assertAssignable(network, subnet, address);
     if (previous === undefined && holder !== undefined)
-      throw inUse(transaction, network, address, holder, nameOf);
+      throw addressInUseError(transaction, network, address, holder, nameOf);
     assertLeased(transaction, network, subnet.subnet, [address]);
     fixedTable.put(transaction, key, owner);
   }

@@ -33,7 +33,7 @@ import { Questions } from "../rpc/questions.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
-import { firstManager, type HostAddresses, prepareRestore } from "./first-manager.ts";
+import { firstManager, type AdvertiseOptions, prepareRestore } from "./first-manager.ts";
 import { eraseLocalStores, localStores } from "./local-stores.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
@@ -41,7 +41,7 @@ import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodePath } from "./paths.ts";
 import { prepareHost } from "./prepare-host.ts";
 import { changeRole, noManagerError, type Quorum, type QuorumDeps, quorumOf, waitForRole } from "./quorum.ts";
-import { type JoinOptions, rejoin } from "./rejoin.ts";
+import { type ClusterJoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
 
 export interface ClusterNodeInit {
@@ -59,7 +59,7 @@ export interface ClusterNodeInit {
   readonly network?: NodeNetwork;
 }
 
-export type InitOptions = ClusterOptions & HostAddresses;
+export type InitOptions = ClusterOptions & AdvertiseOptions;
 
 /**
  * This host's cluster membership, whether or not it has joined yet. Connects the network controller to the
@@ -177,7 +177,7 @@ export class ClusterNode {
    * CLUSTER_IN_USE if a multi-manager cluster still has quorum, or any error from {@link prepareRestore}; in
    * both cases nothing is changed.
    */
-  async restore(backup: Uint8Array, addresses: HostAddresses): Promise<MemberRecord> {
+  async restore(backup: Uint8Array, addresses: AdvertiseOptions): Promise<MemberRecord> {
     if (this.#hasOtherManagers) {
       const { voters, silent, needed } = await this.quorum();
       if (voters - silent.length >= needed)
@@ -209,7 +209,7 @@ export class ClusterNode {
    * Joins a cluster, or reconnects to the current one at a new address. Throws IN_CLUSTER or any error from
    * {@link prepareHost} or joinCluster().
    */
-  async join(options: JoinOptions): Promise<MemberRecord> {
+  async join(options: ClusterJoinOptions): Promise<MemberRecord> {
     if (this.#session !== undefined) return rejoin(this.#init, this.#quorumDeps, options);
     const { token, manager, advertise, dataPath } = options;
     if (token === undefined)

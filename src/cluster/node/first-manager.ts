@@ -17,7 +17,7 @@ import { prepareHost } from "./prepare-host.ts";
 export const managerPort = 2377;
 
 /** User-specified addresses for a manager. */
-export interface HostAddresses {
+export interface AdvertiseOptions {
   readonly listen?: ManagerAddress | undefined;
   /** A local IP address or interface name. */
   readonly advertise?: string | undefined;
@@ -32,7 +32,7 @@ export interface HostAddresses {
 export async function firstManager(
   host: NodeInfoSources,
   manager: Manager,
-  addresses: HostAddresses,
+  addresses: AdvertiseOptions,
   role: Role,
 ): Promise<MemberRecord> {
   const { listen, advertise, dataPath } = addresses;
@@ -71,7 +71,7 @@ export async function prepareRestore(
   { clock, random, features, ...host }: NodeInfoSources & Pick<Manager, "clock" | "random" | "features">,
   backup: Uint8Array,
   records: NodeRecords,
-  addresses: HostAddresses,
+  addresses: AdvertiseOptions,
 ): Promise<RestorePlan> {
   const { member: previous, own: local } = records;
   const store = await readBackup(backup, tablesWith(features));
@@ -103,7 +103,7 @@ export async function prepareRestore(
 }
 
 /** Throws INVALID_REQUEST if this existing node cannot become the restored cluster's manager. */
-function checkRestore(backup: Manager, records: NodeRecords, addresses: HostAddresses): void {
+function checkRestore(backup: Manager, records: NodeRecords, addresses: AdvertiseOptions): void {
   const { joined, fabric } = records;
   const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
   if (!nodeTable.has(backup.store, joined.node))

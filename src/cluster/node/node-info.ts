@@ -101,9 +101,9 @@ function outerAddresses(facts: HostFacts, local: IpAddress, natAddress: IpAddres
  */
 function usedOf({ facts, nameservers = [], controller, records }: NodeInfoSources): NodeInfo["Used"] {
   const { taken, routed } = usedPrefixes(facts, nameservers);
-  const isForgotten = (network: string) => records?.networks.every(({ id }) => id !== network);
+  const isUnrecorded = (network: string) => records?.networks.every(({ id }) => id !== network);
   const pools = (controller?.networks() ?? [])
-    .filter((network) => network.info().scope === "local" || (network.joined && isForgotten(network.id)))
+    .filter((network) => network.info().scope === "local" || (network.joined && isUnrecorded(network.id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
     .filter((pool) => lengthOf(pool) > 0); // networks without IPAM have a /0 pool
   const named = controller === undefined ? [] : externalHosts(controller);

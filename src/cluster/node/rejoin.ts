@@ -9,7 +9,7 @@ import { announcePort } from "./announce-port.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import type { QuorumDeps } from "./quorum.ts";
 
-export interface JoinOptions {
+export interface ClusterJoinOptions {
   /** Not required when an existing node rejoins. */
   readonly token?: string | undefined;
   readonly manager: ManagerAddress;
@@ -31,7 +31,7 @@ const syncTimeoutMs = 5000;
 export async function rejoin(
   host: NodeInfoSources,
   deps: QuorumDeps,
-  { token, manager, advertise, dataPath, wireguardPort }: JoinOptions,
+  { token, manager, advertise, dataPath, wireguardPort }: ClusterJoinOptions,
 ): Promise<MemberRecord> {
   const { session, records } = deps;
   if (session.removal !== undefined) throw session.removal;

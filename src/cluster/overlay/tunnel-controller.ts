@@ -19,8 +19,8 @@ export class TunnelController {
   /** The tunnel endpoints that the firewall rules were last built from. */
   #guarded: TunnelEnds | undefined;
   /** The address and port currently bound. Undefined while another process may be using a port. */
-  #held: Pick<TunnelEnds, "own" | "port"> | undefined;
-  #hasHeld = false;
+  #bound: Pick<TunnelEnds, "own" | "port"> | undefined;
+  #wasBound = false;
 
   constructor(init: TunnelControllerInit) {
     this.#init = init;
@@ -30,7 +30,7 @@ export class TunnelController {
 
   /** Whether the tunnel ports are bound. */
   get hasPorts(): boolean {
-    return this.#hasHeld && this.#portsJob.failure === undefined;
+    return this.#wasBound && this.#portsJob.failure === undefined;
   }
 
   /** Updates the tunnel firewall rules to match the current node list. Never rejects. */
@@ -52,12 +52,12 @@ export class TunnelController {
       const ends = overlay.tunnelEnds();
       if (ends === undefined) return;
       const desired = { own: ends.own, port: ends.port };
-      if (deepEqual(desired, this.#held) && !again) return;
-      this.#held = undefined;
+      if (deepEqual(desired, this.#bound) && !again) return;
+      this.#bound = undefined;
       checkTunnelPorts(facts, ends.port);
       await controller.planHost("ports");
-      this.#held = desired;
-      this.#hasHeld = true;
+      this.#bound = desired;
+      this.#wasBound = true;
     });
   }
 }

@@ -34,7 +34,7 @@ export class IpamSync {
   readonly #unneeded: UnneededLeases;
   readonly #retries: RetryLimit;
   /** When leases were last replayed, in monotonic ms. Undefined if a replay is needed. */
-  #replayed: number | undefined;
+  #replayedAt: number | undefined;
 
   constructor(deps: PluginDeps, name: string) {
     this.#deps = deps;
@@ -54,7 +54,7 @@ export class IpamSync {
       const plugin = await drivers.ipam(this.#name);
       const leases = new Leases(manager, plugin, log, this.#retries);
       // Replay first, or a plugin that lost its state could hand an existing pool to a new network.
-      if (this.#replayed === undefined || (drafts.length > 0 && this.#isReplayOld))
+      if (this.#replayedAt === undefined || (drafts.length > 0 && this.#isReplayOld))
         await this.#replay(plugin, leases);
       await leases.resendPending();
       await this.#unneeded.mark();
@@ -73,15 +73,15 @@ export class IpamSync {
           })
           .catch((error) => this.#fail(error, [], [order]));
     } catch (error) {
-      this.#replayed = undefined;
-      await this.#record(error, drafts, orders);
+      this.#replayedAt = undefined;
+      await this.#recordFailure(error, drafts, orders);
       throw error;
     }
   }
 
   async #replay(plugin: IpamDriver, leases: Leases): Promise<void> {
     if (plugin.capabilities.requiresRequestReplay) await leases.replay();
-    this.#replayed = this.#deps.manager.clock.monotonic();
+    this.#replayedAt = this.#deps.manager.clock.monotonic();
   }
 
   /** A rejected request is the only sign that a plugin restarted between calls. */
@@ -90,7 +90,7 @@ export class IpamSync {
   }
 
   get #isReplayOld(): boolean {
-    return this.#deps.manager.clock.monotonic() - (this.#replayed ?? 0) >= replayIntervalMs;
+    return this.#deps.manager.clock.monotonic() - (this.#replayedAt ?? 0) >= replayIntervalMs;
   }
 
   #drafts(): readonly NetworkDraft[] {
@@ -181,10 +181,10 @@ export class IpamSync {
   /** Stores a plugin's error on the failed requests. Rethrows it if the plugin never responded. */
   async #fail(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
     if (isUnanswered(error)) throw error;
-    await this.#record(error, drafts, orders);
+    await this.#recordFailure(error, drafts, orders);
   }
 
-  #record(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
+  #recordFailure(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
     const failure = asFailure(error);
     return this.#deps.manager.store.transact((transaction) => {
       for (const draft of drafts.flatMap(({ network }) => draftTable.get(transaction, network.id) ?? []))

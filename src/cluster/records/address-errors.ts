@@ -50,7 +50,7 @@ export type NameOf = (id: Id) => string | undefined;
  * Builds an ADDRESS_IN_USE error. It includes the network ID so that withFreeAddresses() can reclaim spare
  * addresses from the nodes and retry.
  */
-export function inUse(
+export function addressInUseError(
   reader: StoreReader,
   { id }: ClusterNetwork,
   address: IpAddress,
@@ -65,7 +65,7 @@ export function inUse(
 }
 
 /** Returns the error for a fixed address that belongs to another owner. */
-export function fixedForOther(
+export function addressReservedError(
   { id }: ClusterNetwork,
   address: IpAddress,
   owner: Id,
@@ -87,7 +87,7 @@ function describeOwner(holder: Id, nameOf: NameOf | undefined): string {
   return nameOf?.(holder) ?? `${shortId(holder)} (see weft inspect ${shortId(holder)} on a manager)`;
 }
 
-export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
+export function addressQuotaError({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
   return new WeftError(
     "QUOTA_EXCEEDED",
     `this node has reached its quota of ${count} addresses in subnet ${subnet} of network ${name}. Use another node or a network with a larger subnet`,

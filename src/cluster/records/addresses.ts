@@ -14,11 +14,11 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../core/store/index.ts";
 import {
   assertAssignable,
-  fixedForOther,
-  inUse,
+  addressReservedError,
+  addressInUseError,
   isAssignable,
   type NameOf,
-  overQuota,
+  addressQuotaError,
   shortageError,
 } from "./address-errors.ts";
 import { type AnyTable, ClusterTable } from "./cluster-table.ts";
@@ -78,7 +78,7 @@ export const subscriptionTable = new ClusterTable({
 /** The holder of each address, keyed by `NETWORK/ADDRESS`. Enforces address uniqueness. */
 export const takenTable = new ClusterTable({ name: "taken", schema: IdText, audience: "managers" });
 /** The most recently allocated address, keyed by `NETWORK/SUBNET`. */
-const lastTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
+const cursorTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
 /**
  * The owner of each fixed address, keyed by `NETWORK/ADDRESS`. Replicated to all nodes so that none keeps a
  * fixed address as a spare. If the owner releases an address that a node still holds, the network owns it
@@ -93,7 +93,7 @@ export const addressTables: readonly AnyTable[] = [
   assignedTable,
   subscriptionTable,
   takenTable,
-  lastTable,
+  cursorTable,
   fixedTable,
 ];
 
@@ -159,9 +159,9 @@ export function assignAddresses(
   for (const address of chosen) {
     assertAssignable(network, subnet, address);
     const owner = ownerOf(address);
-    if (owner !== undefined && !mayUse?.(owner)) throw fixedForOther(network, address, owner, nameOf);
-    if (!claim(address)) throw inUse(transaction, network, address, holderOf(address) ?? node, nameOf);
-    if (!hold(address)) throw overQuota(network, prefix, held.size);
+    if (owner !== undefined && !mayUse?.(owner)) throw addressReservedError(network, address, owner, nameOf);
+    if (!claim(address)) throw addressInUseError(transaction, network, address, holderOf(address) ?? node, nameOf);
+    if (!hold(address)) throw addressQuotaError(network, prefix, held.size);
     assigned.add(address);
   }
   assertLeased(
@@ -179,7 +179,7 @@ export function assignAddresses(
     assigned.add(address);
   if (count > 0 && assigned.size === needed)
     throw more <= 0
-      ? overQuota(network, prefix, held.size)
+      ? addressQuotaError(network, prefix, held.size)
       : shortageError(network, { subnet: prefix, chosen: [], count: more });
 
   for (const address of held) assigned.add(address);
@@ -287,7 +287,7 @@ export function freeAll(transaction: Transaction, network: Id, holder?: Id): voi
     for (const address of addresses) free(transaction, network, address);
   assignedTable.deleteAll(transaction, prefix);
   if (holder !== undefined) return;
-  lastTable.deleteAll(transaction, prefix);
+  cursorTable.deleteAll(transaction, prefix);
   fixedTable.deleteAll(transaction, prefix);
   for (const { id } of nodeTable.list(transaction)) subscriptionTable.delete(transaction, `${id}/${network}`);
 }
@@ -307,9 +307,9 @@ export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetw
     const { family, first, last } = rangeOf(range);
     const size = last - first + 1n;
     const key = `${id}/${subnet}`;
-    const previous = lastTable.get(transaction, key);
+    const previous = cursorTable.get(transaction, key);
     const offset = previous === undefined ? 0n : addressToBigInt(previous) - first;
-    lastTable.put(transaction, key, addressFromBigInt(family, first + ((offset + (size * 3n) / 8n) % size)));
+    cursorTable.put(transaction, key, addressFromBigInt(family, first + ((offset + (size * 3n) / 8n) % size)));
   }
 }
 
@@ -341,7 +341,7 @@ function chooseFree(
   const { family, first, last } = rangeOf(subnet.range);
   const size = last - first + 1n;
   const key = `${network}/${subnet.subnet}`;
-  const previous = lastTable.get(transaction, key);
+  const previous = cursorTable.get(transaction, key);
   const start = previous === undefined ? 0n : addressToBigInt(previous) + 1n - first;
   const chosen: IpAddress[] = [];
   for (let step = 0n; step < size && chosen.length < count; step++) {
@@ -349,6 +349,6 @@ function chooseFree(
     if (isFree(address)) chosen.push(address);
   }
   const end = chosen.at(-1);
-  if (end !== undefined) lastTable.put(transaction, key, end);
+  if (end !== undefined) cursorTable.put(transaction, key, end);
   return chosen;
 }

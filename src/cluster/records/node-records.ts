@@ -70,7 +70,7 @@ export class NodeRecords {
     this.#member = memberTable.get(store, memberKey);
     this.#saved = new DirStore(store, copiesDir);
     const saved = Array.from(this.#saved.range(""), ({ key, value }) => [key, value] as const);
-    this.#copies = this.#changed(new Map(), saved);
+    this.#copies = this.#withChanges(new Map(), saved);
   }
 
   /** Whether this host is a clone of another node. A clone must not run that node's tasks. */
@@ -176,8 +176,8 @@ export class NodeRecords {
     return this.#lock.run("copies", async () => {
       const all = Object.entries(Records);
       const changes = all.filter(([key]) => this.#tableOf(key) !== undefined); // a newer manager may have more tables
-      const copies = checked(() => this.#changed(Complete ? new Map() : this.#copies, changes));
-      const assigned = checked(() => assignedIn(all));
+      const copies = parseResponse(() => this.#withChanges(Complete ? new Map() : this.#copies, changes));
+      const assigned = parseResponse(() => assignedIn(all));
       if (Complete) this.addresses.clear();
       for (const [key, record] of assigned) this.addresses.apply(key, record);
       if (!Complete && changes.length === 0) return false;
@@ -186,14 +186,14 @@ export class NodeRecords {
       // Persist first: after a crash, a task container with no stored record would be removed.
       if (isDurable)
         await this.#write(copies, Complete || this.#isUnsaved ? undefined : durable).catch(() => {}); // save() reports the error
-      this.#use(copies);
+      this.#setCopies(copies);
       return isDurable;
     });
   }
 
   /** Replaces membership and replica atomically, so a crash can't leave the host in the wrong role. */
   async replace(member: MemberRecord, all: RecordChanges): Promise<void> {
-    const copies = asChanges(this.#changed(new Map(), Object.entries(all.Records)));
+    const copies = asChanges(this.#withChanges(new Map(), Object.entries(all.Records)));
     await this.#lock.run("copies", () =>
       this.#store.transact((transaction) => {
         deleteAll(transaction);
@@ -223,7 +223,7 @@ export class NodeRecords {
       this.#member = undefined;
       this.#isUnsaved = false;
       this.addresses.clear();
-      this.#use(new Map());
+      this.#setCopies(new Map());
     });
   }
 
@@ -232,7 +232,7 @@ export class NodeRecords {
   }
 
   /** Returns the replica with `changes` applied. Throws STORE if a value fails validation. */
-  #changed(before: Copies, changes: Changes): Copies {
+  #withChanges(before: Copies, changes: Changes): Copies {
     const copies = new Map(before);
     for (const table of this.#tables) {
       const matching = changes.filter(([key]) => key.startsWith(table.keyPrefix));
@@ -264,7 +264,7 @@ export class NodeRecords {
     }
   }
 
-  #use(copies: Copies): void {
+  #setCopies(copies: Copies): void {
     this.#copies = copies;
     this.#encrypted = undefined;
     this.changes.emit();
@@ -288,7 +288,7 @@ function assignedIn(changes: Changes): readonly (readonly [StoreKey, AssignedAdd
 }
 
 /** Rethrows parse errors as INVALID_RESPONSE, since the data came from a manager, not from disk. */
-function checked<T>(read: () => T): T {
+function parseResponse<T>(read: () => T): T {
   try {
     return read();
   } catch (cause) {

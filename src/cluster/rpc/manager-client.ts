@@ -97,7 +97,7 @@ export class ManagerClient implements ManagerCaller {
       const request = { Method: "POST", Path: recordsPath, Body: { Known }, token: this.#daemon } as const;
       const response = await this.#withTimeout(this.#connection.send(request, either));
       const chunks = this.#withIdleTimeout(this.#connection.chunks(response, either));
-      for await (const line of linesOf(chunks)) yield read(line, RecordChanges);
+      for await (const line of linesOf(chunks)) yield parseResponse(line, RecordChanges);
     } finally {
       end.abort();
     }
@@ -137,7 +137,7 @@ function requestOf({ method, path }: ManagerRoute<never>, Body: unknown, referen
 
 /**
  * Sends a request and parses the response. Throws MANAGER_UNREACHABLE after `rpcTimeoutMs`, or any error from
- * `ApiConnection.send()` or {@link read}.
+ * `ApiConnection.send()` or {@link parseResponse}.
  */
 async function roundTrip<T>(
   connection: ApiConnection,
@@ -148,7 +148,7 @@ async function roundTrip<T>(
   const signal = AbortSignal.timeout(rpcTimeoutMs);
   try {
     const text = await connection.text(await connection.send(request, signal), signal);
-    return schema === undefined ? (undefined as T) : read(text, schema); // routes without a schema return void
+    return schema === undefined ? (undefined as T) : parseResponse(text, schema); // routes without a schema return void
   } catch (cause) {
     if (!isWeftError(cause, "ABORTED")) throw cause;
     const message = `the manager did not respond within ${rpcTimeoutMs / 1000}s. The request may still have been applied`;
@@ -157,7 +157,7 @@ async function roundTrip<T>(
 }
 
 /** Parses a response. Throws INVALID_RESPONSE without the cause, which could contain secrets. */
-function read<T>(text: string, schema: z.ZodType<T>): T {
+function parseResponse<T>(text: string, schema: z.ZodType<T>): T {
   try {
     return schema.parse(parseUntrustedJson(text));
   } catch {

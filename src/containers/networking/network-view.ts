@@ -12,7 +12,7 @@ import { addressOf } from "../index.ts";
 
 /** Builds a network's list entry, without containers. `shared` is its cluster record, if any. */
 export function networkView(record: NetworkRecord, shared?: ClusterNetwork): NetworkDocument {
-  const obstacle = optionBlockerOf(record);
+  const blocker = optionBlockerOf(record);
   return {
     Name: record.name,
     Id: record.id,
@@ -33,7 +33,7 @@ export function networkView(record: NetworkRecord, shared?: ClusterNetwork): Net
     ConfigOnly: record.configOnly ?? false,
     ConfigFrom: record.configFrom ?? "",
     Options: { ...record.options },
-    ...(obstacle && { NoPolicy: `${obstacle.text}: ${obstacle.advice}` }),
+    ...(blocker && { NoPolicy: `${blocker.text}: ${blocker.advice}` }),
     Labels: { ...record.labels },
     Containers: {},
     ...(record.exposed && { Exposed: true }),

@@ -28,7 +28,7 @@ const secretDirs = [
   "/root/.config/weft",
 ];
 
-interface Shared {
+interface LauncherState {
   /** weft's data directory. It appears empty inside containers. */
   readonly root: string;
   /** Held while a volume is being populated. Keyed by the volume's directory. */
@@ -39,7 +39,7 @@ interface Shared {
  * Mounts the overlay root, populates empty volumes, and has the OCI runtime create the container without
  * starting it. Returns the host PID of its init process. The overlay is unmounted from the host afterward.
  */
-export async function createContainer(monitor: MonitorInit, { root, volumeLock }: Shared): Promise<number> {
+export async function createContainer(monitor: MonitorInit, { root, volumeLock }: LauncherState): Promise<number> {
   const { id, init, dir } = monitor;
   const rootPath = join(dir, "root");
   const initProgram = init.init === true ? findInit() : undefined;

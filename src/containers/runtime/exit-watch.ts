@@ -7,7 +7,7 @@ import { type ProcessIdentity, processState } from "./process-identity.ts";
 const checkIntervalMs = 1000;
 const checkPerProcessMs = 2;
 
-interface Waiting {
+interface WatchedContainer {
   readonly process: ProcessIdentity;
   /** Kills the container's conmon. Called if it fails to report the exit. */
   readonly killMonitor: () => void;
@@ -24,7 +24,7 @@ interface Waiting {
 export class ExitWatch {
   readonly #dir: string;
   readonly #clock: Pick<Clock, "sleep">;
-  readonly #waiting = new Map<string, Waiting>();
+  readonly #waiting = new Map<string, WatchedContainer>();
   readonly #closing = new AbortController();
   #watcher: FSWatcher | undefined;
 
@@ -87,7 +87,7 @@ export class ExitWatch {
     }
   }
 
-  #check(id: string, waiting: Waiting): void {
+  #check(id: string, waiting: WatchedContainer): void {
     const found = processState(waiting.process);
     if (found.state === "running") return;
     if (!waiting.hadExited) {

@@ -76,7 +76,7 @@ export class Launcher {
   /** Functions that stop log rotation, keyed by container ID. */
   readonly #logWatches = new Map<Id, () => void>();
   readonly #onLogError: (error: unknown) => void;
-  #programs: RuntimeBinaries | undefined;
+  #binaries: RuntimeBinaries | undefined;
 
   constructor({ root, clock = systemClock, onLogError = console.error }: LauncherOptions) {
     this.#onLogError = onLogError;
@@ -108,7 +108,7 @@ export class Launcher {
    */
   async create(init: ContainerInit): Promise<Container> {
     const id = init.id ?? newId(systemRandom);
-    const programs = this.#findPrograms();
+    const programs = this.#findBinaries();
     await this.clear(id);
     try {
       const pid = await this.#runtimeCalls.run(() => this.#createContainer(id, init, programs));
@@ -174,7 +174,7 @@ export class Launcher {
    * container's /etc/passwd or /etc/group is unreadable.
    */
   exec(id: Id, { pid }: ProcessIdentity, init: ExecInit): ExecCall {
-    const { runtime } = this.#findPrograms();
+    const { runtime } = this.#findBinaries();
     return {
       program: runtime,
       args: [...this.#runtimeOptions(), "exec"],
@@ -319,9 +319,9 @@ export class Launcher {
     return existsSync(this.#marker(id)) ? readFileSync(this.#marker(id), "utf8") !== "" : undefined;
   }
 
-  #findPrograms(): RuntimeBinaries {
-    this.#programs ??= findBinaries();
-    return this.#programs;
+  #findBinaries(): RuntimeBinaries {
+    this.#binaries ??= findBinaries();
+    return this.#binaries;
   }
 
   #runtimeOptions(): readonly string[] {
@@ -330,7 +330,7 @@ export class Launcher {
 
   /** Runs the OCI runtime and returns its stdout. Failures are converted by {@link startError}. */
   async #call(...args: readonly string[]): Promise<string> {
-    const { runtime } = this.#findPrograms();
+    const { runtime } = this.#findBinaries();
     try {
       const argv = [...this.#runtimeOptions(), ...args];
       return (await this.#runtimeCalls.run(() => run(runtime, argv, { cwd: "/" }))).stdout;

@@ -16,7 +16,7 @@ import { WeftError } from "../../core/index.ts";
 import { isKernelError, sys } from "../../linux/kernel/index.ts";
 
 /** An overlay mount that gives a container a copy-on-write view of a directory. Writes go to `upper`. */
-export interface Layer {
+export interface OverlayLayer {
   /** The mount point inside the container. */
   readonly point: string;
   /** The topmost read-only directory on the host. */
@@ -64,8 +64,8 @@ const mountedFiles = ["etc/hosts", "etc/resolv.conf", "etc/hostname"] as const;
  * Mount points are created as real directories in the root's upper layer. In the lower layer, another process
  * could replace them with symlinks during startup (CVE-2019-19921).
  */
-export function prepareLayers(dir: string, { rootfs, cwd, hidden }: LayersInit): readonly Layer[] {
-  const layerAt = (point: string, lower = point): Layer => {
+export function prepareLayers(dir: string, { rootfs, cwd, hidden }: LayersInit): readonly OverlayLayer[] {
+  const layerAt = (point: string, lower = point): OverlayLayer => {
     const name = point === "/" ? "root" : createHash("sha256").update(point).digest("hex").slice(0, 16);
     const own = join(dir, "layers", name);
     return { point, lower, upper: join(own, "upper"), work: join(own, "work") };
@@ -111,7 +111,7 @@ function extraMounts(cwd: string, hidden: readonly string[]): readonly string[] 
  * Mounts a container's root at `path`. The mount is needed only while the OCI runtime creates the container.
  * Throws LAUNCH if overlayfs does not support the file system that holds `upper`.
  */
-export function mountRoot([root]: readonly Layer[], path: string): void {
+export function mountRoot([root]: readonly OverlayLayer[], path: string): void {
   if (root === undefined) throw new RangeError("missing root layer");
   mountLayer(root, path, 0);
 }
@@ -121,7 +121,7 @@ export function mountRoot([root]: readonly Layer[], path: string): void {
  * runtime mounted them inside that namespace, overlayfs would ignore trusted.overlay.opaque and expose the
  * hidden directories. Throws the same errors as {@link mountRoot}.
  */
-export function mountExtraLayers(layers: readonly Layer[]): void {
+export function mountExtraLayers(layers: readonly OverlayLayer[]): void {
   for (const layer of layers.slice(1)) mountLayer(layer, mergedPath(layer), sys.MS_NODEV);
 }
 
@@ -134,11 +134,11 @@ export function unmountExtraLayers(dir: string): void {
 const merged = "merged";
 
 /** Returns where {@link mountExtraLayers} mounts a layer on the host. */
-export function mergedPath({ upper }: Layer): string {
+export function mergedPath({ upper }: OverlayLayer): string {
   return join(dirname(upper), merged);
 }
 
-function mountLayer(layer: Layer, path: string, flags: number): void {
+function mountLayer(layer: OverlayLayer, path: string, flags: number): void {
   mkdirSync(path, { recursive: true });
   // Mount options must fit in one page. Short /proc/self/fd paths keep any image within that limit.
   const descriptors: number[] = [];
@@ -177,7 +177,7 @@ export function unmountRoot(path: string): void {
 }
 
 /** Returns the overlayfs mount options of a layer (Documentation/filesystems/overlayfs.rst). */
-export function layerOptions({ lower, below = [], upper, work }: Layer): readonly string[] {
+export function layerOptions({ lower, below = [], upper, work }: OverlayLayer): readonly string[] {
   const escaped = (path: string) => path.replaceAll(/[\\,:]/g, "\\$&");
   return [
     `lowerdir=${[lower, ...below].map(escaped).join(":")}`,
@@ -187,7 +187,7 @@ export function layerOptions({ lower, below = [], upper, work }: Layer): readonl
 }
 
 /** Creates a layer's directories and calls `fill` to populate them, unless an earlier start did so. */
-function makeLayer({ lower, upper, work }: Layer, fill: () => void): void {
+function makeLayer({ lower, upper, work }: OverlayLayer, fill: () => void): void {
   const ready = join(dirname(upper), "ready");
   if (existsSync(ready)) return;
   rmSync(dirname(upper), { recursive: true, force: true }); // left by an interrupted start
@@ -206,7 +206,7 @@ function copyOwnerAndMode(dir: string, other: string): void {
   chmodSync(dir, found.mode & 0o7777);
 }
 
-function makeMountPoints(root: Layer): void {
+function makeMountPoints(root: OverlayLayer): void {
   for (const path of ["proc", "sys", "dev", ...mountedFiles.map((file) => dirname(file))])
     makeUpperDir(root, path);
   // Hide the image's /dev, /proc and /sys, so they can't redirect mounts (see mount-targets.ts).
@@ -215,7 +215,7 @@ function makeMountPoints(root: Layer): void {
 }
 
 /** Creates a directory and its parents in the upper layer, copying owner and mode from lower layers. */
-function makeUpperDir({ point, lower, below = [], upper }: Layer, path: string): string {
+function makeUpperDir({ point, lower, below = [], upper }: OverlayLayer, path: string): string {
   const relative = path.startsWith("/") ? path.slice(point === "/" ? 1 : point.length + 1) : path;
   let part = "";
   for (const name of relative.split("/")) {
@@ -229,7 +229,7 @@ function makeUpperDir({ point, lower, below = [], upper }: Layer, path: string):
 }
 
 /** Hides a host directory's contents from the container with an opaque overlay directory. */
-function hide(layer: Layer, path: string): void {
+function hide(layer: OverlayLayer, path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return;
   makeOpaque(makeUpperDir(layer, path));
 }
@@ -240,7 +240,7 @@ function makeOpaque(dir: string): void {
 }
 
 /** Recreates the host's /run subdirectories, empty. Services expect them to be created at boot. */
-function copyRunDirs(root: Layer): void {
+function copyRunDirs(root: OverlayLayer): void {
   for (const entry of readdirSync("/run", { withFileTypes: true }))
     if (entry.isDirectory()) makeUpperDir(root, join("/run", entry.name));
 }
@@ -271,7 +271,7 @@ export function isWithin(path: string, dir: string): boolean {
   return path === dir || dir === "/" || path.startsWith(`${dir}/`);
 }
 
-function layerOf(path: string, layers: readonly Layer[]): Layer {
+function layerOf(path: string, layers: readonly OverlayLayer[]): OverlayLayer {
   const found = layers.findLast(({ point }) => isWithin(path, point)) ?? layers[0];
   if (found === undefined) throw new RangeError("missing root layer");
   return found;

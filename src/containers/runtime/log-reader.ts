@@ -46,7 +46,7 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
       for await (const { lines, end } of wholeLines(file, offset)) {
         if (signal?.aborted) return;
         offset = end;
-        const wanted = within(lines, since, until);
+        const wanted = filterByTime(lines, since, until);
         if (wanted.length > 0) yield wanted;
         if (until !== undefined && wanted.length === 0 && isPast(lines, until)) return;
       }
@@ -119,7 +119,7 @@ async function skipToTail(files: FileHandle[], count: number): Promise<number> {
   return start.at;
 }
 
-function within(lines: Buffer, since: number | undefined, until: number | undefined): Buffer {
+function filterByTime(lines: Buffer, since: number | undefined, until: number | undefined): Buffer {
   if (since === undefined && until === undefined) return lines;
   return Buffer.concat(
     [...eachLine(lines)].filter((line) => {

@@ -7,7 +7,7 @@ import { capabilitiesOf, ownCapabilities } from "./capabilities.ts";
 import type { ContainerInit, LimitsInit, MountInit, UlimitInit } from "./container-init.ts";
 import type { ResolvedUser } from "./container-user.ts";
 import type { FoundDevice } from "./devices.ts";
-import { type Layer, layerOptions, mergedPath } from "./layers.ts";
+import { type OverlayLayer, layerOptions, mergedPath } from "./layers.ts";
 import { lockedMountFlags } from "./mount-flags.ts";
 import { isReservedPath, type OciMount } from "./mount-targets.ts";
 import { defaultSeccomp, isKernelAtLeast, parseSeccomp } from "./seccomp.ts";
@@ -16,7 +16,7 @@ import { defaultSeccomp, isKernelAtLeast, parseSeccomp } from "./seccomp.ts";
 export interface ContainerFacts {
   /** Host path where the container's root is mounted during creation. */
   readonly rootPath: string;
-  readonly layers: readonly Layer[];
+  readonly layers: readonly OverlayLayer[];
   readonly user: ResolvedUser;
   /** Path of the container's cgroup. */
   readonly cgroup: string;
@@ -231,7 +231,7 @@ function withLockedFlags(mount: OciMount): OciMount {
   return { ...mount, options: [...new Set([...mount.options, ...lockedMountFlags(mount.source)])] };
 }
 
-function overlay(layer: Layer): OciMount {
+function overlay(layer: OverlayLayer): OciMount {
   const options = ["nodev", ...layerOptions(layer)];
   return { destination: layer.point, type: "overlay", source: "overlay", options };
 }

@@ -72,7 +72,7 @@ export class EtcdStore extends BatchingStore {
   protected override catchUp(since: number): Promise<void> {
     return this.#withRetries(since, "No changes were made", async (timeoutMs) => {
       const { kvs = [] } = await this.#init.client.call("kv/range", { key: commitKey }, timeoutMs);
-      await this.#reach(Number(kvs[0]?.version ?? 0), timeoutMs);
+      await this.#waitForRevision(Number(kvs[0]?.version ?? 0), timeoutMs);
     });
   }
 
@@ -101,7 +101,7 @@ export class EtcdStore extends BatchingStore {
         attempts++;
         if ((await client.call("kv/txn", txn, timeoutMs)).succeeded) pending.winner = id;
         else if (attempts === 1) return false;
-        await this.#reach(pending.revision, timeoutMs);
+        await this.#waitForRevision(pending.revision, timeoutMs);
         if (pending.winner === undefined) throw new Error("the commit is no longer in etcd's history");
         return pending.winner === id;
       },
@@ -135,7 +135,7 @@ export class EtcdStore extends BatchingStore {
   }
 
   /** Waits until the cache reaches `revision`. Throws after `timeoutMs`. */
-  async #reach(revision: number, timeoutMs: number): Promise<void> {
+  async #waitForRevision(revision: number, timeoutMs: number): Promise<void> {
     if (this.#seen.commits >= revision) return;
     const reached = new AbortController();
     this.#onCommit = () => this.#seen.commits >= revision && reached.abort();

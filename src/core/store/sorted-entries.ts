@@ -63,12 +63,12 @@ function positionIn(page: readonly StoreKey[], key: string): number {
   return bisect(page.length, (at) => (page[at] ?? "") >= key);
 }
 
-/** Binary search for the first index below `end` that satisfies `holds`. Returns `end` if none does. */
-function bisect(end: number, holds: (position: number) => boolean): number {
+/** Binary search for the first index below `end` that satisfies `predicate`. Returns `end` if none does. */
+function bisect(end: number, predicate: (position: number) => boolean): number {
   let [low, high] = [0, end];
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (holds(middle)) high = middle;
+    if (predicate(middle)) high = middle;
     else low = middle + 1;
   }
   return low;

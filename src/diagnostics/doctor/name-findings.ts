@@ -1,5 +1,5 @@
 import { defineFindings, type Finding } from "../../api/index.ts";
-import { type Controller, sameName } from "../../network/cnm/index.ts";
+import { type Controller, findIgnoringCase } from "../../network/cnm/index.ts";
 
 const finding = defineFindings({
   "name-collision/shadowed-by-service": (a: { network: string; service: string; container: string }) => [
@@ -25,7 +25,7 @@ export function shadowedNameFindings(
       const onNetwork = services.filter((service) => service.network === network);
       return [...new Set([sandbox.containerId, ...aliases])].flatMap((name): readonly Finding[] => {
         const owner = onNetwork.find(
-          (service) => sameName([service.name, ...service.aliases], name) !== undefined,
+          (service) => findIgnoringCase([service.name, ...service.aliases], name) !== undefined,
         );
         if (owner === undefined) return [];
         return [

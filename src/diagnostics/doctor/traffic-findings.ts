@@ -1,6 +1,6 @@
 import { defineFindings, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
-import { type ContainerRegistry, listenersIn, listenProblem } from "../../containers/index.ts";
+import { type ContainerRegistry, listenersIn, checkListeningPorts } from "../../containers/index.ts";
 import { taskLabel } from "../../core/index.ts";
 import type { Controller, Sandbox } from "../../network/cnm/index.ts";
 import { Services } from "../../services/index.ts";
@@ -48,7 +48,7 @@ export async function checkTraffic({
 /** Reports standalone containers that aren't listening on their published ports. */
 function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
   return sandboxes.flatMap((sandbox) => {
-    const { why, noListeners, isReady } = listenProblem(
+    const { why, noListeners, isReady } = checkListeningPorts(
       sandbox.ports(),
       sandbox.endpoints(),
       listenersIn(sandbox.key),

@@ -9,11 +9,11 @@ import type { Controller, Sandbox } from "../../network/cnm/index.ts";
 const containersPerSlice = 50;
 
 /** A container's traffic counters, summed over all interfaces except `lo`. */
-export type Traffic = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
+export type TrafficCounters = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
 
 /** Returns traffic counters by container name, excluding host-network containers. */
-export async function containerTraffic(controller: Controller): Promise<ReadonlyMap<string, Traffic>> {
-  const traffic = new Map<string, Traffic>();
+export async function containerTraffic(controller: Controller): Promise<ReadonlyMap<string, TrafficCounters>> {
+  const traffic = new Map<string, TrafficCounters>();
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
     for (const sandbox of slice) {
       const counted = tryRead(() => (sandbox.info().hostNetns ? undefined : trafficIn(sandbox.key)));
@@ -52,7 +52,7 @@ export async function containerStats({
 }
 
 /** Each /proc/net/dev line has an interface name, 8 receive counters and 8 transmit counters. */
-function trafficIn(netns: string): Traffic {
+function trafficIn(netns: string): TrafficCounters {
   const links = inNetnsAt(netns, () => readFileSync("/proc/thread-self/net/dev", "utf8"))
     .split("\n")
     .map((line) => line.trim().split(/[:\s]+/))

@@ -18,7 +18,7 @@ export const locateRpc = question({
 });
 
 /** How the source resolved a name. `other family` means it has no address of the requested family. */
-const Lookup = z.object({
+const TracedLookup = z.object({
   result: z.enum(["address", "found", "node", "none", "other family", "failed", "silent"]),
   addresses: listOf(AddressText, limits.probes),
   /** Set if `addresses` are IPv4 but the name also has an IPv6 address. */
@@ -28,7 +28,7 @@ const Lookup = z.object({
   /** The embedded resolver's upstream servers. Set only if the resolver itself is responding. */
   upstream: listOf(StatusMessage, limits.items).optional(),
 });
-export type Lookup = z.infer<typeof Lookup>;
+export type TracedLookup = z.infer<typeof TracedLookup>;
 
 /** `tag` is the probe's source port or ICMP echo ID, which trace rules use to match its packets. */
 const Probe = z.object({ address: AddressText, tag: z.int().min(1).max(65_535) });
@@ -43,7 +43,7 @@ const Sender = z.object({
 export type Sender = z.infer<typeof Sender>;
 
 const TraceTarget = z.object({
-  lookup: Lookup,
+  lookup: TracedLookup,
   /** Set if the name didn't resolve and policy blocks the source from looking it up externally. */
   denial: Denial.optional(),
   /** Names of the networks that the source container is connected to. */

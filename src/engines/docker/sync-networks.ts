@@ -74,7 +74,7 @@ export async function syncNetworks({
 }
 
 /** A container's endpoint on a network, as reported by the Docker API. */
-export interface NetworkMember {
+export interface DockerNetworkMember {
   readonly container: string;
   readonly name: string;
   readonly endpoint: string;
@@ -85,8 +85,8 @@ const Members = z.object({
 });
 
 /** Lists Docker containers on weft networks, with one entry per endpoint. Throws ENGINE. */
-export async function listMembers(api: EngineApi): Promise<readonly NetworkMember[]> {
-  const members: NetworkMember[] = [];
+export async function listMembers(api: EngineApi): Promise<readonly DockerNetworkMember[]> {
+  const members: DockerNetworkMember[] = [];
   for (const { Id, Driver } of await api.get("/networks", z.array(EngineNetwork))) {
     const network = Driver === driverName ? await api.find(`/networks/${Id}`, Members) : undefined;
     for (const [container, { Name, EndpointID }] of Object.entries(network?.Containers ?? {}))

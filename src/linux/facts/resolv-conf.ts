@@ -34,7 +34,7 @@ function parse(text: string): ResolvConf {
   for (const line of text.split("\n")) {
     if (/^[#;]/.test(line)) continue;
     const [keyword, ...values] = line.split(/[ \t\r]+/).filter((word) => word !== "");
-    if (keyword === "nameserver") nameservers.push(...serverIn(values[0]));
+    if (keyword === "nameserver") nameservers.push(...parseNameServer(values[0]));
     else if (keyword === "search") search = values;
     else if (keyword === "domain") search = values.slice(0, 1);
     else if (keyword === "options") options.push(...values);
@@ -42,7 +42,7 @@ function parse(text: string): ResolvConf {
   return { nameservers, search, options };
 }
 
-function serverIn(text: string | undefined): NameServer[] {
+function parseNameServer(text: string | undefined): NameServer[] {
   try {
     const [address = "", zone] = (text ?? "").split("%", 2);
     return [compact({ address: parseAddress(address), zone })];

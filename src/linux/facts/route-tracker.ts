@@ -235,7 +235,7 @@ const invertedRule = 2;
  * via table 100's default route. Rules that look up `main` only bypass other rules and are ignored.
  */
 function routeOfRule(
-  { to, table, flags = 0 }: rtnetlink.Rule,
+  { to, table, flags = 0 }: rtnetlink.RoutingRule,
   routes: readonly HostRoute[],
 ): readonly HostRoute[] {
   if (to === undefined || table === mainTable || (flags & invertedRule) !== 0) return [];

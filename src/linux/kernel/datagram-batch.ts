@@ -140,7 +140,7 @@ export class DatagramBatch {
 /** Sizes and field offsets of struct mmsghdr and struct iovec, in pointer-sized words. */
 const header = { words: 8, name: 0, nameLength: 1, vector: 2, vectorCount: 3, received: 7 };
 const vector = { words: 2, base: 0, length: 1 };
-const parts = sys.pointerBytes / 4;
+const uint32sPerWord = sys.pointerBytes / 4;
 
 /** An array of struct mmsghdr. Each element has a single iovec and an address in `sockaddrs`. */
 class Headers {
@@ -158,9 +158,9 @@ class Headers {
     const vectors = sys.addressOf(this.#vectors);
     for (let i = 0; i < count; i++) {
       const word = i * header.words;
-      this.#headers[(word + header.nameLength) * parts] = sockaddrBytes;
+      this.#headers[(word + header.nameLength) * uint32sPerWord] = sockaddrBytes;
       setWord(this.#headers, word + header.vector, vectors + i * vector.words * sys.pointerBytes);
-      this.#headers[(word + header.vectorCount) * parts] = 1;
+      this.#headers[(word + header.vectorCount) * uint32sPerWord] = 1;
     }
   }
 
@@ -181,12 +181,12 @@ class Headers {
 
   /** Number of bytes that the kernel wrote for a received datagram. */
   receivedBytes(index: number): number {
-    return this.#headers[(index * header.words + header.received) * parts] ?? 0;
+    return this.#headers[(index * header.words + header.received) * uint32sPerWord] ?? 0;
   }
 }
 
 /** Writes a pointer or a size_t in little-endian order, with the low half first. */
 function setWord(words: Uint32Array, word: number, value: number): void {
-  words[word * parts] = value; // modulo 2^32
-  if (parts === 2) words[word * parts + 1] = value / 2 ** 32;
+  words[word * uint32sPerWord] = value; // modulo 2^32
+  if (uint32sPerWord === 2) words[word * uint32sPerWord + 1] = value / 2 ** 32;
 }

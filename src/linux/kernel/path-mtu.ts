@@ -76,7 +76,7 @@ export async function maxEcho(
   clock: Pick<Clock, "monotonic" | "sleep">,
   signal?: AbortSignal,
 ): Promise<number | undefined> {
-  if ((await maxOf([max], pinger, clock, signal)) === max) return max;
+  if ((await maxAnswered([max], pinger, clock, signal)) === max) return max;
   let answered = minMtu.ipv6 - 1; // a sentinel
   let tooLarge = max;
   while (tooLarge - answered > 1) {
@@ -84,14 +84,14 @@ export async function maxEcho(
     const sizes: number[] = [];
     for (let size = answered + 1; size < tooLarge; size += step) sizes.push(size);
     sizes.push(max); // retry the maximum in case the path was briefly down
-    answered = (await maxOf(sizes, pinger, clock, signal)) ?? answered;
+    answered = (await maxAnswered(sizes, pinger, clock, signal)) ?? answered;
     tooLarge = sizes.find((size) => size > answered) ?? tooLarge;
   }
   return answered < minMtu.ipv6 ? undefined : answered;
 }
 
 /** Returns the largest of `sizes` (sorted ascending) that gets a reply, or undefined if none does. */
-async function maxOf(
+async function maxAnswered(
   sizes: readonly number[],
   pinger: Pinger,
   clock: Pick<Clock, "monotonic" | "sleep">,

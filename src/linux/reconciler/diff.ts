@@ -12,7 +12,7 @@ import {
 } from "../kernel/index.ts";
 import {
   comparePlanned,
-  containersOfPlanned,
+  parentsOfPlanned,
   type HeldHandlers,
   handlerOf,
   type PlannedObject,
@@ -124,15 +124,15 @@ class Comparison {
     const implied = new Set<Identity>();
     for (const [identity, { object }] of this.deletions) {
       if (object.kind === "held" || this.#isForeignPort(object)) continue;
-      if (removedWith(object).some((container) => this.#isRemovedWith(object, container)))
+      if (removedWith(object).some((parentId) => this.#isRemovedWith(object, parentId)))
         implied.add(identity);
     }
     return implied;
   }
 
   /** Whether `object` will be removed implicitly because this parent is being deleted or rebuilt. */
-  #isRemovedWith(object: KernelObject, container: Identity): boolean {
-    const identity = this.#cache.providerOf(container);
+  #isRemovedWith(object: KernelObject, parentId: Identity): boolean {
+    const identity = this.#cache.providerOf(parentId);
     if (this.#rebuilt.has(identity)) return true;
     if (!this.deletions.has(identity) && !this.#lost.has(identity)) return false;
     const found = this.#cache.get(identity);
@@ -188,9 +188,9 @@ class Comparison {
    */
   #isParentMissing(wanted: PlannedObject): boolean {
     if (wanted.kind !== "link") return false;
-    return containersOfPlanned(wanted).some((container) => {
-      if (this.#cache.get(this.#cache.providerOf(container)) !== undefined) return false;
-      const parent = this.#wantedOf(container)?.object;
+    return parentsOfPlanned(wanted).some((parentId) => {
+      if (this.#cache.get(this.#cache.providerOf(parentId)) !== undefined) return false;
+      const parent = this.#wantedOf(parentId)?.object;
       return parent?.kind === "link" && parent.spec.type === "adopted";
     });
   }

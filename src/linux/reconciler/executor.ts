@@ -11,7 +11,7 @@ import {
 } from "../kernel/index.ts";
 import type { ReconcileStep } from "./diff.ts";
 import {
-  containersOfPlanned,
+  parentsOfPlanned,
   type HeldHandlers,
   type HeldObject,
   handlerOf,
@@ -187,7 +187,7 @@ export class Executor {
     for (const [i, step] of batch.entries()) {
       const outcome = outcomes[i];
       // If the step's parent was rejected in the same batch, the step may succeed on retry.
-      const depends = containersOfPlanned(step.object).some((one) => rejected.has(one));
+      const depends = parentsOfPlanned(step.object).some((one) => rejected.has(one));
       if (outcome === "skipped" || (isRejected(outcome) && depends)) {
         skipped.push(step);
       } else if (outcome === undefined || isNothingToRestore(step, outcome)) {
@@ -224,7 +224,7 @@ export class Executor {
     };
     for (const { step } of failed) markMissing(step);
     return rest.filter((step) => {
-      const depends = containersOfPlanned(step.object).some((one) => missing.has(one));
+      const depends = parentsOfPlanned(step.object).some((one) => missing.has(one));
       if (depends) markMissing(step);
       return !depends || step.step === "delete";
     });

@@ -57,7 +57,7 @@ export function allIdentitiesOf(object: PlannedObject): readonly Identity[] {
 }
 
 /** Returns the identities of the parents that must exist before `object`, such as its namespace. */
-export function containersOfPlanned(object: PlannedObject): readonly Identity[] {
+export function parentsOfPlanned(object: PlannedObject): readonly Identity[] {
   return object.kind === "held" ? object.within : parentsOf(object);
 }
 

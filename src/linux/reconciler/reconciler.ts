@@ -24,7 +24,7 @@ import type { Journal } from "./journal.ts";
 import {
   allIdentitiesOf,
   comparePlanned,
-  containersOfPlanned,
+  parentsOfPlanned,
   type HeldHandler,
   type HeldHandlers,
   handlerOf,
@@ -403,7 +403,7 @@ function* identitiesNeeded(creations: readonly ReconcileStep[]): Iterable<Identi
   for (const { identity, object } of creations) {
     yield identity;
     yield* providesOf(object);
-    yield* containersOfPlanned(object);
+    yield* parentsOfPlanned(object);
   }
 }
 

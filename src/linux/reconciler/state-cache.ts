@@ -1,5 +1,5 @@
 import { type Identity, removesContents } from "../kernel/index.ts";
-import { containersOfPlanned, identityOfPlanned, type PlannedObject, providesOf } from "./object.ts";
+import { parentsOfPlanned, identityOfPlanned, type PlannedObject, providesOf } from "./object.ts";
 
 const nothing: ReadonlySet<Identity> = new Set();
 
@@ -33,7 +33,7 @@ export class StateCache {
     this.#removeOne(identity);
     this.#objects.set(identity, object);
     for (const provided of providesOf(object)) this.#providers.set(provided, identity);
-    for (const parent of containersOfPlanned(object)) {
+    for (const parent of parentsOfPlanned(object)) {
       const children = this.#children.get(parent);
       if (children === undefined) this.#children.set(parent, new Set([identity]));
       else children.add(identity);
@@ -69,7 +69,7 @@ export class StateCache {
     this.#objects.delete(identity);
     for (const provided of providesOf(object))
       if (this.#providers.get(provided) === identity) this.#providers.delete(provided);
-    for (const parent of containersOfPlanned(object)) {
+    for (const parent of parentsOfPlanned(object)) {
       const children = this.#children.get(parent);
       children?.delete(identity);
       if (children?.size === 0) this.#children.delete(parent);

@@ -318,7 +318,7 @@ export class Controller {
       await controller.idle();
       begin();
       return { controller, steps, close: () => controller.close() };
-    }, "twin");
+    }, "dry run");
   }
 
   /** Resolves once all deleted objects are gone from the kernel and their addresses are released. */

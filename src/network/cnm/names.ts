@@ -27,7 +27,7 @@ export function checkName(what: string, name: string): void {
 }
 
 /** Finds `name` in `names`, ignoring case as DNS does (RFC 4343). */
-export function sameName(names: Iterable<string>, name: string): string | undefined {
+export function findIgnoringCase(names: Iterable<string>, name: string): string | undefined {
   const wanted = name.toLowerCase();
   for (const one of names) if (one.toLowerCase() === wanted) return one;
   return undefined;

@@ -15,8 +15,8 @@ export const verbs = [
   "drift",
   "repair",
   "backup",
-  "twin",
-  "own records",
+  "dry run",
+  "app records",
 ] as const;
 
 export type Verb = (typeof verbs)[number];

@@ -8,12 +8,12 @@ import type { DnsChange, DnsRequest, LookupEvent, ToDnsWorker } from "./worker-m
 const port = parentPort;
 if (port === null) throw new WeftError("INTERNAL", "dns-worker must run in a worker thread");
 /** Lookups that are waiting for an acknowledgment from the main thread, keyed by event ID. */
-const reported = new Map<number, () => void>();
+const pendingAcks = new Map<number, () => void>();
 let lastEventId = 0;
 const host = new DnsHost(
   (lookup) =>
     new Promise((resolve) => {
-      reported.set(++lastEventId, resolve);
+      pendingAcks.set(++lastEventId, resolve);
       post({ kind: "event", event: { number: lastEventId, lookup } });
     }),
 );
@@ -55,8 +55,8 @@ function change(change: DnsChange): void {
       host.restrict(change.sandbox, change.rules);
       break;
     case "opened":
-      reported.get(change.number)?.();
-      reported.delete(change.number);
+      pendingAcks.get(change.number)?.();
+      pendingAcks.delete(change.number);
       break;
     case "flush-cache":
       host.flushCache();

@@ -1,7 +1,7 @@
 const lengthBytes = 2;
 
 /** A complete message, or the declared length of an oversized one. */
-export type Frame =
+export type DnsFrame =
   | { readonly kind: "message"; readonly message: Uint8Array }
   | { readonly kind: "too-long"; readonly length: number };
 
@@ -30,11 +30,11 @@ export class Framer {
   }
 
   /** Returns the next complete message, if any. The stream is unusable after "too-long". */
-  next(): Frame | undefined {
+  next(): DnsFrame | undefined {
     return this.#partialBytes === 0 ? this.#fromChunk() : this.#fromPartial();
   }
 
-  #fromChunk(): Frame | undefined {
+  #fromChunk(): DnsFrame | undefined {
     const left = this.#chunk.length - this.#at;
     if (left === 0) return undefined;
     if (left < lengthBytes) return this.#startPartial(lengthBytes);
@@ -52,7 +52,7 @@ export class Framer {
     this.#fill();
   }
 
-  #fromPartial(): Frame | undefined {
+  #fromPartial(): DnsFrame | undefined {
     this.#fill();
     if (this.#partialBytes < this.#partial.length) return undefined;
     const length = this.#lengthAt(this.#partial, 0);

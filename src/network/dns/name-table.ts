@@ -55,15 +55,15 @@ export class NameTable {
   publish(network: Id, endpoint: Id, { names, addresses, isService, stack }: Publication): void {
     this.withdraw(network, endpoint);
     const record = this.#networks.get(network) ?? this.#add(network);
-    const spelled = new Map<NameKey, string>();
+    const originalNames = new Map<NameKey, string>();
     for (const name of names) {
       const key = nameKey(name);
-      if (key !== undefined && !spelled.has(key)) spelled.set(key, name);
+      if (key !== undefined && !originalNames.has(key)) originalNames.set(key, name);
     }
-    const keys = [...spelled.keys()].flatMap((key) =>
+    const keys = [...originalNames.keys()].flatMap((key) =>
       stack === undefined ? key : [key, inStack(stack, key)],
     );
-    const [firstKey, firstName] = [...spelled][0] ?? [];
+    const [firstKey, firstName] = [...originalNames][0] ?? [];
     if (isService === true && firstKey !== undefined) keys.push(inStack(primaryNames, firstKey));
     const index = isService === true ? record.services : record.names;
     record.endpoints.set(endpoint, { names: index, keys, addresses, firstName });

@@ -33,7 +33,7 @@ export const flag = {
 export const headerBytes = 12;
 
 /** The transport a query arrived on, which determines the maximum response size. */
-export type Transport = "udp" | "tcp";
+export type DnsTransport = "udp" | "tcp";
 
 /**
  * The EDNS UDP payload size that weft advertises, chosen to fit in an unfragmented IPv6 packet. It limits

@@ -1,6 +1,6 @@
 import type { DnsCounters } from "./counters.ts";
 import type { NameView } from "./name-view.ts";
-import { rcode, readUint16, type Transport } from "./protocol.ts";
+import { rcode, readUint16, type DnsTransport } from "./protocol.ts";
 import { parseQuery, type Query } from "./query.ts";
 import { type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
 import { answerLimit, encodeAnswer, encodeErrorReply } from "./response.ts";
@@ -12,12 +12,12 @@ export type Reply = Uint8Array | undefined;
  * Answers one message. Never throws or rejects, and doesn't retain `message`. Returns a promise only for
  * forwarded queries; endpoint names are answered synchronously.
  */
-export type Respond = (message: Uint8Array, transport: Transport) => Reply | Promise<Reply>;
+export type Respond = (message: Uint8Array, transport: DnsTransport) => Reply | Promise<Reply>;
 
 /** A query for a name that doesn't exist on the sandbox's networks. */
 export interface ForwardRequest {
   readonly query: Query;
-  readonly transport: Transport;
+  readonly transport: DnsTransport;
 }
 
 /** Forwards a query upstream. Returns a full response with the query's ID, or undefined if canceled. */
@@ -56,7 +56,7 @@ export function createResponder(init: ResponderInit): Respond {
   };
 }
 
-function answer(init: ResponderInit, message: Uint8Array, transport: Transport): Reply | Promise<Reply> {
+function answer(init: ResponderInit, message: Uint8Array, transport: DnsTransport): Reply | Promise<Reply> {
   const incoming = parseQuery(message);
   if (incoming.kind === "drop") return undefined;
   if (incoming.kind === "refuse") return encodeErrorReply(incoming.query, incoming.rcode);

@@ -7,7 +7,7 @@ import {
   maxUdpBytes,
   plainUdpBytes,
   recordType,
-  type Transport,
+  type DnsTransport,
 } from "./protocol.ts";
 import type { PartialQuery, Query } from "./query.ts";
 import { type Answer, ttlSeconds } from "./resolver.ts";
@@ -20,7 +20,7 @@ const recordOverhead = 12;
 const pointerToQuestion = 0xc000 | headerBytes;
 
 /** Returns the maximum response size for `query`, in bytes. */
-export function answerLimit(query: PartialQuery, transport: Transport): number {
+export function answerLimit(query: PartialQuery, transport: DnsTransport): number {
   if (transport === "tcp") return maxTcpBytes;
   const offered = query.edns?.udpBytes ?? plainUdpBytes;
   return Math.min(Math.max(offered, plainUdpBytes), maxUdpBytes);

@@ -55,12 +55,12 @@ export function groupOn({ rules }: Isolation, port: Port): PeerGroup {
 }
 
 /** A port range and the peers that a single rule allows on it. */
-type Opening = PortRange & { readonly peers: readonly PeerMatch[] };
+type AllowedRange = PortRange & { readonly peers: readonly PeerMatch[] };
 
 export const grantsOf = memoize(({ key, rules }: Isolation): Grants => {
   const peers = rules.filter(({ ports }) => ports === undefined).flatMap((rule) => rule.peers);
   const openings = rules.flatMap((rule) =>
-    (rule.ports ?? []).map((ports): Opening => ({ ...ports, peers: rule.peers })),
+    (rule.ports ?? []).map((ports): AllowedRange => ({ ...ports, peers: rule.peers })),
   );
   const groups = new Map<string, PeerGroup>();
   const onSomePorts = portProtocols
@@ -78,11 +78,11 @@ export const grantsOf = memoize(({ key, rules }: Isolation): Grants => {
 });
 
 /** Splits one protocol's port ranges into disjoint pieces and merges the peers of each single port. */
-function disjoint(openings: readonly Opening[]): readonly Opening[] {
+function disjoint(openings: readonly AllowedRange[]): readonly AllowedRange[] {
   const ranges = openings.filter(({ from, to }) => from < to).sort((a, b) => b.from - a.from);
   const edges = [...new Set(ranges.flatMap(({ from, to }) => [from, to + 1]))].sort((a, b) => a - b);
-  const pieces: Opening[] = [];
-  let active: readonly Opening[] = [];
+  const pieces: AllowedRange[] = [];
+  let active: readonly AllowedRange[] = [];
   for (const [at, from] of edges.entries()) {
     active = active.filter(({ to }) => to >= from);
     while (ranges.at(-1)?.from === from) active = [...active, ...ranges.splice(-1)];

@@ -70,17 +70,17 @@ export function merged(ranges: readonly PrefixRange[]): readonly PrefixRange[] {
   return result;
 }
 
-export interface Point {
+export interface NumericAddress {
   readonly family: Family;
   readonly value: bigint;
 }
 
 /** Converts an address to numeric form for comparison with range bounds. */
-export function pointOf(address: IpAddress): Point {
+export function pointOf(address: IpAddress): NumericAddress {
   return { family: familyOf(address), value: addressToBigInt(address) };
 }
 
-export function isWithin(ranges: readonly PrefixRange[], { family, value }: Point): boolean {
+export function isWithin(ranges: readonly PrefixRange[], { family, value }: NumericAddress): boolean {
   return ranges.some((range) => range.family === family && range.first <= value && value <= range.last);
 }
 

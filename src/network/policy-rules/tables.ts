@@ -138,16 +138,16 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   const { client, server } = endsIn(family);
   const [own, peer] = direction === "egress" ? [client, server] : [server, client];
   const name = `${direction}${family}`;
-  const learnt = concat(number, server, client);
+  const learned = concat(number, server, client);
   const isMember = [
     ...memberRules(family, peer),
     ...(direction === "egress"
-      ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), ret]]
+      ? [[match(learned, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learned), ret]]
       : []),
   ];
   // Allow routing mesh traffic from other nodes. The sending node has already checked the real client, and
   // uses its own source address for its proxy, processes and containers.
-  const isByMesh = [
+  const allowMesh = [
     match(client, "in", set(`nodes${family}`)),
     match(concat(server, ...port), "in", set(`meshed${family}`)),
     ret,
@@ -161,7 +161,7 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
     [`${name}-port`]: [...isMember, [lookUp(own, name), goTo(`${name}-peer`)], [drop]],
     [`${name}-peer`]: [
       ...isMember,
-      ...(direction === "ingress" ? [isByMesh] : []),
+      ...(direction === "ingress" ? [allowMesh] : []),
       [goTo(`refuse${family}`)],
     ],
   };

@@ -93,10 +93,10 @@ export function queryFlows(
     reader: node.questions.own,
     isAlone: !node.isManager || network?.info().scope === "local",
   };
-  const obstacle = controller.policies.blocker(network?.driver ?? "bridge");
+  const blocker = controller.policies.blocker(network?.driver ?? "bridge");
   const gaps: FlowReport[] = [];
-  if (obstacle !== undefined)
-    gaps.push(missing(node.questions.hostnameOf(body.reader), `${obstacle.text}: ${obstacle.advice}`));
+  if (blocker !== undefined)
+    gaps.push(missing(node.questions.hostnameOf(body.reader), `${blocker.text}: ${blocker.advice}`));
   if (body.isAlone && network?.info().scope === "global")
     gaps.push(missing("the other nodes", "only a manager can query other nodes"));
   return readFlows(node, body, gaps, flowFilter(body), signal);

@@ -4,7 +4,7 @@ import type { ExecCreate } from "../../api/index.ts";
 import { type ExecProcess, hangUp } from "../../containers/runtime/index.ts";
 import { type Clock, type OutputChunk, systemClock, type TerminalSize, waitUntil } from "../../core/index.ts";
 import type { EngineApi } from "../../engines/index.ts";
-import { outputPieces } from "./engine-messages.ts";
+import { outputChunks } from "./engine-messages.ts";
 
 const Created = z.object({ Id: z.string() });
 const Inspected = z.object({ Running: z.boolean(), Pid: z.number(), ExitCode: z.number().nullable() });
@@ -68,7 +68,7 @@ class EngineExec implements ExecProcess {
   }
 
   output(): AsyncIterable<OutputChunk> {
-    return outputPieces(chunksOf(this.#deps.connection), this.#deps.hasTerminal);
+    return outputChunks(chunksOf(this.#deps.connection), this.#deps.hasTerminal);
   }
 
   exitStatus(): Promise<number | null> {

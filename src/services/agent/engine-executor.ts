@@ -11,7 +11,7 @@ import type { Controller, Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { engineExec } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
-import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
+import type { TaskExecutor, StoredVolume, ExecutorContainer } from "./executor.ts";
 
 /** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
 const startTimeoutMs = 300_000;
@@ -37,7 +37,7 @@ const EngineVolume = z.object({
  * Runs image-based tasks on the Docker Engine registered with weft, falling back to Podman. The engine
  * attaches them to weft networks like any of its other containers.
  */
-export class EngineExecutor implements Executor {
+export class EngineExecutor implements TaskExecutor {
   readonly #engines: HostEngines;
   readonly #controller: Controller;
   readonly #volumes: Pick<Volumes, "tryMount">;
@@ -147,7 +147,7 @@ export class EngineExecutor implements Executor {
     await createVolume(api, volume);
   }
 
-  async find(task: string): Promise<TaskContainer | undefined> {
+  async find(task: string): Promise<ExecutorContainer | undefined> {
     const api = this.#api;
     const [listed] = await this.#listByLabel(`${taskLabel}=${task}`);
     if (api === undefined || listed === undefined) return undefined;
@@ -228,7 +228,7 @@ export class EngineExecutor implements Executor {
 async function imageDefaults(
   api: EngineApi,
   image: string,
-): Promise<Pick<TaskContainer, "health" | "imageVolumes">> {
+): Promise<Pick<ExecutorContainer, "health" | "imageVolumes">> {
   const config = z.object({ Healthcheck: ImageHealth, Volumes: z.record(z.string(), z.unknown()).nullish() });
   const path = `${api.name === "Podman" ? "/v4.0.0/libpod" : ""}/images/${image}/json`;
   const { Healthcheck, Config } = await api.get(

@@ -5,7 +5,7 @@ import { z } from "zod";
 import type { Mount, TaskContainer } from "../../api/index.ts";
 import type { OutputChunk } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import type { OutputLine } from "./executor.ts";
+import type { TaskLogLine } from "./executor.ts";
 
 /** Builds the POST /containers/create body. Docker 24 and earlier accept only one network here. */
 export function containerConfig({ container, ports }: FilledTask) {
@@ -132,7 +132,7 @@ const headerBytes = 8;
 export async function* outputLines(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
-): AsyncIterable<OutputLine> {
+): AsyncIterable<TaskLogLine> {
   let rest = Buffer.alloc(0);
   const endOfNext = () => {
     if (isTerminal) return rest.indexOf("\n") + 1;
@@ -150,7 +150,7 @@ export async function* outputLines(
 }
 
 /** Reads the output of an exec process, demultiplexing stdout and stderr if there is no TTY. */
-export async function* outputPieces(
+export async function* outputChunks(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
 ): AsyncIterable<OutputChunk> {

@@ -9,11 +9,11 @@ import type { LogLine, LogRequest, NodeVolume } from "../model/protocol.ts";
 import { localTasks } from "./local-tasks.ts";
 
 /** Runs task containers. Each is labeled with its task ID, so executors need no state of their own. */
-export interface Executor {
+export interface TaskExecutor {
   /** Returns the IDs of the tasks that have a container. */
   tasks(): Promise<readonly string[]>;
   /** Returns a task's container, whether running or exited. */
-  find(task: string): Promise<TaskContainer | undefined>;
+  find(task: string): Promise<ExecutorContainer | undefined>;
   /** Pulls an image if it is not already present. */
   pull(image: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void>;
   /** Returns the images that {@link pull} added and that no container uses. */
@@ -37,7 +37,7 @@ export interface StoredVolume extends VolumeCreate {
   readonly Mountpoint: string;
 }
 
-export interface TaskContainer extends CheckTarget {
+export interface ExecutorContainer extends CheckTarget {
   /** The host PID, or undefined if the container had already exited when it was looked up. */
   readonly pid: number | undefined;
   /** The health check defined by the container's image. */
@@ -52,22 +52,22 @@ export interface TaskContainer extends CheckTarget {
   wasOomKilled(): Promise<boolean>;
   /** Starts an exec process in the container, with a TTY if `terminal` is set. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
-  output(request: LogRequest, signal: AbortSignal): AsyncIterable<OutputLine>;
+  output(request: LogRequest, signal: AbortSignal): AsyncIterable<TaskLogLine>;
   /** Sends the stop signal, then SIGKILL after the grace period. Does nothing if already exited. */
   stop(signal: AbortSignal): Promise<void>;
   remove(): Promise<void>;
 }
 
-export type OutputLine = Omit<LogLine, "Task">;
+export type TaskLogLine = Omit<LogLine, "Task">;
 
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
 export interface Executors {
-  readonly runtime: Executor & { has(task: string): boolean };
-  readonly engine: Executor & { readonly isAdded: boolean };
+  readonly runtime: TaskExecutor & { has(task: string): boolean };
+  readonly engine: TaskExecutor & { readonly isAdded: boolean };
 }
 
 /** Picks Docker or Podman for tasks with an image, unless the built-in runtime already runs them. */
-export function executorFor({ runtime, engine }: Executors, { id, container }: FilledTask): Executor {
+export function executorFor({ runtime, engine }: Executors, { id, container }: FilledTask): TaskExecutor {
   return container.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }
 

@@ -6,7 +6,7 @@ import { localTasks } from "./local-tasks.ts";
 import type { TaskContext } from "./task-runner.ts";
 
 /** The image garbage collection interval, and the maximum retry delay after a failure. */
-export const collectionPace: JobSchedule = { delayMs: 300_000, maxDelayMs: 30_000 };
+export const collectionSchedule: JobSchedule = { delayMs: 300_000, maxDelayMs: 30_000 };
 /** How long to keep an unused image, so that redeploying a removed stack does not pull it again. */
 const gracePeriodMs = 3_600_000;
 

@@ -22,7 +22,7 @@ import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.
 import { hasMeshPorts } from "../../network/load-balancer/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { virtualIdOf, virtualTable } from "../model/records.ts";
-import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
+import type { TaskExecutor, StoredVolume, ExecutorContainer } from "./executor.ts";
 
 export interface RuntimeExecutorInit {
   readonly manager: ContainerManager;
@@ -39,7 +39,7 @@ export const noMeshWithNetAdmin =
   "tasks with NET_ADMIN cannot use the routing mesh because they run in a separate user namespace. Publish the port with mode=host";
 
 /** Runs tasks on weft's built-in runtime, the same way as `weft run`. */
-export class RuntimeExecutor implements Executor {
+export class RuntimeExecutor implements TaskExecutor {
   readonly #init: RuntimeExecutorInit;
 
   constructor(init: RuntimeExecutorInit) {
@@ -102,7 +102,7 @@ export class RuntimeExecutor implements Executor {
     await volumes.createVolume(request);
   }
 
-  async find(task: string): Promise<TaskContainer | undefined> {
+  async find(task: string): Promise<ExecutorContainer | undefined> {
     const { manager, launcher, host, images } = this.#init;
     const record = this.#containerOf(task);
     if (record === undefined) return undefined;

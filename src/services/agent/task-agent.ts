@@ -17,15 +17,15 @@ import { logsRpc, maxReports, type TaskReport, volumesRpc } from "../model/proto
 import {
   confirmsEnd,
   hasEnded,
-  isNewRemark,
+  hasNewDetails,
   isTerminal,
   isWriter,
   mayBeRunning,
   mayReturn,
 } from "../model/records.ts";
 import type { SecretFiles } from "../secrets/index.ts";
-import { type Executor, type Executors, executorFor } from "./executor.ts";
-import { collectionPace, ImageCollector } from "./image-collector.ts";
+import { type TaskExecutor, type Executors, executorFor } from "./executor.ts";
+import { collectionSchedule, ImageCollector } from "./image-collector.ts";
 import { localTask, localTasks } from "./local-tasks.ts";
 import { taskLogs } from "./task-logs.ts";
 import { runTask, type TaskContext } from "./task-runner.ts";
@@ -100,7 +100,7 @@ export class TaskAgent {
       });
     for (const executor of [runtime, engine]) {
       const collector = new ImageCollector({ ...this.#init, executor, pulls: this.#pulls });
-      void this.#jobs.add("image garbage collection").repeat(collectionPace, () => collector.collect());
+      void this.#jobs.add("image garbage collection").repeat(collectionSchedule, () => collector.collect());
     }
   }
 
@@ -127,7 +127,7 @@ export class TaskAgent {
     this.#closing.abort();
   }
 
-  #manage(Task: string, executor: Executor): void {
+  #manage(Task: string, executor: TaskExecutor): void {
     if (this.#tasks.has(Task) || this.#hostShutdown.signal.aborted) return;
     this.#tasks.set(Task, undefined);
     const report = (status: Omit<TaskReport, "Task">) => {
@@ -187,7 +187,7 @@ export class TaskAgent {
     this.#tasks.set(report.Task, report);
     const isKnown = mayReturn(known)
       ? known.status.presumedEnd?.isRefuted && report.State === "running"
-      : hasEnded(known) || (known.status.state === report.State && !isNewRemark(known, report));
+      : hasEnded(known) || (known.status.state === report.State && !hasNewDetails(known, report));
     if ((isKnown && !confirmsEnd(known, report)) || deepEqual(this.#unsent.get(report.Task), report)) return;
     this.#unsent.set(report.Task, report);
     void this.#lock.run("reports", () => this.#reportJob.retry(backoff, () => this.#sendReports()));

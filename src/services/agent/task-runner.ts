@@ -1,6 +1,6 @@
 import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
 import { canonicalName } from "../../containers/images/index.ts";
-import { HealthChecker, listenersIn, listenProblem, resolveCheck } from "../../containers/index.ts";
+import { HealthChecker, listenersIn, checkListeningPorts, resolveCheck } from "../../containers/index.ts";
 import {
   type Clock,
   type ConcurrencyLimit,
@@ -28,7 +28,7 @@ import {
   virtualTable,
 } from "../model/records.ts";
 import type { SecretFiles } from "../secrets/index.ts";
-import type { Executor, TaskContainer } from "./executor.ts";
+import type { TaskExecutor, ExecutorContainer } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
@@ -41,7 +41,7 @@ export interface TaskContext {
     readonly networks: Pick<ClusterNode["networks"], "catchUp">;
   };
   readonly secretFiles: Pick<SecretFiles, "write" | "remove">;
-  readonly executor: Executor;
+  readonly executor: TaskExecutor;
   readonly addressesOf: AddressesOf;
   readonly clock: Clock;
   /** Limits concurrent task starts on this host. */
@@ -129,10 +129,10 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
   const exited = untilExit(container, signal);
   if (container.pid === undefined) return exited;
   context.onRun?.(task, container.pid);
-  const broken = whileHealthy(context, task, container, signal).then(
+  const unhealthy = whileHealthy(context, task, container, signal).then(
     (Message): Status => ({ State: "failed", Message }),
   );
-  return Promise.race([exited, broken]);
+  return Promise.race([exited, unhealthy]);
 }
 
 /** Pulls the image, prepares mounts, waits for any task being replaced to stop, and starts the container. */
@@ -174,7 +174,7 @@ async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTas
 }
 
 /** Waits for a container to exit, and returns the task's final status. */
-async function untilExit(container: TaskContainer, signal: AbortSignal): Promise<Status> {
+async function untilExit(container: ExecutorContainer, signal: AbortSignal): Promise<Status> {
   const code = await container.wait(signal);
   if (code === null)
     return { State: "failed", Message: "stopped without an exit code, possibly because the node rebooted" };
@@ -189,7 +189,7 @@ async function untilExit(container: TaskContainer, signal: AbortSignal): Promise
 async function whileHealthy(
   context: TaskContext,
   task: FilledTask,
-  container: TaskContainer,
+  container: ExecutorContainer,
   signal: AbortSignal,
 ): Promise<string> {
   const check = resolveCheck(task.health, container.health);
@@ -221,7 +221,7 @@ async function whileHealthy(
 async function untilListening(
   context: TaskContext,
   task: FilledTask,
-  container: TaskContainer,
+  container: ExecutorContainer,
   signal: AbortSignal,
 ): Promise<void> {
   const { clock, report } = context;
@@ -239,11 +239,11 @@ async function untilListening(
   }
 }
 
-function checkListeners(context: TaskContext, task: FilledTask, container: TaskContainer) {
+function checkListeners(context: TaskContext, task: FilledTask, container: ExecutorContainer) {
   const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
   const ports = portsOf(context, task);
   const endpoints = container.endpoints();
-  const { why, closed, isReady, noListeners } = listenProblem(ports, endpoints, listeners);
+  const { why, closed, isReady, noListeners } = checkListeningPorts(ports, endpoints, listeners);
   // An exiting container loses its endpoints before weft sees the exit. Treating it as ready would let a
   // rolling update stop its predecessor.
   const isGone = ports.length > 0 && endpoints.length === 0;
@@ -257,7 +257,7 @@ function checkListeners(context: TaskContext, task: FilledTask, container: TaskC
 }
 
 /** Makes a starting container discoverable by other tasks. Existing backends are left unchanged. */
-async function joinPeers(task: FilledTask, container: TaskContainer): Promise<void> {
+async function joinPeers(task: FilledTask, container: ExecutorContainer): Promise<void> {
   for (const endpoint of container.endpoints()) {
     if (endpoint.record().join?.backend !== undefined) continue;
     const service = virtualIdOf(task.service, endpoint.networkId);
@@ -269,7 +269,7 @@ async function joinPeers(task: FilledTask, container: TaskContainer): Promise<vo
 async function serveTraffic(
   context: TaskContext,
   task: FilledTask,
-  container: TaskContainer,
+  container: ExecutorContainer,
   signal: AbortSignal,
 ): Promise<never> {
   const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
@@ -294,7 +294,7 @@ async function serveTraffic(
 async function reportRunning(
   context: TaskContext,
   task: FilledTask,
-  container: TaskContainer,
+  container: ExecutorContainer,
   isDone: () => boolean,
   signal: AbortSignal,
 ): Promise<void> {
@@ -314,7 +314,7 @@ async function reportRunning(
 }
 
 /** Removes a container from DNS and load balancing, then waits for clients to stop selecting it. */
-async function drain({ node, clock, signal }: TaskContext, container: TaskContainer): Promise<void> {
+async function drain({ node, clock, signal }: TaskContext, container: ExecutorContainer): Promise<void> {
   const services: VirtualService[] = [];
   for (const endpoint of container.endpoints()) {
     const backend = endpoint.record().join?.backend;

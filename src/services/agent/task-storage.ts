@@ -9,7 +9,7 @@ import { messageOf, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { NodeVolume, StorageKind } from "../model/protocol.ts";
 import { mayPersistWrites, volumeKind } from "../model/storage.ts";
-import type { Executor, Executors, StoredVolume } from "./executor.ts";
+import type { TaskExecutor, Executors, StoredVolume } from "./executor.ts";
 
 /**
  * Checks that a task's mounts will work, creates its new volumes, and returns the kind of each mount. Throws
@@ -18,7 +18,7 @@ import type { Executor, Executors, StoredVolume } from "./executor.ts";
  */
 export async function prepareMounts(
   { container, spec }: FilledTask,
-  executor: Executor,
+  executor: TaskExecutor,
   hostname: string,
 ): Promise<StorageKind[]> {
   const { Mounts, Devices = [], Rootfs } = container.Command;

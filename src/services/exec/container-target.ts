@@ -11,7 +11,7 @@ import { type AttachedProcess, type Clock, type Id, type TerminalSize, WeftError
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
-export interface ContainerParts {
+export interface ContainerTargetDeps {
   readonly registry: Pick<ContainerRegistry, "find" | "require">;
   readonly manager: Pick<ContainerManager, "openSandboxes" | "killContainer">;
   readonly host: Pick<HostOperations, "attachContainer" | "waitContainer">;
@@ -20,7 +20,7 @@ export interface ContainerParts {
 }
 
 /** Returns a container's exec, attach and port-forward handlers. Throws CONTAINER_NOT_RUNNING. */
-export function containerTarget(deps: ContainerParts, { id, name }: ContainerRecord): ChannelTarget {
+export function containerTarget(deps: ContainerTargetDeps, { id, name }: ContainerRecord): ChannelTarget {
   netnsOf(deps, id);
   return {
     exec: async (request, terminal) =>
@@ -30,7 +30,7 @@ export function containerTarget(deps: ContainerParts, { id, name }: ContainerRec
   };
 }
 
-function netnsOf({ registry, manager: { openSandboxes } }: ContainerParts, id: Id): string {
+function netnsOf({ registry, manager: { openSandboxes } }: ContainerTargetDeps, id: Id): string {
   const record = registry.require(id);
   const sandbox = openSandboxes.get(openSandboxes.ownerOf(record).id);
   if (sandbox === undefined)
@@ -40,7 +40,7 @@ function netnsOf({ registry, manager: { openSandboxes } }: ContainerParts, id: I
 
 /** Attaches on behalf of a remote client, the way `weft attach` and `weft run` do locally. */
 async function attachProcess(
-  { host, manager, clock }: ContainerParts,
+  { host, manager, clock }: ContainerTargetDeps,
   id: Id,
   { Start, Size }: ChannelAttach,
 ): Promise<AttachedProcess> {

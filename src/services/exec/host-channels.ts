@@ -4,11 +4,11 @@ import type { ChannelOperations, UpgradeHandler } from "../../api/index.ts";
 import { acceptStreams, type ClusterNode, openStream, streamQuestion } from "../../cluster/index.ts";
 import { splice, withErrorContext } from "../../core/index.ts";
 import { runningTask } from "../index.ts";
-import { type ContainerParts, containerTarget } from "./container-target.ts";
+import { type ContainerTargetDeps, containerTarget } from "./container-target.ts";
 import { type ChannelTarget, serveChannel } from "./serve-channel.ts";
 import { type TaskTargetDeps, taskTarget } from "./task-target.ts";
 
-export type HostChannelsInit = ContainerParts & TaskTargetDeps & { readonly node: ClusterNode };
+export type HostChannelsInit = ContainerTargetDeps & TaskTargetDeps & { readonly node: ClusterNode };
 
 /** RPC that opens an exec or port-forward stream to a task on another node. It bypasses the store. */
 const channelRpc = streamQuestion("channel", z.object({ task: z.string() }));

@@ -88,7 +88,7 @@ export function putService(
   const service =
     previous === undefined
       ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
-      : changed(previous, spec, now);
+      : withNewSpec(previous, spec, now);
   if (previous !== undefined) releaseStaticIps(transaction, previous, spec, deps.chosenAddresses);
   putVirtuals(
     transaction,
@@ -161,7 +161,7 @@ function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {
   );
 }
 
-function changed(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
+function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
   const version = service.version + 1;
   const update = { state: "updating", message: "", since: version, changed: now } as const;
   const next = { ...service, version, updated: now, spec };
@@ -212,9 +212,9 @@ function networksOf(
     return { network, endpoint: { ...endpoint, Network: network.name } };
   };
   const networks = Container.Networks.map(attach);
-  const isClosed = () => Ports.length > 0 && networks.every(({ network }) => !hasDefaultRoute(network));
-  if (networks.length === 0 || isClosed()) networks.push(attach({ Network: ingress.name }));
-  if (isClosed())
+  const cannotPublish = () => Ports.length > 0 && networks.every(({ network }) => !hasDefaultRoute(network));
+  if (networks.length === 0 || cannotPublish()) networks.push(attach({ Network: ingress.name }));
+  if (cannotPublish())
     throw new WeftError(
       "INVALID_REQUEST",
       "cannot publish ports because the ingress network is internal. Add another network to the service",

@@ -113,11 +113,11 @@ function statusOfService(
     served,
     culprits,
     isMoving: isConverging,
-  } = surveyTasks(service, virtuals, index, nodes.ready);
+  } = summarizeTasks(service, virtuals, index, nodes.ready);
   const isAwaited = (node: NodeRecord) =>
     (nodes.ready.has(node.id) && acceptsTasks(service, node)) || served.has(node.id);
   const desired = spec.Mode === "global" ? nodes.notDown.filter(isAwaited).length : spec.Replicas;
-  const isAtRest = !isUpdating(service) && !isConverging;
+  const isIdle = !isUpdating(service) && !isConverging;
   const fitsNowhere = spec.Mode === "global" && !nodes.all.some((node) => mayRunOn(service, node));
   const ports = nodes.closedPorts
     .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
@@ -149,16 +149,16 @@ function statusOfService(
     virtuals,
     running: running.length,
     desired,
-    isSettled: isAtRest && served.size === desired && writers.length === 0,
+    isSettled: isIdle && served.size === desired && writers.length === 0,
     isStable: !running.some(isMonitored),
     failedTask: culprits.find(hasEnded)?.name ?? service.update?.failure?.task,
     warnings: [...new Set(running.flatMap(({ status }) => status.unmountedVolumes ?? []))].map(
       (paths) =>
         `the image of service ${spec.Name} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
     ),
-    crowdedNode: isAtRest ? crowdedNode(service, running, index, nodes) : undefined,
+    crowdedNode: isIdle ? crowdedNode(service, running, index, nodes) : undefined,
     problems:
-      fitsNowhere && isAtRest
+      fitsNowhere && isIdle
         ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]
         : problems,
     closedPorts: [...new Map(ports).values(), ...unreachableTasks(spec.Name, running)],
@@ -184,7 +184,7 @@ function crowdedNode(
 }
 
 /** Summarizes a service's task states. Tasks beyond the desired replica count are treated as stopping. */
-function surveyTasks(
+function summarizeTasks(
   service: ServiceRecord,
   virtuals: readonly VirtualService[],
   index: TaskIndex,

@@ -29,7 +29,7 @@ import {
   type TaskRecord,
   taskTable,
 } from "../model/records.ts";
-import { bindingTable, type Claims, claimTable, putClaims } from "../model/storage.ts";
+import { bindingTable, type VolumeClaims, claimTable, putClaims } from "../model/storage.ts";
 import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { deleteService, putService, rollbackService, type ServiceDeps } from "./put-service.ts";
@@ -107,7 +107,7 @@ export class Services {
   create(
     spec: ServiceSpec,
     logins: readonly AuthConfig[] = [],
-    claims: Claims = new Map(),
+    claims: VolumeClaims = new Map(),
   ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       putClaims(transaction, claims);
@@ -127,7 +127,7 @@ export class Services {
     spec: ServiceSpec,
     version: number,
     logins: readonly AuthConfig[] = [],
-    claims: Claims = new Map(),
+    claims: VolumeClaims = new Map(),
   ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       const service = findIn(transaction, reference);
@@ -163,7 +163,7 @@ export class Services {
   }
 
   /** Deploys a stack atomically. See {@link putStack} for errors. */
-  deploy(stack: StackRequest, claims: Claims = new Map()): Promise<readonly StackChange[]> {
+  deploy(stack: StackRequest, claims: VolumeClaims = new Map()): Promise<readonly StackChange[]> {
     return this.#change((transaction) => {
       putClaims(transaction, claims);
       return putStack(transaction, this.#depsFor(stack.services), stack);

@@ -5,7 +5,7 @@ import type { TaskReport } from "../model/protocol.ts";
 import {
   confirmsEnd,
   hasEnded,
-  isNewRemark,
+  hasNewDetails,
   isTerminal,
   mayReturn,
   serviceNameOf,
@@ -50,7 +50,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     unmountedVolumes: report.UnmountedVolumes,
     presumedEnd: report.IsUnconfirmed && { cause: "timeout" },
   };
-  if (State === known.state && isNewRemark(task, report))
+  if (State === known.state && hasNewDetails(task, report))
     return { ...reported, changed: known.changed, remarks: (known.remarks ?? 0) + 1 };
   if (mayReturn(task)) {
     if (isTerminal(State)) return reported;

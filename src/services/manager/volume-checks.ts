@@ -61,11 +61,11 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
 
 /** Throws VOLUME_CONFLICT if an eligible node has not reported whether it has the volume. */
 export function assertNodesChecked(reader: StoreReader, service: ServiceRecord, volume: string): void {
-  const silent = claimants(reader, volume, "unknown").find((node) => mayRunOn(service, node));
-  if (silent !== undefined)
+  const unchecked = claimants(reader, volume, "unknown").find((node) => mayRunOn(service, node));
+  if (unchecked !== undefined)
     throw new WeftError(
       "VOLUME_CONFLICT",
-      `cannot check whether node ${silent.hostname} already has data in volume ${volume}. Retry when the node and its engine respond, or skip it with weft node update --availability drain ${silent.hostname}`,
+      `cannot check whether node ${unchecked.hostname} already has data in volume ${volume}. Retry when the node and its engine respond, or skip it with weft node update --availability drain ${unchecked.hostname}`,
     );
 }
 

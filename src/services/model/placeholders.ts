@@ -72,10 +72,10 @@ export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContain
     template: { container: spec.Container, labels: spec.Labels },
     node: { id, hostname },
   });
-  const left = (text: string) => text.match(placeholder) ?? [];
+  const placeholdersIn = (text: string) => text.match(placeholder) ?? [];
   const [unknown] = [
-    ...[container.Hostname, ...container.Command.Mounts.map(({ Source }) => Source)].flatMap(left),
-    ...container.Command.Env.flatMap(left).filter((text) => /[{\s(]\.(Service|Node|Task)\./.test(text)),
+    ...[container.Hostname, ...container.Command.Mounts.map(({ Source }) => Source)].flatMap(placeholdersIn),
+    ...container.Command.Env.flatMap(placeholdersIn).filter((text) => /[{\s(]\.(Service|Node|Task)\./.test(text)),
   ];
   if (unknown === undefined) return container;
   throw new WeftError(

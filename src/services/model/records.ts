@@ -307,10 +307,10 @@ export function hasFailed({ status: { state } }: TaskRecord): boolean {
 }
 
 /** Maximum status updates per task that don't change its state. Each one costs a cluster write. */
-const maxRemarks = 20;
+const maxDetailUpdates = 20;
 
 /** Whether a report that doesn't change the task's state has new details worth storing. */
-export function isNewRemark(
+export function hasNewDetails(
   task: TaskRecord,
   { State, Message, IsUnreachable, Listeners }: TaskReport,
 ): boolean {
@@ -319,7 +319,7 @@ export function isNewRemark(
   if (Message === "" && task.status.message !== "") return true;
   const isKnown =
     Message === task.status.message && deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
-  return !isKnown && (task.status.remarks ?? 0) < maxRemarks;
+  return !isKnown && (task.status.remarks ?? 0) < maxDetailUpdates;
 }
 
 const unchecked = { checked: "", closed: [] };
@@ -344,7 +344,7 @@ export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
 
 /** Whether the node has yet to report a listener check for the ports identified by `digest`. */
 export function awaitsCheck({ status: { listeners, remarks = 0 } }: TaskRecord, digest: string): boolean {
-  return listeners !== undefined && remarks < maxRemarks && listeners.checked !== digest;
+  return listeners !== undefined && remarks < maxDetailUpdates && listeners.checked !== digest;
 }
 
 /** Whether a starting task failed to listen on its published ports in time. */

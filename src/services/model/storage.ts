@@ -69,9 +69,9 @@ export function claimants(
 }
 
 /** Each node's report about its copy of a volume, keyed by volume name. */
-export type Claims = ReadonlyMap<string, readonly Claim[]>;
+export type VolumeClaims = ReadonlyMap<string, readonly Claim[]>;
 
-export function putClaims(transaction: Transaction, claims: Claims): void {
+export function putClaims(transaction: Transaction, claims: VolumeClaims): void {
   for (const [volume, list] of claims)
     if (list.length === 0) claimTable.delete(transaction, volume);
     else claimTable.put(transaction, volume, list);

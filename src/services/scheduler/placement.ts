@@ -17,7 +17,7 @@ import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placemen
 /** Assigns each pending task to the node with the fewest replicas. Total task count breaks ties. */
 export function place(board: TaskBoard): void {
   const waiting = board.serviceSlots.flatMap((slot) =>
-    slot.tasks.filter((task) => mayStart(slot, task)).map((task) => ({ slot, task })),
+    slot.tasks.filter((task) => isSchedulable(slot, task)).map((task) => ({ slot, task })),
   );
   const spreads = new Map<Id, ServiceSpread>();
   const rankings = new Map<string, Ranking>();
@@ -60,7 +60,7 @@ export function place(board: TaskBoard): void {
   }
 }
 
-function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
+function isSchedulable(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
   if (awaitsOrphan(slot)) return false;

@@ -156,7 +156,7 @@ function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly Ser
 /** Returns a status message if the task can't run because the node with its data is unavailable. */
 export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
   const { cluster, service } = slot;
-  const obstacleOf = ({ id }: Binding["node"]) => {
+  const problemOf = ({ id }: Binding["node"]) => {
     const [node, { state, reason }] = [cluster.node(id), cluster.statusOf(id)];
     if (node === undefined) return "was removed. Rejoin it or restore the volume on another node, then run";
     if (state !== "ready")
@@ -167,10 +167,10 @@ export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undef
     return "does not match the service's constraints. Fix them or the node's labels, or leave the data behind with";
   };
   for (const location of locateVolumes(cluster.reader, serviceAsOf(slot, task), task.slot)) {
-    const obstacles = location.nodes.map(obstacleOf);
-    if (obstacles.includes(undefined)) continue;
+    const problems = location.nodes.map(problemOf);
+    if (problems.includes(undefined)) continue;
     const node = nodeNames(cluster.reader, { ...location, nodes: location.nodes.slice(0, 1) });
-    return `volume ${location.name} is on node ${node}, which ${obstacles[0]} weft volume release --node ${node} ${location.name}`;
+    return `volume ${location.name} is on node ${node}, which ${problems[0]} weft volume release --node ${node} ${location.name}`;
   }
   return undefined;
 }

@@ -23,7 +23,7 @@ async function withApp() {
       .endpoints()
       .flatMap((endpoint) => endpoint.record().addresses.map(({ address }) => address));
   };
-  return { scene: fixture, run };
+  return { fixture, run };
 }
 
 /** Snapshots a host's store. The returned function restarts the daemon from that snapshot. */
@@ -38,7 +38,7 @@ function snapshotOf({ cluster }: ServiceFixture, host: MemoryHost): () => Promis
 
 for (const pause of [0, 15])
   test(`a manager allocates no duplicate addresses ${pause} s after its store is rolled back`, async () => {
-    const { scene: fixture, run } = await withApp();
+    const { fixture, run } = await withApp();
     const taken = [...(await run(2))];
     const rollBack = snapshotOf(fixture, fixture.host(1));
     for (let i = 0; i < 3; i++) taken.push(...(await run(3)));
@@ -58,7 +58,7 @@ for (const pause of [0, 15])
   });
 
 test("avoids reusing an unreachable node's addresses after the manager's store is rolled back", async () => {
-  const { scene: fixture, run } = await withApp();
+  const { fixture, run } = await withApp();
   const rollBack = snapshotOf(fixture, fixture.host(1));
   const taken = [...(await run(3)), ...(await run(3))];
   fixture.cluster.block(fixture.host(3));
@@ -72,7 +72,7 @@ for (const [field, address] of [
   ["ipv6Address", "fd09::77"],
 ] as const)
   test(`node status reports both owners of duplicate address ${address} until one is removed`, async () => {
-    const { scene: fixture, run } = await withApp();
+    const { fixture, run } = await withApp();
     const rollBack = snapshotOf(fixture, fixture.host(1));
     await run(3, { [field]: address });
     fixture.cluster.block(fixture.host(3));
@@ -95,7 +95,7 @@ for (const [field, address] of [
 
 for (const pause of [0, 1])
   test(`a worker allocates no duplicate addresses ${pause} s after its store is rolled back`, async () => {
-    const { scene: fixture, run } = await withApp();
+    const { fixture, run } = await withApp();
     const [first = ""] = await run(2);
     await fixture.pass(1);
     const rollBack = snapshotOf(fixture, fixture.host(2));

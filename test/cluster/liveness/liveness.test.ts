@@ -16,13 +16,13 @@ async function busyFixture(hosts = 3, managers = 1) {
   await fixture.serve("web", { Replicas: hosts });
   await fixture.run(2, "box");
   await fixture.pass(1);
-  return { scene: fixture, cluster: fixture.cluster, before: fixture.tasks() };
+  return { fixture, cluster: fixture.cluster, before: fixture.tasks() };
 }
 
 const onHost2 = { Constraints: ["node.hostname==host2"] };
 
 test("keeps tasks, DNS names and backends while a daemon is stopped for a minute", async () => {
-  const { scene: fixture, cluster, before } = await busyFixture();
+  const { fixture, cluster, before } = await busyFixture();
   await fixture.host(2).stop();
   assert.match(fixture.statusOf(2), /^away: /);
   for (let second = 0; second < 70; second++) {
@@ -50,7 +50,7 @@ for (const away of [2, 1])
   });
 
 test("reschedules tasks when the configured restart grace period expires", async () => {
-  const { scene: fixture, cluster } = await busyFixture();
+  const { fixture, cluster } = await busyFixture();
   await cluster.during(fixture.manager.update({ restartGrace: 30_000 }));
   await fixture.host(2).stop();
   await fixture.pass(28);
@@ -65,7 +65,7 @@ test("reschedules tasks when the configured restart grace period expires", async
 
 for (const isStopped of [false, true])
   test(`reschedules a dead host's tasks within ten seconds${isStopped ? ", even during the grace period" : ""}`, async () => {
-    const { scene: fixture } = await busyFixture();
+    const { fixture } = await busyFixture();
     if (isStopped) await fixture.host(2).stop();
     await fixture.pass(20);
     await fixture.host(2).powerOff();
@@ -75,7 +75,7 @@ for (const isStopped of [false, true])
   });
 
 test("reschedules a dead leader's tasks within 15 seconds without moving other tasks", async () => {
-  const { scene: fixture, before } = await busyFixture(4, 3);
+  const { fixture, before } = await busyFixture(4, 3);
   await fixture.host(1).powerOff();
   await fixture.pass(15);
   assert.equal(fixture.tasks().flat().length, 4);
@@ -89,7 +89,7 @@ test("reschedules a dead leader's tasks within 15 seconds without moving other t
 
 for (const number of [2, 1])
   test(`reschedules tasks immediately when host${number} shuts down`, async () => {
-    const { scene: fixture } = await busyFixture();
+    const { fixture } = await busyFixture();
     await fixture.host(number).stop("shutdown");
     await fixture.pass(1);
     assert.equal(fixture.tasks().flat().length, 4);
@@ -97,7 +97,7 @@ for (const number of [2, 1])
   });
 
 test("removes a shut-down host from the tunnel peers until its daemon returns", async () => {
-  const { scene: fixture, cluster } = await busyFixture();
+  const { fixture, cluster } = await busyFixture();
   const isPeer = () => fixture.remotes(3).some(({ vtep }) => vtep === fixture.host(2).address);
   await fixture.host(2).stop("shutdown");
   assert.ok(isPeer(), "its tasks are still draining requests");
@@ -111,7 +111,7 @@ test("removes a shut-down host from the tunnel peers until its daemon returns", 
 });
 
 test("after a daemon crash, keeps container DNS names and tasks that cannot be rescheduled", async () => {
-  const { scene: fixture, cluster } = await busyFixture();
+  const { fixture, cluster } = await busyFixture();
   await fixture.serve("db", onHost2);
   await fixture.serve("agent", { Mode: "global" });
   const [, [, ...pinned] = []] = fixture.tasks();
@@ -146,7 +146,7 @@ test("replaces a pinned task after its host reboots", async () => {
 
 for (const hosts of [3, 2])
   test(`keeps the original tasks after the manager is isolated in a ${hosts}-host cluster`, async () => {
-    const { scene: fixture, cluster, before } = await busyFixture(hosts);
+    const { fixture, cluster, before } = await busyFixture(hosts);
     for (const host of cluster.hosts.slice(1)) cluster.cut(fixture.host(1), host);
     await fixture.pass(40);
     // With two hosts, the manager cannot tell which side is isolated, so it runs a replacement until the
@@ -158,7 +158,7 @@ for (const hosts of [3, 2])
   });
 
 test("a node that cannot reach the manager keeps its tasks and gets no new ones", async () => {
-  const { scene: fixture, cluster, before } = await busyFixture();
+  const { fixture, cluster, before } = await busyFixture();
   cluster.block(fixture.host(2));
   await fixture.serve("more", { Replicas: 3 });
   await fixture.pass(10);
@@ -181,7 +181,7 @@ test("a node that cannot reach the manager keeps its tasks and gets no new ones"
 });
 
 test("marks a node with a full disk unready but leaves its existing tasks running", async () => {
-  const { scene: fixture, before } = await busyFixture();
+  const { fixture, before } = await busyFixture();
   fixture.host(2).isDiskFull = true;
   await fixture.serve("more", { Replicas: 3 });
   await fixture.pass(5);
@@ -196,7 +196,7 @@ test("marks a node with a full disk unready but leaves its existing tasks runnin
 });
 
 test("a host whose daemon is stopped stays connected, but load balancers prefer other hosts", async () => {
-  const { scene: fixture, cluster } = await busyFixture();
+  const { fixture, cluster } = await busyFixture();
   const targets = () => targetsOf(fixture.remotes(3).filter(({ backend }) => backend)).length;
   const neighbors = () =>
     fixture
@@ -220,7 +220,7 @@ test("a host whose daemon is stopped stays connected, but load balancers prefer 
 });
 
 test("a manager that can reach the leader only through another manager keeps its tasks", async () => {
-  const { scene: fixture, cluster, before } = await busyFixture(3, 3);
+  const { fixture, cluster, before } = await busyFixture(3, 3);
   cluster.cut(fixture.host(1), fixture.host(3));
   await fixture.pass(15);
   assert.deepEqual([fixture.statusOf(3), fixture.tasks()], ["ready", before]);
@@ -266,7 +266,7 @@ test("a node recovers after a full disk prevents it from releasing addresses", a
 });
 
 test("lowering the heartbeat timeout doesn't mark healthy nodes down or reschedule their tasks", async () => {
-  const { scene: fixture, cluster, before } = await busyFixture();
+  const { fixture, cluster, before } = await busyFixture();
   await cluster.during(fixture.manager.update({ heartbeatTimeout: 3_600_000 }));
   await fixture.pass(20);
   cluster.cut(fixture.host(1), fixture.host(3));
@@ -286,7 +286,7 @@ test("lowering the heartbeat timeout doesn't mark healthy nodes down or reschedu
 });
 
 test("a worker stopped during a manager outage keeps its tasks", async () => {
-  const { scene: fixture, cluster, before } = await busyFixture();
+  const { fixture, cluster, before } = await busyFixture();
   for (const number of [1, 2]) await fixture.host(number).stop();
   await cluster.during(fixture.host(1).start());
   await fixture.pass(20);
@@ -299,7 +299,7 @@ test("a worker stopped during a manager outage keeps its tasks", async () => {
 });
 
 test("discards the shutdown notice of a down or removed host", async () => {
-  const { scene: fixture, cluster } = await busyFixture();
+  const { fixture, cluster } = await busyFixture();
   for (const number of [2, 3]) await fixture.host(number).stop();
   await fixture.host(2).powerOff();
   await fixture.pass(12);

@@ -16,11 +16,11 @@ async function withoutManager() {
   await cluster.during(other.start());
   const join = () =>
     cluster.during(fixture.host(2).node.join({ manager: { host: other.address, port: 2377 } }));
-  return { scene: fixture, cluster, other, join };
+  return { fixture, cluster, other, join };
 }
 
 test("a worker rejoins at the manager's new address and remembers it across a restart", async () => {
-  const { scene: fixture, cluster, other, join } = await withoutManager();
+  const { fixture, cluster, other, join } = await withoutManager();
   const worker = fixture.host(2);
   const { node } = worker.node.records.joined;
   await other.kill();
@@ -44,7 +44,7 @@ test("a worker rejoins at the manager's new address and remembers it across a re
 });
 
 test("rejects a rejoin to an unreachable or foreign manager and keeps the previous address", async () => {
-  const { scene: fixture, cluster, other, join } = await withoutManager();
+  const { fixture, cluster, other, join } = await withoutManager();
   const { manager } = fixture.host(2).node.records.joined;
   await assert.rejects(join(), { code: "MANAGER_UNREACHABLE" });
   await cluster.during(

@@ -166,7 +166,7 @@ test("rejects invalid swarm-scoped network requests without creating anything", 
 });
 
 test("a global-scope driver creates a cluster-wide network without --scope", async () => {
-  const fixture = await new FakePlugin().scene(1);
+  const fixture = await new FakePlugin().fixture(1);
   const { Id } = await networksOn(fixture, 1).create({
     Name: "wide",
     Driver: "company",

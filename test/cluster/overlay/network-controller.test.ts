@@ -5,7 +5,7 @@ import { create, FakePlugin, withDriver } from "../plugins/fake-plugin.ts";
 
 test("a node keeps applying cluster updates while a network driver call hangs", async () => {
   const company = new FakePlugin();
-  const fixture = await company.scene(2);
+  const fixture = await company.fixture(2);
   let [calls, release] = [0, () => {}];
   company.onCreation = () => {
     if (++calls < 2) return undefined; // the first call is on the manager
@@ -26,7 +26,7 @@ test("a node keeps applying cluster updates while a network driver call hangs", 
 
 test("distinguishes a network that needs host setup from one whose driver has failed", async () => {
   const company = new FakePlugin();
-  const fixture = await company.scene(2);
+  const fixture = await company.fixture(2);
   const { node } = fixture.host(2);
   let [calls, error]: [number, unknown] = [0, new WeftError("PARENT_MISSING", "there is no eth9")];
   company.onCreation = () => {

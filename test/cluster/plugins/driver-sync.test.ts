@@ -19,7 +19,7 @@ function entriesOn(fixture: ServiceFixture, number: number): readonly string[] {
 
 test("allocates a plugin network once on the leader and replicates the result to all nodes", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(3, 2);
+  const fixture = await plugin.fixture(3, 2);
   const subnets = [{ subnet: "10.9.0.0/24", auxAddresses: { router: "10.9.0.1" } }];
   const id = await create(fixture, { ...withDriver, options: { encrypted: "its own way" }, subnets }, 2);
   assert.deepEqual(plugin.calls, ["host1 allocateNetwork wide"]);
@@ -55,7 +55,7 @@ test("allocates a plugin network once on the leader and replicates the result to
 
 test("a new leader registers existing networks with the driver before allocating new ones", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const id = await create(fixture, withDriver);
   await fixture.host(1).kill();
   await fixture.cluster.during(fixture.host(1).start());
@@ -81,7 +81,7 @@ test("a new leader registers existing networks with the driver before allocating
 });
 
 test("driver table entries propagate, survive a restart, and are removed with the last endpoint", async () => {
-  const fixture = await new FakePlugin().scene(3);
+  const fixture = await new FakePlugin().fixture(3);
   const id = await create(fixture, withDriver);
   for (const [number, name] of [
     [1, "a"],
@@ -118,7 +118,7 @@ test("driver table entries propagate, survive a restart, and are removed with th
 
 test("creates a network only once if the node syncs its networks during creation", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const { node } = fixture.host(1);
   for (let turns = 0; turns < 12; turns++) {
     plugin.onCreation = async () => {
@@ -135,7 +135,7 @@ test("creates a network only once if the node syncs its networks during creation
 
 test("reallocates a network freed concurrently by another leader, and rejects oversized options", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   plugin.beforeReply = () => {
     plugin.beforeReply = () => {};
     return fixture.manager.store.transact((transaction) => {
@@ -155,7 +155,7 @@ test("reallocates a network freed concurrently by another leader, and rejects ov
 
 test("frees a network if the driver crashes before responding to the allocation request", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const id = await create(fixture, withDriver);
   plugin.beforeReply = () => {
     plugin.beforeReply = () => {};
@@ -170,7 +170,7 @@ test("frees a network if the driver crashes before responding to the allocation 
 
 test("frees the driver's allocation if network creation fails or is canceled midway", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const failure = { code: "INVALID_DRIVER_RESPONSE", message: "another leader was refused" } as const;
   for (const end of ["fails", "ends"]) {
     plugin.beforeReply = () => {

@@ -32,7 +32,7 @@ export class FakePlugin {
   lastOptions: Readonly<Record<string, string>> = {};
 
   /** Creates a cluster with this plugin's drivers installed on every host. */
-  scene(hosts: number, managers = 1): Promise<ServiceFixture> {
+  fixture(hosts: number, managers = 1): Promise<ServiceFixture> {
     return ServiceFixture.create(hosts, managers, ({ name }) => ({
       drivers: [new FakeDriver(this, name)],
       ipamDrivers: [this.#ipam(name)],

@@ -21,7 +21,7 @@ const recordsOf = ({ manager }: ServiceFixture) =>
 test("allocates overlay subnets, addresses and VIPs from an IPAM plugin and releases unused ones", async () => {
   const plugin = new FakePlugin();
   plugin.poolData = { [gatewayOption]: "10.77.1.1/24" };
-  const fixture = await plugin.scene(2);
+  const fixture = await plugin.fixture(2);
   const id = await create(fixture, withIpam);
   assert.deepEqual(fixture.host(2).node.networks.record(id)?.subnets, [
     {
@@ -76,7 +76,7 @@ test("allocates overlay subnets, addresses and VIPs from an IPAM plugin and rele
 
 test("leaks no allocations, whichever plugin response is lost", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const lost = new Set<string>();
   for (let fatal = 1; !lost.has("releasePool"); fatal++) {
     let count = 0;
@@ -104,7 +104,7 @@ test("leaks no allocations, whichever plugin response is lost", async () => {
 for (const method of ["requestPool", "requestAddress", "allocateNetwork"])
   test(`a new leader finishes creating a network after a crash during ${method}`, async () => {
     const plugin = new FakePlugin();
-    const fixture = await plugin.scene(3, 3);
+    const fixture = await plugin.fixture(3, 3);
     plugin.beforeReply = async (called) => {
       if (called !== method) return;
       plugin.beforeReply = () => {};
@@ -122,7 +122,7 @@ for (const method of ["requestPool", "requestAddress", "allocateNetwork"])
 test("reclaims spare addresses when the pool is exhausted, then reports the plugin's error", async () => {
   const plugin = new FakePlugin();
   plugin.lastHost = 103;
-  const fixture = await plugin.scene(2);
+  const fixture = await plugin.fixture(2);
   await create(fixture, { ...withIpam, driver: "company" });
   const addresses = [
     await fixture.run(1, "a", "app"),
@@ -140,7 +140,7 @@ for (const needsReplay of [true, false])
   test(`allocates no duplicate addresses after a plugin loses its state, ${needsReplay ? "with" : "without"} replay`, async () => {
     const plugin = new FakePlugin();
     plugin.needsReplay = needsReplay;
-    const fixture = await plugin.scene(2);
+    const fixture = await plugin.fixture(2);
     await create(fixture, withIpam);
     await fixture.run(1, "a", "app");
     await fixture.pass(10);
@@ -156,7 +156,7 @@ for (const needsReplay of [true, false])
 
 test("rejects and releases a plugin subnet that overlaps one in use", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const cases = [
     [
       "10.0.0.0/16",
@@ -183,7 +183,7 @@ test("rejects and releases a plugin subnet that overlaps one in use", async () =
 
 test("times out when the IPAM plugin hangs, and cleans up the failed requests", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const network = await create(fixture, withIpam);
   const { store } = fixture.manager;
   plugin.allocated.set("10.77.1.8", "a printer");
@@ -212,7 +212,7 @@ test("times out when the IPAM plugin hangs, and cleans up the failed requests", 
 
 test("does not release an in-use pool that the plugin returns for a second network", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   await create(fixture, withIpam);
   plugin.allocated.clear();
   await assert.rejects(create(fixture, { ...withIpam, name: "second" }), {
@@ -224,7 +224,7 @@ test("does not release an in-use pool that the plugin returns for a second netwo
 
 test("stops retrying a request that keeps crashing the plugin", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   plugin.beforeReply = () => Promise.reject(unreachable());
   await assert.rejects(create(fixture, withIpam), { code: "PLUGIN_UNREACHABLE" });
   assert.deepEqual(fixture.host(1).failingJobs(), ["IPAM plugin company: the plugin has died"]);
@@ -235,7 +235,7 @@ test("stops retrying a request that keeps crashing the plugin", async () => {
 test("registers existing pools again with a stateless IPAM plugin before creating a network", async () => {
   const plugin = new FakePlugin();
   plugin.needsReplay = true;
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   await create(fixture, withIpam);
   await fixture.pass(10);
   plugin.allocated.clear();
@@ -244,7 +244,7 @@ test("registers existing pools again with a stateless IPAM plugin before creatin
 });
 
 test("rejects a plugin address outside the network's IP range", async () => {
-  const fixture = await new FakePlugin().scene(1);
+  const fixture = await new FakePlugin().fixture(1);
   await create(fixture, { ...withIpam, subnets: [{ subnet: "10.77.1.0/24", ipRange: "10.77.1.0/26" }] });
   await assert.rejects(fixture.run(1, "box", "app"), {
     message: /which is not an assignable address in 10.77.1.0\/26/,
@@ -256,7 +256,7 @@ test("rejects a plugin address outside the network's IP range", async () => {
 
 test("a worker cannot bypass the IPAM plugin or starve other nodes by flooding it", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(2);
+  const fixture = await plugin.fixture(2);
   const id = await create(fixture, withIpam);
   const assign = (fields: object) =>
     fixture.manager.assignAddresses(fixture.idOf(2), id, {
@@ -280,7 +280,7 @@ test("a worker cannot bypass the IPAM plugin or starve other nodes by flooding i
 
 test("a stack gets all its VIPs from a slow plugin", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   await create(fixture, withIpam);
   plugin.beforeReply = () => fixture.manager.clock.sleep(4000);
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "app" }] };
@@ -295,7 +295,7 @@ test("a stack gets all its VIPs from a slow plugin", async () => {
 
 test("ignores an IPAM plugin response if another leader has already handled the request", async () => {
   const plugin = new FakePlugin();
-  const fixture = await plugin.scene(1);
+  const fixture = await plugin.fixture(1);
   const network = await create(fixture, withIpam);
   const { store } = fixture.manager;
   plugin.beforeReply = () =>

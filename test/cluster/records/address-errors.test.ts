@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   assertAssignable,
-  fixedForOther,
-  inUse,
+  addressReservedError,
+  addressInUseError,
   isAssignable,
   shortageError,
   subnetWith,
@@ -61,10 +61,10 @@ test("address conflict errors say who is using the address", () => {
   const [address, owner] = [parseAddress("10.0.0.5"), newId(systemRandom)];
   const recall = { network: network.id };
   const cases = [
-    [inUse(new MemoryStore(), network, address, owner, () => "service web"), "by service web", recall],
-    [inUse(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
-    [fixedForOther(network, address, owner, () => "service web"), "is reserved for service web", {}],
-    [fixedForOther(network, address, network.id), "is still in use by a container", recall],
+    [addressInUseError(new MemoryStore(), network, address, owner, () => "service web"), "by service web", recall],
+    [addressInUseError(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
+    [addressReservedError(network, address, owner, () => "service web"), "is reserved for service web", {}],
+    [addressReservedError(network, address, network.id), "is still in use by a container", recall],
   ] as const;
   for (const [error, text, details] of cases) {
     assert.ok(error.message.includes(text), error.message);

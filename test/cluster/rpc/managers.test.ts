@@ -18,7 +18,7 @@ import { ServiceFixture } from "../simulation/service-fixture.ts";
 const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
 
 /** A proxy between the node and the manager, and how the node learned the proxy's address. */
-interface Relay {
+interface ManagerProxy {
   readonly at: string;
   /** The manager's address according to gossip. */
   readonly gossiped: string;
@@ -40,7 +40,7 @@ async function callsWith({
   joinedAt,
   isDemoted,
   beforeRecords,
-}: Relay): Promise<readonly string[]> {
+}: ManagerProxy): Promise<readonly string[]> {
   const fixture = await ServiceFixture.create();
   const { records } = fixture.host(2).node;
   await records.putMember({ ...records.joined, manager: { host: joinedAt, port: 2377 } });
@@ -99,9 +99,9 @@ async function callsWith({
 }
 
 const direct = ["changes", "records", "request"].map((what) => `${what} at ${recorded}`);
-const byGossip: Relay = { at: forged, gossiped: forged, joinedAt: recorded };
+const byGossip: ManagerProxy = { at: forged, gossiped: forged, joinedAt: recorded };
 
-for (const [what, relay] of Object.entries({
+for (const [what, proxy] of Object.entries({
   "an address known only from gossip": byGossip,
   "a worker's address": { at: worker, gossiped: recorded, joinedAt: recorded },
   "the join address of a demoted manager": {
@@ -112,7 +112,7 @@ for (const [what, relay] of Object.entries({
   },
 }))
   test(`uses ${what} only to fetch the initial records`, async () => {
-    assert.deepEqual(await callsWith(relay), [...direct, `records at ${relay.at}`].sort());
+    assert.deepEqual(await callsWith(proxy), [...direct, `records at ${proxy.at}`].sort());
   });
 
 test("switches to the manager's real address when a proxy stalls the record stream", async () => {

@@ -2,7 +2,7 @@ import type { VolumeCreate } from "../../../src/api/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import type { Controller, Sandbox } from "../../../src/network/cnm/index.ts";
-import type { Executor, StoredVolume, TaskContainer } from "../../../src/services/agent/executor.ts";
+import type { TaskExecutor, StoredVolume, ExecutorContainer } from "../../../src/services/agent/executor.ts";
 import { containerRequest } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import type { DaemonLife } from "./daemon-life.ts";
@@ -30,7 +30,7 @@ const fakePid = 4_194_304;
  * Runs tasks as simulated containers, each with a real sandbox. They pass every health check, produce no
  * output and never listen, so a service with published TCP ports needs a health check to start quickly.
  */
-export class MemoryExecutor implements Executor {
+export class MemoryExecutor implements TaskExecutor {
   /** Simulated hosts have no container engine, so all tasks use the built-in runtime. */
   readonly isAdded = false;
   readonly #init: MemoryExecutorInit;
@@ -100,7 +100,7 @@ export class MemoryExecutor implements Executor {
     containers.start(task);
   }
 
-  async find(task: string): Promise<TaskContainer | undefined> {
+  async find(task: string): Promise<ExecutorContainer | undefined> {
     const { containers } = this.#init;
     const container = containers.get(task);
     if (container === undefined) return undefined;

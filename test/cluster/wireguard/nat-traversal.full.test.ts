@@ -46,7 +46,7 @@ before(async () => {
 });
 
 after(async () => {
-  for (const place of [...containers, ...nodes, internet]) await place.end();
+  for (const netns of [...containers, ...nodes, internet]) await netns.end();
   for (const nat of nats) nat.remove();
   await lab.remove();
 });

@@ -66,6 +66,6 @@ export class Nat extends LabNetns {
   }
 }
 
-async function batch(place: LabNetns, commands: readonly string[]): Promise<void> {
-  for (const command of commands) await place.exec("ip", ...command.split(" "));
+async function batch(netns: LabNetns, commands: readonly string[]): Promise<void> {
+  for (const command of commands) await netns.exec("ip", ...command.split(" "));
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Role } from "../../../src/cluster/certificates/index.ts";
 import { formatPeerPath } from "../../../src/cluster/index.ts";
-import type { HostAddresses } from "../../../src/cluster/node/first-manager.ts";
+import type { AdvertiseOptions } from "../../../src/cluster/node/first-manager.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { identityOf } from "../../../src/linux/kernel/index.ts";
 import { MemoryCluster, MemoryHost } from "../simulation/memory-cluster.ts";
@@ -17,7 +17,7 @@ export class Fixture {
   /** Adds a host, optionally behind the NAT that `nat` returns. */
   async add(
     nat?: (host: MemoryHost) => MemoryNat,
-    { role = "worker", ...options }: HostAddresses & { role?: Role } = {},
+    { role = "worker", ...options }: AdvertiseOptions & { role?: Role } = {},
   ) {
     const { cluster } = this;
     const host = new MemoryHost(cluster, cluster.hosts.length + 1);
@@ -72,7 +72,7 @@ export class Fixture {
   }
 }
 
-export function wgTest(name: string, work: (wgTest: Fixture, cluster: MemoryCluster) => Promise<void>): void {
+export function wgTest(name: string, work: (fixture: Fixture, cluster: MemoryCluster) => Promise<void>): void {
   test(name, async () => {
     const one = new Fixture();
     await work(one, one.cluster);

@@ -6,15 +6,15 @@ import { isWeftError, UnnamedFile } from "../../../src/core/index.ts";
 import { archiveOf, imageOf, type TarEntry } from "./crafted-image.ts";
 import { withImages } from "./image-fixture.ts";
 
-const through = (symlink: string): readonly TarEntry[] => [
+const viaSymlink = (symlink: string): readonly TarEntry[] => [
   { name: "out", symlink },
   { name: "out/file", content: "evil", mode: 0o4755 },
   { name: "out/new", content: "evil" },
 ];
 
 const attacks: Readonly<Record<string, (directory: string) => readonly TarEntry[]>> = {
-  "an absolute link": through,
-  "a link through /proc": (directory) => through(`/proc/${process.pid}/root${directory}`),
+  "an absolute link": viaSymlink,
+  "a link through /proc": (directory) => viaSymlink(`/proc/${process.pid}/root${directory}`),
   "a hard link": (directory) => [
     { name: "out", symlink: directory },
     { name: "hard", hardLink: "out/file", mode: 0o4755 },

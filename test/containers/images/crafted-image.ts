@@ -109,7 +109,7 @@ export function imageOf(
 }
 
 /** Builds a multi-arch image index. The returned ID is the host-architecture image's. */
-export function listOf(images: Readonly<Record<string, CraftedImage>>): CraftedImage {
+export function multiArchOf(images: Readonly<Record<string, CraftedImage>>): CraftedImage {
   const manifests = Object.entries(images).map(([architecture, { digest, blobs }]) => ({
     mediaType: `${ociType}.manifest.v1+json`,
     digest,

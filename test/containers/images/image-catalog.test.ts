@@ -24,13 +24,13 @@ async function catalog() {
       );
     }
   });
-  const left = () =>
+  const remaining = () =>
     imageTable
       .list(store)
       .map(imageView)
       .map(({ Id, RepoTags }) => Id[0] + String(RepoTags.length))
       .join(" ");
-  return { store, left, usersOf: (id: string) => (id.startsWith("d") ? ["web"] : []) };
+  return { store, left: remaining, usersOf: (id: string) => (id.startsWith("d") ? ["web"] : []) };
 }
 
 const removals: readonly (readonly [reference: string, force: boolean, outcome: string | RegExp])[] = [
@@ -47,19 +47,19 @@ const removals: readonly (readonly [reference: string, force: boolean, outcome: 
 ];
 for (const [reference, force, outcome] of removals)
   test(`removing ${reference.slice(0, 14)}${force ? " by force" : ""} results in ${outcome}`, async () => {
-    const { store, left, usersOf } = await catalog();
+    const { store, left: remaining, usersOf } = await catalog();
     const removal = store.transact((transaction) => removeImage(transaction, reference, { force, usersOf }));
     if (outcome instanceof RegExp) await assert.rejects(removal, outcome);
     else await removal;
-    assert.equal(left(), outcome instanceof RegExp ? "a2 b1 c0 d1" : outcome);
+    assert.equal(remaining(), outcome instanceof RegExp ? "a2 b1 c0 d1" : outcome);
   });
 
 test("prune keeps images in use, and keeps tagged images unless --all is set", async () => {
-  const { store, left, usersOf } = await catalog();
+  const { store, left: remaining, usersOf } = await catalog();
   await store.transact((transaction) => pruneImages(transaction, false, usersOf));
-  assert.equal(left(), "a2 b1 d1");
+  assert.equal(remaining(), "a2 b1 d1");
   await store.transact((transaction) => pruneImages(transaction, true, usersOf));
-  assert.equal(left(), "d1");
+  assert.equal(remaining(), "d1");
 });
 
 test("treats a reference shorter than 12 characters as a name, even if it is an ID prefix", async () => {

@@ -18,7 +18,7 @@ import {
   type CraftedImage,
   digestOf,
   imageOf,
-  listOf,
+  multiArchOf,
   type TarEntry,
   tarOf,
 } from "./crafted-image.ts";
@@ -70,7 +70,7 @@ test("downloads a shared layer once and keeps it while another image uses it", (
 test("resolves a multi-arch tag to the image for this host and records the index digest", () =>
   withImages(async (fixture) => {
     const { registry, images } = fixture;
-    const list = listOf({ s390x: imageOf([layer("other")]), [hostArchitecture]: imageOf([base]) });
+    const list = multiArchOf({ s390x: imageOf([layer("other")]), [hostArchitecture]: imageOf([base]) });
     const name = registry.push("app:latest", list);
     assert.equal(await images.digestOf(parseImageName(name), undefined, fixture.signal), list.digest);
     await fixture.pull(`${registry.host}/app`);

@@ -27,7 +27,7 @@ class FakeResolved implements Resolved {
   };
 }
 
-function namesOn({ controller }: World, resolved: FakeResolved, lookUp = resolved.lookUp) {
+function createHostDns({ controller }: World, resolved: FakeResolved, lookUp = resolved.lookUp) {
   const clock = new TestClock();
   const jobs = new Jobs({ clock, random: seededRandom("names"), log: { info: () => {}, warn: () => {} } });
   const nextRun = async () => {
@@ -47,12 +47,12 @@ async function exposeBridge({ controller }: World) {
 test("keeps weft.internal registered with systemd-resolved while any network is exposed", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
-    const { names, clock, nextRun } = namesOn(world, resolved);
-    names.keepRegistered();
-    assert.deepEqual([await names.findings(), clock.sleeps], [[], []]);
+    const { names: hostDns, clock, nextRun } = createHostDns(world, resolved);
+    hostDns.keepRegistered();
+    assert.deepEqual([await hostDns.findings(), clock.sleeps], [[], []]);
 
     const network = await exposeBridge(world);
-    assert.deepEqual(await names.afterExposure(network.info()), []);
+    assert.deepEqual(await hostDns.afterExposure(network.info()), []);
     await nextRun();
     const settings = [
       "default-route weft-dns no",
@@ -74,7 +74,7 @@ test("keeps weft.internal registered with systemd-resolved while any network is 
     assert.deepEqual([resolved.settings, clock.sleeps.length], [[], pauses]);
 
     await network.expose();
-    names.keepRegistered();
+    hostDns.keepRegistered();
     await nextRun();
     assert.deepEqual(resolved.settings, settings, "the job restarts");
   }));
@@ -83,13 +83,13 @@ test("suggests a dnsmasq config when systemd-resolved is not running", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     resolved.isUp = false;
-    const { names, nextRun } = namesOn(world, resolved);
+    const { names: hostDns, nextRun } = createHostDns(world, resolved);
     const network = await exposeBridge(world);
     assert.match(
-      String(await names.afterExposure(network.info())),
+      String(await hostDns.afterExposure(network.info())),
       / server=\/weft\.internal\/127\.0\.0\.77#153$/,
     );
-    const levels = async () => (await names.findings()).map(({ Level }) => Level);
+    const levels = async () => (await hostDns.findings()).map(({ Level }) => Level);
     assert.deepEqual(await levels(), ["problem"]);
     resolved.isUp = true;
     await nextRun();
@@ -100,9 +100,9 @@ test("reports a systemd-resolved error as a warning, then as a failing job", () 
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     resolved.failure = new Error("access denied");
-    const { names, jobs, nextRun } = namesOn(world, resolved);
+    const { names: hostDns, jobs, nextRun } = createHostDns(world, resolved);
     assert.match(
-      String(await names.afterExposure((await exposeBridge(world)).info())),
+      String(await hostDns.afterExposure((await exposeBridge(world)).info())),
       /^access denied\. weft will retry/,
     );
     await nextRun();
@@ -114,9 +114,9 @@ test("reports a systemd-resolved error as a warning, then as a failing job", () 
 
 test("weft doctor times out on an unresponsive nameserver and suggests the systemd-resolved stub", () =>
   withFakeHost(async (world) => {
-    const { names, nextRun } = namesOn(world, new FakeResolved(), () => new Promise(() => {}));
+    const { names: hostDns, nextRun } = createHostDns(world, new FakeResolved(), () => new Promise(() => {}));
     await exposeBridge(world);
-    const findings = names.findings();
+    const findings = hostDns.findings();
     await nextRun();
     assert.match((await findings)[0]?.Advice ?? "", /stub-resolv\.conf/);
   }));
@@ -125,7 +125,7 @@ test("warns that ingress policies may block the host when an overlay network is 
   withFakeHost(
     async (world) => {
       const { controller } = world;
-      const { names } = namesOn(world, new FakeResolved());
+      const { names: hostDns } = createHostDns(world, new FakeResolved());
       const settings = {
         options: { [overlayOption.vni]: "70000" },
         ipam: { subnets: [{ subnet: "10.88.0.0/24" }] },
@@ -135,7 +135,7 @@ test("warns that ingress policies may block the host when an overlay network is 
       const warningsWith = async (fields: object) => {
         const policies = [Policy.parse({ name: "p", network: "app", select: {}, ...fields })];
         await controller.policies.set({ scope: "global", policies });
-        return String(await names.afterExposure(network.info()));
+        return String(await hostDns.afterExposure(network.info()));
       };
       assert.match(await warningsWith({ ingress: [] }), /policies on network app .* \(10\.88\.0\.253\)$/);
       for (const fields of [
@@ -150,10 +150,10 @@ test("warns that ingress policies may block the host when an overlay network is 
 
 test("host DNS registration fails while another process is using the resolver's port", (t) =>
   withFakeHost(async (world) => {
-    const { names, jobs, nextRun } = namesOn(world, new FakeResolved());
+    const { names: hostDns, jobs, nextRun } = createHostDns(world, new FakeResolved());
     const network = await exposeBridge(world);
     t.mock.method(Object.getPrototypeOf(network), "ensureExposed", () => Promise.reject(new Error("taken")));
-    names.keepRegistered();
+    hostDns.keepRegistered();
     await nextRun();
     assert.match(String(jobs.failing()[0]?.error), /taken/);
   }));

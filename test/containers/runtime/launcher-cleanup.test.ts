@@ -26,10 +26,10 @@ suite("container cleanup", () => {
         await fixture.create(sleeper),
       ];
       await exited.exited;
-      const traces = fixture.resources();
+      const resources = fixture.resources();
       for (const what of ["/sys/fs/cgroup/", findBinaries().monitor, fixture.root])
         assert.ok(
-          traces.some((trace) => trace.startsWith(what)),
+          resources.some((resource) => resource.startsWith(what)),
           what,
         );
       for (const { id } of [running, exited, created]) await fixture.launcher.remove(id);

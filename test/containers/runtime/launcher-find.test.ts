@@ -82,6 +82,6 @@ test("removeOthers removes only unknown containers", () =>
     const launcher = await fixture.reopen();
     await launcher.removeOthers((id) => id === known.id);
     assert.equal(processState(other.process).state, "gone");
-    assert.ok(fixture.resources().every((trace) => !trace.includes(other.id)));
+    assert.ok(fixture.resources().every((resource) => !resource.includes(other.id)));
     assert.equal(await running(await launcher.find(known.id, known.process)).stop({ graceMs: 0 }), 143);
   }));

@@ -77,13 +77,13 @@ suite("OCI config", () => {
 
   test("sets the user and grants effective capabilities only to root", () => {
     const names = defaultCapabilities.map((name) => `CAP_${name}`);
-    const ofRoot = configOf().process;
-    assert.deepEqual(ofRoot.user, { uid: 0, gid: 0, additionalGids: [] });
-    assert.deepEqual([...ofRoot.capabilities.effective].sort(), names);
-    const ofAnn = configOf({}, { user: ann }).process;
-    assert.deepEqual(ofAnn.user, { uid: 1001, gid: 1002, additionalGids: [10, 50] });
-    assert.deepEqual(ofAnn.capabilities, {
-      bounding: ofRoot.capabilities.bounding,
+    const asRoot = configOf().process;
+    assert.deepEqual(asRoot.user, { uid: 0, gid: 0, additionalGids: [] });
+    assert.deepEqual([...asRoot.capabilities.effective].sort(), names);
+    const asAnn = configOf({}, { user: ann }).process;
+    assert.deepEqual(asAnn.user, { uid: 1001, gid: 1002, additionalGids: [10, 50] });
+    assert.deepEqual(asAnn.capabilities, {
+      bounding: asRoot.capabilities.bounding,
       permitted: [],
       effective: [],
     });

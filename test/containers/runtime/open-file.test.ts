@@ -13,7 +13,7 @@ import {
 import { openPseudoTerminal } from "../../../src/linux/kernel/index.ts";
 import { withDir } from "../../api/http-fixture.ts";
 
-const noPause = { sleep: () => assert.fail("unexpected sleep") };
+const noSleep = { sleep: () => assert.fail("unexpected sleep") };
 
 test("read polling backs off exponentially to 32 ms and resets after a write", async (t) => {
   const { master, slave } = openPseudoTerminal({ columns: 80, rows: 24 });
@@ -36,12 +36,12 @@ test("read polling backs off exponentially to 32 ms and resets after a write", a
 });
 
 test("does not retry errors other than EAGAIN", async () => {
-  const file = new PolledFile(openSync("/dev/full", constants.O_WRONLY), noPause);
+  const file = new PolledFile(openSync("/dev/full", constants.O_WRONLY), noSleep);
   await assert.rejects(file.write(Buffer.from("x")), { code: "ENOSPC" }).finally(() => file.close());
 });
 
 for (const [kind, fileOf] of [
-  ["polled", (fd: number) => new PolledFile(fd, noPause)],
+  ["polled", (fd: number) => new PolledFile(fd, noSleep)],
   ["blocking", blockingFile],
 ] as const)
   test(`a closed ${kind} file rejects I/O even after its descriptor number is reused`, () =>

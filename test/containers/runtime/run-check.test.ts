@@ -9,7 +9,7 @@ import { until } from "../../e2e/until.ts";
 import { type LauncherFixture, shell, sleeper, withLauncher } from "./launcher-fixture.ts";
 
 /** Starts a container whose PID 1 never reaps zombies. A check that prints "stuck" is aborted. */
-async function containerIn(fixture: LauncherFixture) {
+async function startContainer(fixture: LauncherFixture) {
   const container = await fixture.run(sleeper);
   const exec = checkRunner(fixture.launcher, container.id, container.process);
   return {
@@ -26,7 +26,7 @@ async function containerIn(fixture: LauncherFixture) {
 
 test("a timed-out health check leaks no processes, zombies or runtime instances", () =>
   withLauncher(async (fixture) => {
-    const { check, pidsWithZombies, runtimes } = await containerIn(fixture);
+    const { check, pidsWithZombies, runtimes } = await startContainer(fixture);
     const hang = "(echo stuck; exec sleep 600)";
     for (const script of [
       `${hang} || exit 1`,
@@ -46,7 +46,7 @@ test("a timed-out health check leaks no processes, zombies or runtime instances"
 
 test("a health check returns its exit code and kills only its own background processes", () =>
   withLauncher(async (fixture) => {
-    const { check, running } = await containerIn(fixture);
+    const { check, running } = await startContainer(fixture);
     assert.equal(await check("exit 3"), 3);
     assert.equal(await check("setsid sleep 600 & true"), 0);
     assert.equal(await check("env -i sleep 600 & exit 4"), 4);
@@ -65,7 +65,7 @@ test("a health check returns its exit code and kills only its own background pro
 
 test("`runc exec` exits after a timeout even if the health check leaves a detached process behind", () =>
   withLauncher(async (fixture) => {
-    const { check, runtimes } = await containerIn(fixture);
+    const { check, runtimes } = await startContainer(fixture);
     await Promise.allSettled([check("env -i setsid /bin/sh -c 'echo stuck; exec sleep 600' & wait")]);
     await until("the runtime exits", () => runtimes().length === 0);
   }));

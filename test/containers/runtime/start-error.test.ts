@@ -4,12 +4,12 @@ import { startError } from "../../../src/containers/runtime/start-error.ts";
 import type { ErrorCode } from "../../../src/core/index.ts";
 
 /** A test case: the runtime's output for a failed `serve` command, and the expected error. */
-type Captured = readonly [printed: string, code: ErrorCode, message: string];
+type ErrorCase = readonly [printed: string, code: ErrorCode, message: string];
 
 const runc = (text: string) => `time="2026-12-19T00:38:39Z" level=error msg="${text}"`;
 
 /** Output of runc 1.1.5, from `runc create` and `runc exec`. */
-const runcCases: readonly Captured[] = [
+const runcCases: readonly ErrorCase[] = [
   [
     runc(
       String.raw`runc create failed: unable to start container process: exec: \"serve\": executable file not found in $PATH`,
@@ -57,7 +57,7 @@ const runcCases: readonly Captured[] = [
 ];
 
 /** Output of crun 1.8.1, from `crun create` and `crun exec`. Executing a directory gives EPERM. */
-const crunCases: readonly Captured[] = [
+const crunCases: readonly ErrorCase[] = [
   [
     "executable file `serve` not found in $PATH: No such file or directory",
     "COMMAND_NOT_FOUND",

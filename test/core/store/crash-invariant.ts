@@ -22,9 +22,9 @@ export function logValue(step: number): { readonly step: number; readonly paddin
 }
 
 /** Asserts that no acknowledged commit was lost and none is partial. Returns the commit count. */
-export function assertConsistent(store: Store, reported: number): number {
+export function assertConsistent(store: Store, acknowledged: number): number {
   const count = Number(store.get(counterKey) ?? 0);
-  assert.ok(count >= reported, `step ${reported} was acknowledged, but the store has only ${count} steps`);
+  assert.ok(count >= acknowledged, `step ${acknowledged} was acknowledged, but the store has only ${count} steps`);
   assert.equal(store.revision, count);
   if (count === 0) {
     assert.deepEqual([...store.range("")], []);

@@ -9,7 +9,7 @@ import { Services } from "../../../src/services/manager/services.ts";
 import { collectAll } from "../../api/fake-service.ts";
 import { MemoryCluster } from "../../cluster/simulation/memory-cluster.ts";
 
-/** Creates a manager and a worker. `historyOf` awaits an operation and returns the emitted events. */
+/** Creates a manager and a worker. `eventsAfter` awaits an operation and returns the emitted events. */
 async function twoHosts() {
   const emitted: string[] = [];
   const add = ({ Type, Action, Actor }: Parameters<EventLog["add"]>[0]) =>
@@ -20,50 +20,50 @@ async function twoHosts() {
     clusterHistory(() => "", { add }, { info: () => {} }),
   ]);
   const [one, two] = [await cluster.add(), await cluster.add()];
-  const historyOf = async (work: Promise<unknown>, seconds = 10) => {
+  const eventsAfter = async (work: Promise<unknown>, seconds = 10) => {
     await cluster.during(work);
     await cluster.time.run(seconds * 1000);
     return emitted.splice(0);
   };
-  return { cluster, one, two, historyOf };
+  return { cluster, one, two, historyOf: eventsAfter };
 }
 
 test("a manager emits leader, node, key, service and task events", async () => {
-  const { one, two, historyOf } = await twoHosts();
+  const { one, two, historyOf: eventsAfter } = await twoHosts();
   const { manager } = one.node;
-  const first = await historyOf(Promise.resolve());
+  const first = await eventsAfter(Promise.resolve());
   assert.deepEqual([first[0], first[1]], ["cluster leader host1", "node join host2"]);
-  assert.deepEqual(await historyOf(Promise.resolve(), 60), []);
+  assert.deepEqual(await eventsAfter(Promise.resolve(), 60), []);
   const services = Services.of(manager);
   const spec = ServiceSpec.parse({
     Name: "web",
     Container: { Command: { Args: ["serve"] } },
     Constraints: ["node.role==manager"],
   });
-  const created = await historyOf(services.create(spec));
+  const created = await eventsAfter(services.create(spec));
   assert.deepEqual([created[0], created.at(-1)], ["service create web", "task running web.1"]);
-  assert.deepEqual(await historyOf(services.remove("web")), ["service remove web", "task shutdown web.1"]);
+  assert.deepEqual(await eventsAfter(services.remove("web")), ["service remove web", "task shutdown web.1"]);
   assert.deepEqual(
-    await historyOf(
+    await eventsAfter(
       manager.rotation.advanceKeys(() => true, true),
       60,
     ),
     ["cluster keys-rotating keys", "cluster keys-rotated keys"],
   );
   const { node } = two.node.records.joined;
-  assert.deepEqual(await historyOf(manager.updateNode(node, { availability: "drain" })), [
+  assert.deepEqual(await eventsAfter(manager.updateNode(node, { availability: "drain" })), [
     "node update host2",
   ]);
-  assert.equal((await historyOf(two.powerOff(), 120)).at(-1), "node down host2");
-  assert.equal((await historyOf(manager.removeNode(node)))[0], "node remove host2");
+  assert.equal((await eventsAfter(two.powerOff(), 120)).at(-1), "node down host2");
+  assert.equal((await eventsAfter(manager.removeNode(node)))[0], "node remove host2");
 });
 
 test("emits one event when probes between two nodes fail and another when they recover", async () => {
-  const { one, two, historyOf } = await twoHosts();
-  await historyOf(Promise.resolve());
+  const { one, two, historyOf: eventsAfter } = await twoHosts();
+  await eventsAfter(Promise.resolve());
   const peer = one.node.records.joined.node;
   const report = (...directions: readonly ("out" | "unknown")[]) =>
-    historyOf(
+    eventsAfter(
       two.node.managers.call(
         reportProbeFailures,
         directions.map((direction) => ({ peer, channel: "tunnel" as const, direction })),
@@ -74,7 +74,7 @@ test("emits one event when probes between two nodes fail and another when they r
   assert.deepEqual(await report("unknown"), []);
   assert.match((await report()).join(), /^node probes-recovered/);
   await report("out");
-  await historyOf(one.node.manager.removeNode(two.node.records.joined.node), 70);
+  await eventsAfter(one.node.manager.removeNode(two.node.records.joined.node), 70);
   assert.deepEqual(probeReportTable.list(one.node.manager.store), []);
 });
 
@@ -88,7 +88,7 @@ async function twoLogs() {
   }));
   assert.ok(own && other);
   serveEvents(other);
-  const happen = async ({ events }: typeof own, names: string, Type: Event["Type"] = "container") => {
+  const emit = async ({ events }: typeof own, names: string, Type: Event["Type"] = "container") => {
     for (const Name of names.split(","))
       events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
     await cluster.time.run(1000);
@@ -96,20 +96,20 @@ async function twoLogs() {
   const stop = new AbortController();
   const read = (query: Partial<EventQuery>) =>
     collectAll(clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal, ...query }));
-  return { cluster, one, two, own, other, happen, read, stop };
+  return { cluster, one, two, own, other, happen: emit, read, stop };
 }
 
 const namesOf = (events: readonly Event[]) =>
   events.map(({ Actor }) => `${Actor.Name} on ${Actor.Attributes.node}`);
 
 test("a manager merges events from all nodes in time order and labels each with its source node", async () => {
-  const { cluster, own, other, happen, read, stop } = await twoLogs();
-  await happen(other, "first");
-  await happen(own, "second");
-  await happen(other, "no event of a host", "service");
+  const { cluster, own, other, happen: emit, read, stop } = await twoLogs();
+  await emit(other, "first");
+  await emit(own, "second");
+  await emit(other, "no event of a host", "service");
   const readers = Promise.all([read({}), read({ filters: { node: ["host2"] } })]);
   await cluster.time.run(1000);
-  await happen(other, "third");
+  await emit(other, "third");
   stop.abort();
   assert.deepEqual((await cluster.during(readers)).map(namesOf), [
     ["first on host2", "second on host1", "third on host2"],
@@ -118,8 +118,8 @@ test("a manager merges events from all nodes in time order and labels each with 
 });
 
 test("resuming from an event ID misses no events from the same millisecond", async () => {
-  const { cluster, own, other, happen, read } = await twoLogs();
-  await Promise.all([happen(own, "a"), happen(other, "b,c")]);
+  const { cluster, own, other, happen: emit, read } = await twoLogs();
+  await Promise.all([emit(own, "a"), emit(other, "b,c")]);
   const events = await cluster.during(read({ until: "0s" }));
   assert.equal(events.length, 3);
   for (const { Id } of events)
@@ -127,29 +127,29 @@ test("resuming from an event ID misses no events from the same millisecond", asy
 });
 
 test("the manager applies filters even if a node ignores them", async () => {
-  const { cluster, other, happen, read } = await twoLogs();
+  const { cluster, other, happen: emit, read } = await twoLogs();
   const follow = other.events.follow.bind(other.events);
   other.events.follow = (query, reading) => follow({ ...query, filters: {} }, reading);
-  await happen(other, "a");
+  await emit(other, "a");
   assert.deepEqual(await cluster.during(read({ until: "0s", filters: { node: ["host1"] } })), []);
 });
 
 test("does not repeat events when a node rejoins", async () => {
-  const { cluster, one, two, other, happen, read, stop } = await twoLogs();
+  const { cluster, one, two, other, happen: emit, read, stop } = await twoLogs();
   const reading = read({});
-  await happen(other, "before");
+  await emit(other, "before");
   await cluster.during(two.node.leave({ force: false }));
   const token = one.node.manager.authority.joinToken("worker");
   await cluster.during(
     two.node.join({ token, manager: { host: one.address, port: 2377 }, advertise: two.address }),
   );
-  await happen(other, "after");
+  await emit(other, "after");
   stop.abort();
   assert.deepEqual(namesOf(await cluster.during(reading)), ["before on host2", "after on host2"]);
 });
 
 test("a slow reader applies backpressure to the nodes and loses no events", async () => {
-  const { cluster, own, other, happen, stop } = await twoLogs();
+  const { cluster, own, other, happen: emit, stop } = await twoLogs();
   let batches = 0;
   cluster.exchanges.subscribe(({ operation, answer }) => {
     if (operation === "POST /v1/answers" && JSON.stringify(answer).includes("true")) batches++;
@@ -157,8 +157,8 @@ test("a slow reader applies backpressure to the nodes and loses no events", asyn
   const events = clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal })[
     Symbol.asyncIterator
   ]();
-  await Promise.all([events.next(), happen(other, "first")]);
-  await happen(other, Array(60).fill("x".repeat(400_000)).join());
+  await Promise.all([events.next(), emit(other, "first")]);
+  await emit(other, Array(60).fill("x".repeat(400_000)).join());
   await cluster.time.run(30_000);
   assert.ok(batches > 40 && batches < 55, String(batches));
   for (let count = 0; count < 60; count++) assert.equal((await cluster.during(events.next())).done, false);

@@ -29,13 +29,13 @@ test("every node exports its own metrics, and managers add node and service metr
       .filter(({ counter, value, name }) => !counter && value !== 0 && !name.startsWith("certificate"))
       .map(({ name, labels = {}, value }) => [name, ...Object.values(labels), value].join(" "));
 
-  const ofNode = [
+  const nodeLines = [
     ...["cluster_connected 1", "gossip_members alive 2", "gossip_members unreachable 1"],
     ...["probe_losses 1", "probe_lost host1 host2 4789/udp 1", "probe_round_trip_seconds host2 0.002"],
   ];
-  assert.deepEqual(linesOf(two), ofNode);
+  assert.deepEqual(linesOf(two), nodeLines);
   assert.deepEqual(linesOf(one), [
-    ...ofNode,
+    ...nodeLines,
     ...["cluster_quorum 1", "cluster_leader 1", "cluster_nodes ready 2", "cluster_nodes down 1"],
     ...["service_tasks_desired web 3", "service_tasks_running web 2"],
   ]);

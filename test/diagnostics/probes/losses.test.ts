@@ -26,12 +26,12 @@ test("combines the probe reports from both ends to determine which direction is 
     ["unknown", "unknown", "a-b"],
     [undefined, "unknown", "a-b"],
   ];
-  for (const [ofA, ofB, expected] of table) {
+  for (const [fromA, fromB, expected] of table) {
     const report = (reporter: Id, peer: Id, direction: ProbeFailure["direction"] | undefined) => ({
       reporter,
       failures: direction === undefined ? [] : [{ peer, channel: "tunnel" as const, direction }],
     });
-    const losses = lossesOf([report(a, b, ofA), report(b, a, ofB)]);
+    const losses = lossesOf([report(a, b, fromA), report(b, a, fromB)]);
     assert.equal(
       losses.map(({ from, to, isDirected }) => `${from}${isDirected ? ">" : "-"}${to}`).join(" "),
       expected,

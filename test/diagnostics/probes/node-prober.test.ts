@@ -6,20 +6,20 @@ import type { ProbeResults } from "../../../src/diagnostics/probes/probe-results
 import { MemoryCluster } from "../../cluster/simulation/memory-cluster.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 
-/** Creates a cluster with fake probes. Add a direction such as `host1>host2` to `closed` to block it. */
+/** Creates a cluster with fake probes. Add a direction such as `host1>host2` to `blocked` to block it. */
 async function probingCluster(size: number) {
   const cluster = new MemoryCluster("probes", [probeFeature]);
   for (let count = 0; count < size; count++) await cluster.add();
   const { clock } = cluster.hosts[0]?.node.manager ?? assert.fail();
-  const closed = new Set<string>();
+  const blocked = new Set<string>();
   const receivedAt = new Map<string, number>();
   const sent: string[] = [];
   const probesOf = (own: string) => ({
     probe: async ({ hostname }: { readonly hostname: string }): Promise<ProbeResults> => {
       const [forward, reverse] = [`${own}>${hostname}`, `${hostname}>${own}`];
       sent.push(forward);
-      if (!closed.has(forward)) receivedAt.set(forward, clock.monotonic());
-      const isLost = closed.has(forward) || closed.has(reverse);
+      if (!blocked.has(forward)) receivedAt.set(forward, clock.monotonic());
+      const isLost = blocked.has(forward) || blocked.has(reverse);
       await clock.sleep(isLost ? 1000 : 1);
       const tunnel = isLost
         ? ({ echo: "silent", tunnelTcp: "silent" } as const)
@@ -47,32 +47,32 @@ async function probingCluster(size: number) {
       .map((loss) => lossText(records, loss))
       .sort();
   };
-  return { cluster, closed, sent, lossesAt };
+  return { cluster, closed: blocked, sent, lossesAt };
 }
 
 test("reports a blocked port on the manager and both affected nodes until it recovers", async () => {
-  const { cluster, closed, lossesAt } = await probingCluster(4);
-  closed.add("host2>host3");
+  const { cluster, closed: blocked, lossesAt } = await probingCluster(4);
+  blocked.add("host2>host3");
   await cluster.time.run(25_000);
   const lost = ["4789/udp from host2 to host3 is blocked"];
   assert.deepEqual([1, 2, 3, 4].map(lossesAt), [lost, lost, lost, []]);
-  closed.add("host3>host2");
+  blocked.add("host3>host2");
   await cluster.time.run(40_000);
   assert.deepEqual(lossesAt(1), ["4789/udp between host2 and host3 is blocked"]);
-  closed.clear();
+  blocked.clear();
   await cluster.time.run(5000);
   assert.deepEqual([1, 2, 3].map(lossesAt), [[], [], []]);
 });
 
 test("ignores a single lost probe and discards reports from nodes that are down", async () => {
-  const { cluster, closed, sent, lossesAt } = await probingCluster(3);
+  const { cluster, closed: blocked, sent, lossesAt } = await probingCluster(3);
   await cluster.time.run(1000);
-  closed.add("host2>host3");
+  blocked.add("host2>host3");
   for (sent.length = 0; !sent.includes("host2>host3"); ) await cluster.time.run(100);
-  closed.clear();
+  blocked.clear();
   for (let step = 0; step < 30; step++)
     assert.deepEqual(await cluster.time.run(100).then(() => lossesAt(2)), []);
-  closed.add("host2>host3");
+  blocked.add("host2>host3");
   await cluster.time.run(25_000);
   await cluster.hosts[1]?.powerOff();
   await cluster.time.run(60_000);

@@ -6,10 +6,10 @@ import type { TraceCause } from "../../../src/api/index.ts";
  * enable_icc=false. `switch` connects the nodes and is their gateway. Container `h` on node1 is attached to
  * the switch's network with macvlan.
  */
-export type PlaceName = "a" | "b" | "c" | "d" | "e" | "f" | "g" | "node1" | "node2" | "node3" | "switch";
+export type NetnsName = "a" | "b" | "c" | "d" | "e" | "f" | "g" | "node1" | "node2" | "node3" | "switch";
 
 /** Shell commands by namespace. They can use TraceLab variables, e.g. $B4 for the IPv4 address of `b`. */
-export type Commands = Readonly<Partial<Record<PlaceName, string>>>;
+export type Commands = Readonly<Partial<Record<NetnsName, string>>>;
 
 /** A fault that breaks a connection, and the diagnosis that a trace must give. */
 export interface Breakage {
@@ -43,20 +43,20 @@ export const catalog: readonly Breakage[] = [
     expected: /^c: c has no route to 198.18.0.254/,
   },
   {
-    name: "nobody has the address",
+    name: "unused IP address",
     trace: "a 10.88.0.200:7777",
     cause: "unused-address",
     expected: /^a: Address 10.88.0.200 is not in use/,
   },
   {
-    name: "an old MAC address",
+    name: "stale MAC address",
     break: { c: "ip neigh replace $D4 lladdr 02:00:00:00:00:99 dev eth0" },
     trace: "c d:7777",
     cause: "stale-mac",
     expected: /^node1: c sends .* 02:00:00:00:00:99, but d is at .*ip neighbor delete/,
   },
   {
-    name: "no free port",
+    name: "ephemeral ports exhausted",
     break: { c: "echo 40000 40001 > /proc/sys/net/ipv4/ip_local_port_range" },
     undo: { c: "echo 32768 60999 > /proc/sys/net/ipv4/ip_local_port_range" },
     run: {
@@ -69,20 +69,20 @@ export const catalog: readonly Breakage[] = [
     expected: /^c: c has run out of ephemeral ports/,
   },
   {
-    name: "a service without tasks",
+    name: "service with no tasks",
     trace: "a idle:80",
     cause: "no-task",
     expected: /^a: Service idle has no tasks .*weft service ps idle/,
   },
   {
-    name: "a lost VIP",
+    name: "missing VIP",
     break: { a: "nft flush map ip weft-services services" },
     trace: "a api:80",
     cause: "missing-vip",
     expected: /^a: a is missing the load balancing rule .* service api.*--repair` on node1/,
   },
   {
-    name: "a source address of another's",
+    name: "spoofed source address",
     break: { c: "ip addr add 10.99.0.9/32 dev eth0; ip route add 198.18.0.254 via 10.91.0.1 src 10.99.0.9" },
     undo: { c: "ip addr del 10.99.0.9/32 dev eth0" },
     trace: "c 198.18.0.254:7777",
@@ -90,13 +90,13 @@ export const catalog: readonly Breakage[] = [
     expected: /^node1: c uses source address 10.99.0.9, but its address on network near is/,
   },
   {
-    name: "different networks, by address",
+    name: "target IP on another network",
     trace: "c $E4:7777",
     cause: "no-shared-network",
     expected: /^node1: .* network near, but e is on network far.*weft network connect far c/,
   },
   {
-    name: "a user's rule in weft's table",
+    name: "user rule in weft's table",
     break: { node1: "nft add rule inet weft user tcp dport 7777 drop" },
     undo: { node1: "nft flush chain inet weft user" },
     trace: "c 198.18.0.254:7777",
@@ -104,7 +104,7 @@ export const catalog: readonly Breakage[] = [
     expected: /^node1: On node1, the rule "tcp dport 7777 drop" in inet weft user drops the probe/,
   },
   {
-    name: "the policy of another firewall",
+    name: "third-party firewall with a drop policy",
     break: { node1: "iptables -P FORWARD DROP" },
     trace: "c 198.18.0.254:7777",
     cause: "firewall",
@@ -119,7 +119,7 @@ export const catalog: readonly Breakage[] = [
     expected: /^d: The probe was lost in the input hook on d.*iptables-legacy-save/,
   },
   {
-    name: "forwarding is off",
+    name: "IP forwarding disabled",
     break: { node1: "echo 0 > /proc/sys/net/ipv4/ip_forward" },
     trace: "c 198.18.0.254:7777",
     cause: "forwarding-off",
@@ -132,21 +132,21 @@ export const catalog: readonly Breakage[] = [
     expected: /: Inter-container communication is disabled on network apart/,
   },
   {
-    name: "the host's end is down",
+    name: "host-side veth is down",
     break: { node1: "ip link set $DEND down" },
     trace: "c d:7777",
     cause: "link-down",
     expected: /: Interface \S+ on node1 \(the host-side veth for d\) is down/,
   },
   {
-    name: "a qdisc drops",
+    name: "qdisc drops packets",
     break: { node1: dropAll("$DEND") },
     trace: "c d:7777",
     cause: "qdisc",
     expected: /: The pfifo qdisc on \S+ on node1 \(the host-side veth for d\) dropped/,
   },
   {
-    name: "MTUs differ on a bridge",
+    name: "MTU mismatch on a bridge",
     break: { node1: "ip link set $DEND mtu 1300" },
     trace: "c d:7777/udp --size 1450",
     cause: "mtu",
@@ -185,7 +185,7 @@ export const catalog: readonly Breakage[] = [
     expected: /^node1: node1 has no route to 198.18.0.2, the tunnel endpoint for node2/,
   },
   {
-    name: "the sender's firewall drops the tunnel",
+    name: "sender firewall drops tunnel traffic",
     break: { node1: "iptables -A OUTPUT -p udp --dport 4789 -j DROP" },
     trace: "a b:7777",
     cause: "firewall",
@@ -193,7 +193,7 @@ export const catalog: readonly Breakage[] = [
       /^node1: node1 blocks outbound UDP port 4789 to node2: the rule "udp dport 4789 drop" in ip filter OUTPUT/,
   },
   {
-    name: "the receiver's firewall drops the tunnel",
+    name: "receiver firewall drops tunnel traffic",
     break: { node2: "iptables -A INPUT -p udp --dport 4789 -j DROP" },
     trace: "a b:7777",
     cause: "firewall",
@@ -201,28 +201,28 @@ export const catalog: readonly Breakage[] = [
       /^node2: node2 blocks inbound UDP port 4789 from node1: the rule "udp dport 4789 drop" in ip filter INPUT/,
   },
   {
-    name: "only the way back is closed",
+    name: "only the return path is blocked",
     break: { node1: "iptables -A INPUT -p udp --dport 4789 -j DROP" },
     trace: "a b:7777",
     cause: "firewall",
     expected: /^node1: node1 blocks inbound UDP port 4789 from node2/,
   },
   {
-    name: "the underlay drops the tunnel",
+    name: "underlay drops tunnel traffic",
     break: { switch: onSwitch("udp dport 4789 drop") },
     trace: "a b:7777",
     cause: "underlay",
     expected: /^node1: UDP port 4789 traffic from node1 does not reach node2/,
   },
   {
-    name: "the underlay's MTU is too small",
+    name: "underlay MTU too small",
     break: { switch: onSwitch("udp dport 4789 meta length gt 1300 drop") },
     trace: "a b:7777 --size 1400",
     cause: "mtu",
     expected: /^node1: The network between node1 and node2 drops 1450-byte packets/,
   },
   {
-    name: "the sender is no known node",
+    name: "sender is an unknown peer",
     break: { node2: "nft flush set inet weft-overlay peers4" },
     trace: "a b:7777",
     cause: "unknown-peer",
@@ -236,7 +236,7 @@ export const catalog: readonly Breakage[] = [
     expected: /^node2: Tunnel \S+ for network app on node2 is down/,
   },
   {
-    name: "a task has lost its rules for the mesh",
+    name: "task is missing its routing mesh rules",
     break: { node2: "nsenter --net=$TASK nft delete table netdev weft-mesh" },
     trace: "node1 198.18.0.3:8080",
     cause: "missing-mesh-rules",
@@ -288,7 +288,7 @@ export const catalog: readonly Breakage[] = [
     expected: /^b: b listens on 7777, not on 5353/,
   },
   {
-    name: "no route back",
+    name: "no return route",
     break: { b: "ip route add unreachable $A4" },
     undo: { b: "ip route del unreachable $A4" },
     trace: "a b:7777",
@@ -325,13 +325,13 @@ export const catalog: readonly Breakage[] = [
       /^c: c is on network near, and container b on node2 is on network app.*weft network connect app c/,
   },
   {
-    name: "a name that nobody has",
+    name: "unknown DNS name",
     trace: "a nosuch:80",
     cause: "unknown-name",
     expected: /^a: No container or service is named nosuch/,
   },
   {
-    name: "a dead name server",
+    name: "unreachable DNS server",
     trace: "e example.org:80",
     cause: "dns-server-unreachable",
     expected: /^e: .*upstream DNS server 198.18.0.77 did not answer/,
@@ -348,7 +348,7 @@ export const variants: readonly Breakage[] = [
     expected: /^b: In b, the rule ".*ipv6.* drops the probe/,
   },
   {
-    name: "only large answers are dropped",
+    name: "only large replies are dropped",
     break: { node1: rule("input", "udp dport 4789 meta length gt 1000 drop") },
     trace: "a front:80 --size 1450",
     cause: "firewall",
@@ -362,7 +362,7 @@ export const variants: readonly Breakage[] = [
     expected: /^b: In b, the rule "tcp dport 7777 .* drops the probe/,
   },
   {
-    name: "a filter of tc takes the tunnel's packets away",
+    name: "tc filter diverts tunnel traffic",
     break: {
       node2:
         "ip link add hole up type bridge; tc qdisc add dev eth0 clsact; tc filter add dev eth0 ingress protocol ip u32 match ip dport 4789 0xffff action mirred egress redirect dev hole",
@@ -373,7 +373,7 @@ export const variants: readonly Breakage[] = [
     expected: /eth0 on node2 has tc filters/,
   },
   {
-    name: "a VPN's rule takes the packets for a network",
+    name: "VPN routing rule diverts container traffic",
     break: {
       node1:
         "ip link add vpn up type veth peer vpn2; ip link set vpn2 up; ip route add default dev vpn table 77; ip rule add pref 5 to 10.91.0.0/24 lookup 77",
@@ -384,7 +384,7 @@ export const variants: readonly Breakage[] = [
     expected: /^node1: node1 routes traffic for d to vpn/,
   },
   {
-    name: "a VPN's rule takes the tunnel's packets",
+    name: "VPN routing rule diverts tunnel traffic",
     break: {
       node1:
         "ip link add vpn up arp off type veth peer vpn2; ip link set vpn2 up; ip route add default dev vpn table 77; ip rule add pref 5 ipproto udp dport 4789 lookup 77",
@@ -409,21 +409,21 @@ export const variants: readonly Breakage[] = [
     expected: /^node2: Interface eth0 in b is down/,
   },
   {
-    name: "the target has lost its address",
+    name: "target is missing its IP address",
     break: { b: "ip -4 addr flush dev eth0" },
     trace: "a b:7777",
     cause: "missing-address",
     expected: /^b: b is missing its assigned address/,
   },
   {
-    name: "the source has lost its address",
+    name: "source is missing its IP address",
     break: { a: "ip -4 addr flush dev eth0" },
     trace: "a b:7777",
     cause: "missing-address",
     expected: /^a: a is missing its assigned address/,
   },
   {
-    name: "a port has left its bridge",
+    name: "port detached from its bridge",
     break: { node1: "ip link set $DEND nomaster" },
     trace: "c d:7777",
     cause: "link-down",
@@ -437,7 +437,7 @@ export const variants: readonly Breakage[] = [
     expected: /^node2: Interface \S+ on node2 \(the bridge for network app\) is down/,
   },
   {
-    name: "a rule of the routing refuses the tunnel",
+    name: "routing rule rejects tunnel traffic",
     break: { node1: "ip rule add pref 1 ipproto udp dport 4789 unreachable" },
     undo: { node1: "ip rule del pref 1" },
     trace: "a b:7777",
@@ -445,7 +445,7 @@ export const variants: readonly Breakage[] = [
     expected: /^node1: The probe entered tunnel .*ip rule/,
   },
   {
-    name: "the receiver's tunnel has left its bridge",
+    name: "receiver tunnel detached from its bridge",
     break: { node2: "ip link set $TUNNEL nomaster" },
     trace: "a b:7777",
     cause: "tunnel-down",
@@ -459,21 +459,21 @@ export const variants: readonly Breakage[] = [
     expected: /on node1 \(the tunnel for network app\) is down/,
   },
   {
-    name: "the tunnel leads to another node",
+    name: "tunnel points to the wrong node",
     break: { node1: "bridge fdb replace $BMAC dev $TUNNEL self dst 198.18.0.3" },
     trace: "a b:7777",
     cause: "missing-entry",
     expected: /The tunnel on node1 sends traffic for b to node3, but the container is on node2/,
   },
   {
-    name: "a rule of a bridge",
+    name: "bridge firewall rule",
     break: { node2: rule("forward", "ip daddr $B4 drop", "bridge") },
     trace: "a b:7777",
     cause: "firewall",
     expected: /^node2: On node2, the rule "meta protocol ip ip daddr \S+ drop" in bridge broken forward/,
   },
   {
-    name: "a rule on the hook ingress",
+    name: "firewall rule on the ingress hook",
     break: {
       node2: `nft 'add table netdev broken; add chain netdev broken in { type filter hook ingress device eth0 priority 0; udp dport 4789 drop; }'`,
     },
@@ -492,7 +492,7 @@ export const variants: readonly Breakage[] = [
       /^a: In a, the rule ".*ip daddr 10.88.0.0\/16 .*dport \{ 80, 7000-8000 \}.*REJECT.*" in ip filter OUTPUT/,
   },
   {
-    name: "the target drops its answers",
+    name: "target drops its replies",
     break: { b: rule("output", "udp sport 7777 drop") },
     trace: "a b:7777/udp -6",
     cause: "firewall",
@@ -506,7 +506,7 @@ export const variants: readonly Breakage[] = [
     expected: /In d, the default policy of ip6 filter INPUT drops ARP or neighbor discovery/,
   },
   {
-    name: "NAT of another program",
+    name: "third-party NAT rule",
     break: { a: "iptables -t nat -A OUTPUT -p tcp --dport 7777 -j DNAT --to :1" },
     undo: { a: "iptables -t nat -F" },
     trace: "a b:7777",
@@ -526,7 +526,7 @@ export const variants: readonly Breakage[] = [
     expected: /^node1: The htb qdisc on eth0 on node1/,
   },
   {
-    name: "a qdisc that drops much other traffic too",
+    name: "qdisc also drops unrelated traffic",
     break: { c: dropAll("eth0") },
     run: {
       c: program(
@@ -538,7 +538,7 @@ export const variants: readonly Breakage[] = [
     expected: /^c: .*pfifo qdisc dropped or delayed \d+ packets in total/,
   },
   {
-    name: "an IPsec policy takes a datagram away",
+    name: "IPsec policy intercepts a datagram",
     break: { d: "ip xfrm policy add dst $D4 proto udp dir in action block" },
     undo: { d: "ip xfrm policy flush" },
     trace: "c d:7777/udp",
@@ -546,13 +546,13 @@ export const variants: readonly Breakage[] = [
     expected: /^d: The probe reached d, but no reply was sent.*IPsec policies/,
   },
   {
-    name: "a macvlan container's own host",
+    name: "macvlan host isolation",
     trace: "h node1:7777",
     cause: "isolated",
     expected: /^h: h is on a macvlan or ipvlan network, where Linux blocks traffic/,
   },
   {
-    name: "a port that is not published",
+    name: "unpublished port",
     break: { node3: "ip route add 10.91.0.0/24 via 198.18.0.1" },
     undo: { node3: "ip route del 10.91.0.0/24" },
     trace: "node3 $D4:7777",
@@ -560,13 +560,13 @@ export const variants: readonly Breakage[] = [
     expected: /^node3: The probe left node3 via eth0, but no reply was received/,
   },
   {
-    name: "a closed port outside",
+    name: "closed port on an external host",
     trace: "c 198.18.0.254:1",
     cause: "refused",
     expected: /^node1: The connection was refused by 198.18.0.254:1 or by a firewall/,
   },
   {
-    name: "a silent machine outside",
+    name: "unresponsive external host",
     break: { switch: rule("input", "tcp dport 7777 drop") },
     trace: "c 198.18.0.254:7777",
     cause: "not-seen",
@@ -574,7 +574,7 @@ export const variants: readonly Breakage[] = [
       /^node1: The probe left node1 via eth0, but no reply was received\. It cannot be traced beyond that point/,
   },
   {
-    name: "the answer from outside is dropped",
+    name: "reply from an external host is dropped",
     break: { node1: rule("prerouting", "tcp sport 7777 drop") },
     trace: "c 198.18.0.254:7777",
     cause: "firewall",
@@ -589,7 +589,7 @@ export const variants: readonly Breakage[] = [
     expected: /^b: The probe reached b, but no reply was sent/,
   },
   {
-    name: "one task of a service is cut off",
+    name: "one service task is unreachable",
     break: { node3: "iptables -A INPUT -p udp --dport 4789 -j DROP" },
     trace: "a api:80",
     cause: "firewall",
@@ -597,13 +597,13 @@ export const variants: readonly Breakage[] = [
       /^node3: node3 blocks inbound UDP port 4789 from node1.*6 probes to the 3 tasks of service api; [1-5] failed/,
   },
   {
-    name: "a VIP from a host",
+    name: "VIP accessed from a host",
     trace: "node1 $VIP:80",
     cause: "no-shared-network",
     expected: /is a VIP of service api and is reachable only from containers on the same network/,
   },
   {
-    name: "a container's name from a host",
+    name: "container name lookup from a host",
     trace: "node1 b:7777",
     cause: "no-shared-network",
     expected: /only containers can resolve container b on node2 by name/,
@@ -615,7 +615,7 @@ export const variants: readonly Breakage[] = [
     expected: /^e: .*None of its networks \(far\) has IPv6/,
   },
   {
-    name: "a published port whose server is behind a firewall, by the proxy",
+    name: "proxied published port with a firewalled backend",
     break: { d: rule("input", "tcp dport 7777 drop") },
     trace: "node1 [::1]:9090",
     cause: "firewall",

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { Lookup, TraceTarget } from "../../../src/diagnostics/trace/rpcs.ts";
+import type { TracedLookup, TraceTarget } from "../../../src/diagnostics/trace/rpcs.ts";
 import {
   explainUnresolved,
   nameHops,
@@ -10,20 +10,20 @@ import {
 
 const web: TraceOrigin = { name: "web", node: "node1", isHost: false, isTask: false };
 const resolver = { queried: ["127.0.0.11"], upstream: ["fd00::53"] };
-const targetOf = (lookup: Partial<Lookup>, networks = ["app"]): TraceTarget => ({
+const targetOf = (lookup: Partial<TracedLookup>, networks = ["app"]): TraceTarget => ({
   ...{ networks, probes: [], hasNoFreePort: false, nodes: [] },
   lookup: { result: "none", addresses: [], queried: ["10.0.0.53"], ...lookup },
 });
 
-interface Situation {
-  readonly lookup?: Partial<Lookup>;
+interface TestCase {
+  readonly lookup?: Partial<TracedLookup>;
   readonly asker?: Partial<TraceOrigin>;
   /** The client's networks. `theirs` lists the target's, where `far` is a bridge on another node. */
   readonly own?: string[];
   readonly theirs?: readonly string[];
 }
 
-const situations: readonly (readonly [Situation, RegExp])[] = [
+const cases: readonly (readonly [TestCase, RegExp])[] = [
   [{ lookup: { result: "other family" } }, /^unknown-name: web cannot resolve db to an IPv6 address/],
   [{ lookup: { result: "silent", queried: [] } }, /^dns-server-unreachable: web has no DNS servers/],
   [
@@ -53,9 +53,9 @@ const situations: readonly (readonly [Situation, RegExp])[] = [
   [{ own: ["far"], theirs: ["far"] }, /do not share a network with DNS service discovery. Create a network/],
 ];
 
-for (const [situation, expected] of situations)
-  test(`explains why a name does not resolve: ${JSON.stringify(situation)}`, () => {
-    const { lookup = {}, asker, own, theirs } = situation;
+for (const [testCase, expected] of cases)
+  test(`explains why a name does not resolve: ${JSON.stringify(testCase)}`, () => {
+    const { lookup = {}, asker, own, theirs } = testCase;
     const sameName = theirs && {
       text: "container db on node2",
       networks: theirs.map((name) => ({ name, isReachable: name !== "far" })),

@@ -7,7 +7,7 @@ import { dbPolicy, policyFixture } from "../../policy/policy-fixture.ts";
 import { recordingOf } from "./recordings.ts";
 
 test("reports which policy allowed or denied a probe, and suggests a rule to allow it", async () => {
-  const { scene: fixture, apply, address, sandboxes } = await policyFixture();
+  const { fixture, apply, address, sandboxes } = await policyFixture();
   await apply([
     dbPolicy,
     { name: "out", network: "front", select: { container: "web" }, egress: [] },
@@ -75,11 +75,14 @@ test("shows an allowing policy as a trace hop and a denying policy as the verdic
     evidence.nodes[0].report.decisions = [{ probe: 0, passed: ["ingress allowed by db, rule 1"], denial }];
     return evaluateTrace(evidence, false);
   };
-  const { Cause, Verdict, Advice } = traceWith("the policy of another firewall", "refuse4");
+  const { Cause, Verdict, Advice } = traceWith("third-party firewall with a drop policy", "refuse4");
   assert.deepEqual(
     [Cause, Verdict, Advice],
     ["policy", "c is not allowed to connect to db: egress denied by out.", "Allow it."],
   );
-  assert.match(traceWith("the policy of another firewall", "target").Advice, /docs.internals.policy.md/);
+  assert.match(
+    traceWith("third-party firewall with a drop policy", "target").Advice,
+    /docs.internals.policy.md/,
+  );
   assert.equal(traceWith("c 198.18.0.254:7777", "").Hops.filter(({ Step }) => Step === "policy").length, 1);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { clusterTests, TestContainer } from "../../e2e/cluster/test-cluster.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { seededBelow } from "../../support/seeded-random.ts";
-import { catalog, type PlaceName, variants } from "./breakages.ts";
+import { catalog, type NetnsName, variants } from "./breakages.ts";
 import { summaryOf, TraceLab } from "./trace-lab.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -11,7 +11,7 @@ const labTest = clusterTests();
 const [rounds, pairsPerRound] = [125, 4];
 /** Favor pairs that normally connect, so that the injected faults determine the result. */
 const likelyPairs = ["a b", "b a", "a b", "b a", "c d", "d c", "node1 d", "c switch", "b switch"];
-const places: readonly PlaceName[] = ["a", "b", "c", "d", "e", "f", "g"];
+const containers: readonly NetnsName[] = ["a", "b", "c", "d", "e", "f", "g"];
 
 labTest(
   "trace agrees with a real connection attempt for 500 random endpoint pairs and faults",
@@ -30,9 +30,9 @@ labTest(
     const causes = new Map<string, number>();
 
     const compare = async (broken: string) => {
-      const [From, to] = (below(5) === 0 ? [pick(places), pick(places)] : pick(likelyPairs).split(" ")) as [
-        PlaceName,
-        PlaceName,
+      const [From, to] = (below(5) === 0 ? [pick(containers), pick(containers)] : pick(likelyPairs).split(" ")) as [
+        NetnsName,
+        NetnsName,
       ]; // known keys
       const [Protocol, family] = [pick(["tcp", "udp"] as const), pick(["ipv4", "ipv4", "ipv6"] as const)];
       const target = lab.places[to];
@@ -49,7 +49,7 @@ labTest(
     for (let round = 0; round < rounds; round++) {
       // Two faults in the same namespace may conflict.
       const [first, second] = [pick(breakages), pick(breakages)];
-      const isDisjoint = Object.keys(first.break ?? {}).every((place) => !(place in (second.break ?? {})));
+      const isDisjoint = Object.keys(first.break ?? {}).every((netns) => !(netns in (second.break ?? {})));
       const chosen = isDisjoint ? [first, second] : [first];
       const names = chosen.map(({ name }) => name).join(" and ");
       await lab.whileBroken(chosen, () =>

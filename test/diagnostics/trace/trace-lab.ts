@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { Trace } from "../../../src/api/index.ts";
 import type { ClusterFixture, LabNetns, TestContainer, TestNode } from "../../e2e/cluster/test-cluster.ts";
 import { until } from "../../e2e/until.ts";
-import type { Breakage, Commands, PlaceName } from "./breakages.ts";
+import type { Breakage, Commands, NetnsName } from "./breakages.ts";
 
 /** Removes the firewall rules, qdiscs and neighbor entries that most injected faults add. */
 const cleanupScript = `
@@ -16,7 +16,7 @@ const cleanupScript = `
 /** A three-node lab for trace tests. Self-repair is disabled so that injected faults persist. */
 export class TraceLab {
   readonly nodes: ClusterFixture["nodes"];
-  readonly places: Readonly<Record<PlaceName, LabNetns>>;
+  readonly places: Readonly<Record<NetnsName, LabNetns>>;
   readonly #variables: Readonly<Record<string, string>>;
 
   private constructor(
@@ -99,7 +99,7 @@ export class TraceLab {
     const g = await run(node1, "g", "apart");
     await run(node1, "h", "lan");
     const places = { a, b, c, d, e, f, g, node1, node2, node3, switch: fixture.outside };
-    for (const place of [a, b, c, d, e, f, g, fixture.outside]) await place.agent;
+    for (const netns of [a, b, c, d, e, f, g, fixture.outside]) await netns.agent;
     const lab = new TraceLab(fixture, places, await variablesOf(node1, node2, { a, b, d, e, g }));
     await lab.untilConnected();
     return lab;
@@ -131,9 +131,9 @@ export class TraceLab {
     try {
       for (const breakage of breakages) {
         await this.#run(breakage.break, "-ec");
-        for (const [place, command] of entriesOf(breakage.run)) {
+        for (const [netns, command] of entriesOf(breakage.run)) {
           const env = { ...process.env, ...this.#variables };
-          const child = this.places[place].start("sh", ["-c", `exec ${command}`], {
+          const child = this.places[netns].start("sh", ["-c", `exec ${command}`], {
             env,
             stdio: ["ignore", "pipe", "inherit"],
           });
@@ -150,12 +150,12 @@ export class TraceLab {
 
   async #revert(breakages: readonly Breakage[]): Promise<void> {
     const touched = new Set(
-      breakages.flatMap((breakage) => entriesOf(breakage.break).map(([place]) => place)),
+      breakages.flatMap((breakage) => entriesOf(breakage.break).map(([netns]) => netns)),
     );
     if (touched.size === 0) return;
     for (const { undo } of breakages) await this.#run(undo, "-c");
     await this.#run(
-      Object.fromEntries([...new Set([...touched, "a", "c"])].map((place) => [place, cleanupScript])),
+      Object.fromEntries([...new Set([...touched, "a", "c"])].map((netns) => [netns, cleanupScript])),
       "-c",
     );
     await Promise.all(this.nodes.map(({ client }) => client.repair()));
@@ -164,8 +164,8 @@ export class TraceLab {
   async #run(commands: Commands | undefined, flags: string): Promise<void> {
     const variables = Object.entries(this.#variables).map(([name, value]) => `${name}=${value}`);
     await Promise.all(
-      entriesOf(commands).map(([place, command]) =>
-        this.places[place].exec("env", ...variables, "sh", flags, command),
+      entriesOf(commands).map(([netns, command]) =>
+        this.places[netns].exec("env", ...variables, "sh", flags, command),
       ),
     );
   }
@@ -176,8 +176,8 @@ export function summaryOf({ Hops, Verdict, Advice, OtherFindings }: Trace): stri
   return `${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`;
 }
 
-function entriesOf(commands: Commands = {}): readonly (readonly [PlaceName, string])[] {
-  return Object.entries(commands) as [PlaceName, string][]; // the type allows no other keys
+function entriesOf(commands: Commands = {}): readonly (readonly [NetnsName, string])[] {
+  return Object.entries(commands) as [NetnsName, string][]; // the type allows no other keys
 }
 
 export async function stopSelfRepair({ lab }: ClusterFixture, node: TestNode): Promise<void> {

@@ -21,8 +21,8 @@ for (const { name, evidence } of recorded)
     assert.equal(Cause, breakage?.cause);
     assert.equal(Reachable, breakage === undefined);
     // `evaluateTrace` does not add the probe count or the name lookup and proxy hops, so ignore those.
-    const says = new RegExp(breakage?.expected.source.replace(/\.\*6 probes.*/, "") ?? "");
-    assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, says);
+    const expected = new RegExp(breakage?.expected.source.replace(/\.\*6 probes.*/, "") ?? "");
+    assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, expected);
     const steps = workingPaths
       .find(({ trace }) => trace === name)
       ?.steps.source.replace(/^\^(\w+ name|.* proxy), /, "^");
@@ -105,7 +105,7 @@ test("identifies a proxy's node by ID, so that a spoofed node name has no effect
 });
 
 test("does not confuse node3 with node30 when reporting drift", () => {
-  const evidence = recordingOf("a lost VIP");
+  const evidence = recordingOf("missing VIP");
   const [blamed, other] = evidence.nodes;
   assert.ok(blamed && other?.report);
   other.report.drift = [{ identity: "link host weft7", drift: "missing" }];

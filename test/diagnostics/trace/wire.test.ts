@@ -45,7 +45,7 @@ const changes: readonly (readonly [sender: Partial<NetnsReport>, receiver: Parti
 
 for (const [at, [sender, receiver, expected]] of changes.entries())
   test(`diagnoses packet loss on an encrypted network, case ${at + 1}: ${expected.source}`, () => {
-    const evidence = recordingOf("the underlay drops the tunnel");
+    const evidence = recordingOf("underlay drops tunnel traffic");
     for (const [node, { traceEvents = [], counters = [] }] of [sender, receiver].entries()) {
       const host = evidence.nodes[node]?.report?.namespaces[0] ?? assert.fail();
       for (const link of host.links) link.isEncrypted = link.vni !== undefined;
@@ -57,7 +57,7 @@ for (const [at, [sender, receiver, expected]] of changes.entries())
   });
 
 test("the verdict explains why the remote node's report is missing", () => {
-  const evidence = recordingOf("the underlay drops the tunnel");
+  const evidence = recordingOf("underlay drops tunnel traffic");
   for (const [failure, needsManager, advice] of [
     ["it is down", false, /^Run `weft status` to check the health of node2/],
     ["only a manager can ask it", true, /^Run the same trace on a manager/],
@@ -73,7 +73,7 @@ test("the verdict explains why the remote node's report is missing", () => {
 });
 
 test("hints that UDP servers may not reply, but only when a UDP probe times out", () => {
-  const evidence = recordingOf("a silent machine outside");
+  const evidence = recordingOf("unresponsive external host");
   for (const [protocol, errno, isHinted] of [
     ["udp", undefined, true],
     ["udp", "EHOSTUNREACH", false],
@@ -103,7 +103,7 @@ test("shows whether the WireGuard path is direct or relayed, and whether it is h
     ],
   ] as const;
   for (const [wireguard, hop, verdict, advice] of rows) {
-    const evidence = recordingOf("the underlay drops the tunnel");
+    const evidence = recordingOf("underlay drops tunnel traffic");
     for (const owner of evidence.nodes[0]?.report?.owners ?? [])
       if (owner.address === two) owner.wireguard = wireguard;
     const { Hops, Verdict, Advice } = evaluateTrace(evidence, false);

@@ -121,8 +121,8 @@ async function trace(from: LabHost, to: LabHost): Promise<string> {
   const tracers: Tracer[] = [];
   try {
     // List the hosts first, because a packet leaving a sandbox reaches its host before the other sandbox.
-    for (const place of [from.host, to.host, from.sandbox, to.sandbox])
-      tracers.push(await Tracer.start(place));
+    for (const netns of [from.host, to.host, from.sandbox, to.sandbox])
+      tracers.push(await Tracer.start(netns));
     // weft mistakes the tracer's rules for another firewall and enables br_netfilter.
     for (const { host } of [from, to])
       await until(`br_netfilter is enabled on ${host.name}`, () =>
@@ -130,7 +130,7 @@ async function trace(from: LabHost, to: LabHost): Promise<string> {
       );
     const datagram = { to: [to.address, serverPort], ends: "answered" } as const;
     const journey = await followDatagram(from.sandbox, datagram, tracers);
-    const forward = journey.slice(0, journey.findIndex(({ place }) => place === to.sandbox.name) + 1);
+    const forward = journey.slice(0, journey.findIndex(({ place: netns }) => netns === to.sandbox.name) + 1);
     return hopTable(forward, { links: new Map(), ports: namedPorts }, { brief: true });
   } finally {
     await stopAll(tracers);

@@ -27,8 +27,8 @@ export function hopTable(
   names: StableNames,
   { brief = false }: { readonly brief?: boolean } = {},
 ): string {
-  const lines = journey.flatMap((passage) => {
-    const all = hopsOf(passage);
+  const lines = journey.flatMap((traversal) => {
+    const all = hopsOf(traversal);
     const hops = brief ? all.filter(({ action }) => !action.startsWith("no rule")) : all;
     return hops.map((hop, index) => lineOf(hop, names, index === 0));
   });
@@ -59,11 +59,11 @@ function formatPacket(packet: PacketHeaders, ports: ReadonlySet<number>): string
   return `${end(packet.source, packet.sourcePort)} → ${end(packet.destination, packet.destinationPort)}`;
 }
 
-function hopsOf(passage: Traversal): readonly Hop[] {
-  const { place, visits } = passage;
+function hopsOf(traversal: Traversal): readonly Hop[] {
+  const { place, visits } = traversal;
   const hops: Hop[] = [];
   visits.forEach((visit, index) => {
-    const hop = hopOf(place, visit, index === 0 && isSent(passage));
+    const hop = hopOf(place, visit, index === 0 && isSent(traversal));
     const after = visits[index + 1];
     const rewritten = after === undefined || sameAddresses(visit.packet, after.packet) ? undefined : after;
     if (hop !== undefined) {

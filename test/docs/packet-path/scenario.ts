@@ -6,12 +6,12 @@ import type { NamedNetns } from "../../support/named-netns.ts";
 import { runProgram } from "../../support/peers/programs.ts";
 import { hopTable } from "./hop-table.ts";
 import { journeyOf, type Traversal, vxlanPort } from "./journey.ts";
-import { clientPort, type PlaceName, type Topology } from "./topology.ts";
+import { clientPort, type NetnsName, type Topology } from "./topology.ts";
 import { Tracer } from "./tracer.ts";
 
 /** A test datagram and its expected outcome. */
 export interface PathScenario {
-  readonly from: PlaceName;
+  readonly from: NetnsName;
   /** The source address. By default the kernel chooses one. */
   readonly source?: string;
   readonly to: readonly [address: string, port: number];

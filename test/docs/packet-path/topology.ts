@@ -46,12 +46,12 @@ const sandboxes = {
 type SandboxName = keyof typeof sandboxes;
 
 /** A namespace that can send or receive test traffic. */
-export type PlaceName = "host" | "neighbor" | "far" | SandboxName;
+export type NetnsName = "host" | "neighbor" | "far" | SandboxName;
 
 /** A host with networks and neighbors. Every namespace but the host runs a UDP server on port 80. */
 export interface Topology {
   readonly host: TestHost;
-  readonly places: ReadonlyMap<PlaceName, NamedNetns>;
+  readonly places: ReadonlyMap<NetnsName, NamedNetns>;
   /** Maps the host's randomly named interfaces to stable names for the generated docs. */
   readonly links: ReadonlyMap<string, string>;
   readonly sockets: readonly Socket[];
@@ -62,7 +62,7 @@ export async function buildTopology(host: TestHost): Promise<Topology> {
   await joinToHost(host);
   await joinFarToHost(host);
   setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`);
-  const places = new Map<PlaceName, NamedNetns>([
+  const places = new Map<NetnsName, NamedNetns>([
     ["host", namedNetns("host", host.netns.path)],
     ["neighbor", namedNetns("neighbor", host.outside.path)],
     ["far", namedNetns("far", host.far.path)],

@@ -15,10 +15,10 @@ const buildImages = `for role in vote redis worker db result; do
 done`;
 
 /** Waits until a URL returns the expected body. */
-async function untilPage(place: LabNetns, url: string, wanted: string): Promise<void> {
+async function untilPage(netns: LabNetns, url: string, wanted: string): Promise<void> {
   let page = "";
   const matches = async () => {
-    page = await place.exec("timeout", "10", "busybox", "wget", "-qO-", url).catch(String);
+    page = await netns.exec("timeout", "10", "busybox", "wget", "-qO-", url).catch(String);
     return page === wanted;
   };
   await until(`${url} shows ${wanted}`, matches, () => page);

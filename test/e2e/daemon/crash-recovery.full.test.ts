@@ -12,7 +12,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 import {
   affectedContainer,
   allowedStates,
-  type Box,
+  type ContainerModel,
   type ClientState,
   isInternal,
   type Operation,
@@ -115,7 +115,7 @@ async function actualState(
   };
 }
 
-function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container): Box {
+function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container): ContainerModel {
   const networks = (Config.Networks ?? []).map(({ Network }) => Network).sort();
   const isOpen = SandboxKey !== "";
   assert.equal(
@@ -129,7 +129,7 @@ function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container):
     assert.deepEqual(Object.keys(Ports).sort(), publishedPorts(ports, networks), `the ports of ${Name}`);
   const { Status } = State;
   assert.notEqual(Status, "restarting");
-  return { status: Config.Command === undefined ? "open" : (Status as Box["status"]), networks, ports };
+  return { status: Config.Command === undefined ? "open" : (Status as ContainerModel["status"]), networks, ports };
 }
 
 /** Returns the ports that should be published: none if all the container's networks are internal. */

@@ -11,7 +11,7 @@ const onBridge = (fields: object) => ({ Networks: [{ Network: "bridge", ...field
 const onNet = (fields: object) => ({ Networks: [{ Network: "net", ...fields }], ...command() });
 
 /** Container requests that fail validation up front, whether or not `start` is set. */
-const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
+const invalidCreates: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Name: "a b" },
     "INVALID_NAME",
@@ -211,7 +211,7 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] 
 ];
 
 /** Container requests that fail only at start, because the error depends on the host. */
-const starts: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
+const invalidStarts: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Sysctls: { "net.nope.foo": "1" }, ...command() },
     "INVALID_OPTION",
@@ -294,12 +294,12 @@ suite("invalid API requests", () => {
       await daemon.ok("run", "-d", "--name", "other", "--rootfs", "/", "busybox", "sleep", "1000");
       const before = await stateOf(daemon);
       const checker = new RejectionChecker();
-      for (const [request, code, message] of sandboxes) {
+      for (const [request, code, message] of invalidCreates) {
         const named = { Name: "t", ...request };
         for (const start of [true, false])
           await checker.check(named, client.createContainer(named, { start }), [code, message]);
       }
-      for (const [request, code, message] of starts)
+      for (const [request, code, message] of invalidStarts)
         await checker.check(request, client.createContainer(request, { start: true }), [code, message]);
       for (const [request, code, message] of networks)
         await checker.check(request, client.createNetwork(request), [code, message]);

@@ -6,8 +6,8 @@ import { withDaemon } from "./test-daemon.ts";
 
 /** A scaled-down version of `npm run bench -- --only daemon`. */
 const running: LoadOptions = { clients: 50, sandboxes: 50, networks: 2, command: idleCommand };
-const recorded: LoadOptions = { ...running, clients: 200, sandboxes: 2000, started: false };
-const open: LoadOptions = { clients: 200, sandboxes: 300, networks: 3, firstPort: 20_000 };
+const stopped: LoadOptions = { ...running, clients: 200, sandboxes: 2000, started: false };
+const bare: LoadOptions = { clients: 200, sandboxes: 300, networks: 3, firstPort: 20_000 };
 
 suite("a daemon with many clients", () => {
   test(`${running.clients} clients start and remove containers concurrently`, () =>
@@ -24,23 +24,23 @@ suite("a daemon with many clients", () => {
       await assertHostMatches(daemon, await inventoryOf(daemon));
     }));
 
-  test(`${open.sandboxes} sandboxes with published ports, created by ${open.clients} clients, survive a restart`, () =>
+  test(`${bare.sandboxes} sandboxes with published ports, created by ${bare.clients} clients, survive a restart`, () =>
     withDaemon(async (daemon) => {
-      await createLoad(daemon, open);
+      await createLoad(daemon, bare);
       const inventory = await inventoryOf(daemon);
       await assertHostMatches(daemon, inventory);
       await daemon.kill("SIGTERM");
       await daemon.start();
       assert.deepEqual(await inventoryOf(daemon), inventory);
       assert.deepEqual(await daemon.client.drift(), []);
-      await removeLoad(daemon, open);
+      await removeLoad(daemon, bare);
       await assertHostMatches(daemon, await inventoryOf(daemon));
     }));
 
-  test(`lists each of ${recorded.sandboxes} stopped containers exactly once, before and after a restart`, () =>
+  test(`lists each of ${stopped.sandboxes} stopped containers exactly once, before and after a restart`, () =>
     withDaemon(async (daemon) => {
-      await createLoad(daemon, recorded);
-      const expected = Array.from({ length: recorded.sandboxes }, (_, i) => containerName(i)).sort();
+      await createLoad(daemon, stopped);
+      const expected = Array.from({ length: stopped.sandboxes }, (_, i) => containerName(i)).sort();
       const listed = async () => {
         const names = (await daemon.ok("ps", "-a", "--format", "{{.Names}}")).split("\n");
         return names.sort();
@@ -50,7 +50,7 @@ suite("a daemon with many clients", () => {
       await daemon.kill();
       await daemon.start();
       assert.deepEqual(await listed(), expected);
-      await removeLoad(daemon, recorded);
+      await removeLoad(daemon, stopped);
       await assertHostMatches(daemon, await inventoryOf(daemon));
     }));
 });

@@ -4,11 +4,11 @@ import type { WeftClient } from "../../../src/api/client/index.ts";
 const sharedNetwork = "bridge";
 
 /** A container's status. A bare sandbox has no process and is always "open". */
-export type BoxStatus = "created" | "running" | "exited" | "open";
+export type ModelStatus = "created" | "running" | "exited" | "open";
 
 /** A client's model of one of its containers. */
-export interface Box {
-  readonly status: BoxStatus;
+export interface ContainerModel {
+  readonly status: ModelStatus;
   /** Sorted network names. */
   readonly networks: readonly string[];
   /** Port specs, as passed to `-p`. */
@@ -19,7 +19,7 @@ export interface Box {
 export interface ClientState {
   /** Sorted network names. */
   readonly networks: readonly string[];
-  readonly boxes: Readonly<Record<string, Box>>;
+  readonly boxes: Readonly<Record<string, ContainerModel>>;
 }
 
 export type Operation =
@@ -110,7 +110,7 @@ function createChoices(
   ];
 }
 
-function lifecycleChoices(box: string, { status }: Box): readonly Operation[] {
+function lifecycleChoices(box: string, { status }: ContainerModel): readonly Operation[] {
   const each = (
     ...values: readonly ("start" | "stop" | "kill" | "restart" | "remove" | "remove by force")[]
   ) => values.map((verb) => ({ do: verb, box }) as const);
@@ -120,7 +120,7 @@ function lifecycleChoices(box: string, { status }: Box): readonly Operation[] {
     : each("start", "restart", "remove");
 }
 
-function connectChoices(box: string, { networks }: Box, all: readonly string[]): readonly Operation[] {
+function connectChoices(box: string, { networks }: ContainerModel, all: readonly string[]): readonly Operation[] {
   return all.flatMap((network): readonly Operation[] => {
     if (!networks.includes(network)) return [{ do: "connect", box, network }];
     return networks.length > 1 ? [{ do: "disconnect", box, network }] : [];
@@ -213,12 +213,12 @@ function networksAfter(
 function withCreated(
   state: ClientState,
   { box, networks, ports }: Extract<Operation, { readonly ports: unknown }>,
-  status: BoxStatus,
+  status: ModelStatus,
 ): ClientState {
   return { ...state, boxes: { ...state.boxes, [box]: { status, networks, ports } } };
 }
 
-function withBox(state: ClientState, name: string, changed: Partial<Box>): ClientState {
+function withBox(state: ClientState, name: string, changed: Partial<ContainerModel>): ClientState {
   const box = state.boxes[name];
   if (box === undefined) throw new Error(`there is no ${name}`);
   return { ...state, boxes: { ...state.boxes, [name]: { ...box, ...changed } } };

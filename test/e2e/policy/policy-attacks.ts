@@ -54,7 +54,7 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** `marker` is open to attackers, to signal the end of a batch. `secret` is open only to `friend`. */
+/** `bell` is open to attackers, to signal the end of a batch. `secret` is open only to `friend`. */
 const ports = { marker: 9999, secret: 7777 } as const;
 const marker = `${ports.marker}/udp`;
 const policies: readonly Policy[] = [

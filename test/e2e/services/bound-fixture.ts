@@ -58,12 +58,12 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
           for (const address of ["127.0.0.1", "::1"]) await assertOpen(one.host.netns, address);
         await assertRefused(host.netns, "127.0.0.2", first.ipv4);
         await assertRefused(neighbor, first.ipv4, first.ipv6);
-        for (const [place, gateway] of [
+        for (const [netns, gateway] of [
           [neighbor, first.ipv4],
           [namedNetns("outsider", outsider.key), outsiderGateways.ipv4],
         ] as const) {
-          await withLoopbackVia(place === neighbor ? neighbor.path : outsider.key, gateway, () =>
-            assertRefused(place, "127.0.0.1"),
+          await withLoopbackVia(netns === neighbor ? neighbor.path : outsider.key, gateway, () =>
+            assertRefused(netns, "127.0.0.1"),
           );
         }
       });

@@ -24,10 +24,10 @@ export interface FlowOptions {
 const SO_MARK = 36;
 
 /** Opens a non-blocking socket for the family of `address`. Uses syscalls because Node has no SCTP. */
-export function openSocket(place: NamedNetns, address: string, protocol: PortProtocol): number {
+export function openSocket(netns: NamedNetns, address: string, protocol: PortProtocol): number {
   const family = address.includes(":") ? sys.AF_INET6 : sys.AF_INET;
   const type = (protocol === "udp" ? sys.SOCK_DGRAM : sys.SOCK_STREAM) | sys.SOCK_NONBLOCK;
-  const fd = place.run(() => sys.socket(family, type, protocol === "sctp" ? IPPROTO_SCTP : 0));
+  const fd = netns.run(() => sys.socket(family, type, protocol === "sctp" ? IPPROTO_SCTP : 0));
   sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_REUSEADDR, 1);
   return fd;
 }
@@ -37,13 +37,13 @@ export type RoundTrip = () => Promise<string>;
 
 /** Opens a flow from a namespace, runs `work` with it, then closes it. */
 export async function withFlow<T>(
-  place: NamedNetns,
+  netns: NamedNetns,
   call: FlowOptions,
   work: (ask: RoundTrip) => Promise<T>,
 ): Promise<T> {
   const { address, port = taskPort, protocol = "tcp", from, mark, timeoutMs = 30_000 } = call;
-  const what = `${protocol} from ${place.name} to ${address} port ${port}`;
-  const fd = openSocket(place, address, protocol);
+  const what = `${protocol} from ${netns.name} to ${address} port ${port}`;
+  const fd = openSocket(netns, address, protocol);
   try {
     if (mark !== undefined) sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
     if (from !== undefined) sys.bind(fd, socketAddress(parseAddress(from[0]), from[1]), what);
@@ -65,8 +65,8 @@ export async function withFlow<T>(
 }
 
 /** Sends one request on a new flow and returns the reply. */
-export function ask(place: NamedNetns, call: FlowOptions): Promise<string> {
-  return withFlow(place, call, (once) => once());
+export function ask(netns: NamedNetns, call: FlowOptions): Promise<string> {
+  return withFlow(netns, call, (once) => once());
 }
 
 /** Sends a newline. Returns undefined if the connection is not established yet. */

@@ -20,11 +20,11 @@ test("installs a new task's return path rules before sending it routing mesh tra
       const apply = t.mock.method(LinuxKernel.prototype, "apply");
       await setWeight(host, "task", 1);
       const changes = apply.mock.calls.map(({ arguments: [operations] }) => JSON.stringify(operations));
-      const answers = changes.findIndex((change) => change.includes(meshTableName));
+      const returnPath = changes.findIndex((change) => change.includes(meshTableName));
       const port = changes.findIndex(
         (change) => change.includes(serviceTableName) && change.includes("8080"),
       );
-      assert.ok(answers >= 0 && answers < port, `return path in change ${answers}, port in change ${port}`);
+      assert.ok(returnPath >= 0 && returnPath < port, `return path in change ${returnPath}, port in change ${port}`);
     },
     { overlay: overlayFacts() },
   ));

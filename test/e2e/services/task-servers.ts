@@ -9,7 +9,7 @@ import type { PlainAddresses } from "../sandbox-addresses.ts";
 import { openSocket, taskPort } from "./flow-client.ts";
 
 /** Starts servers in a namespace that reply to each message with `<name> <client address>`. */
-export type Serve = (place: NamedNetns, addresses: PlainAddresses) => Promise<void>;
+export type Serve = (netns: NamedNetns, addresses: PlainAddresses) => Promise<void>;
 
 /** Runs `work`, then closes the servers it started. The servers run in-process for speed. */
 export async function withTaskServers(
@@ -18,27 +18,27 @@ export async function withTaskServers(
 ): Promise<void> {
   const servers: Parameters<typeof closed>[0][] = [];
   const connections: Socket[] = [];
-  const start = async (place: NamedNetns, address: string, protocol: PortProtocol) => {
+  const start = async (netns: NamedNetns, address: string, protocol: PortProtocol) => {
     if (protocol === "udp") {
-      const socket = await bindUdp(place, address, taskPort);
+      const socket = await bindUdp(netns, address, taskPort);
       return socket.on("message", (_line, from) =>
-        socket.send(`${place.name} ${from.address}`, from.port, from.address),
+        socket.send(`${netns.name} ${from.address}`, from.port, from.address),
       );
     }
-    const fd = openSocket(place, address, protocol);
+    const fd = openSocket(netns, address, protocol);
     if (address === "::") sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, 1);
     sys.bind(fd, socketAddress(parseAddress(address), taskPort), address);
     // Node treats an SCTP stream socket as a TCP socket.
     return createServer((socket) => {
       connections.push(socket);
       socket.on("error", () => {}); // the client reports a reset
-      socket.on("data", () => socket.write(`${place.name} ${socket.remoteAddress}`));
+      socket.on("data", () => socket.write(`${netns.name} ${socket.remoteAddress}`));
     }).listen({ fd });
   };
   try {
-    await work(async (place, { ipv4, ipv6 }) => {
+    await work(async (netns, { ipv4, ipv6 }) => {
       for (const address of [ipv4, ipv6])
-        for (const protocol of protocols) servers.push(await start(place, address, protocol));
+        for (const protocol of protocols) servers.push(await start(netns, address, protocol));
     });
   } finally {
     for (const connection of connections) connection.destroy();

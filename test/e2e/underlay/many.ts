@@ -9,8 +9,8 @@ import { joinToSwitch, linkState, uplink } from "./wire.ts";
 
 const count = 200;
 
-/** Runs many-program.ts to completion, or kills it as soon as it prints the line `until`. */
-async function run({ netns, options }: TestHost, parent: string, until?: string): Promise<void> {
+/** Runs many-program.ts to completion, or kills it as soon as it prints the line `killAt`. */
+async function run({ netns, options }: TestHost, parent: string, killAt?: string): Promise<void> {
   const program = fileURLToPath(new URL("./many-program.js", import.meta.url));
   const input: ManyOptions = { options, parent, count };
   const child = netns.start(process.execPath, [program, JSON.stringify(input)], {
@@ -19,10 +19,10 @@ async function run({ netns, options }: TestHost, parent: string, until?: string)
   assert.ok(child.stdout);
   const exited = once(child, "exit");
   for await (const line of createInterface({ input: child.stdout }))
-    if (line === until) child.kill("SIGKILL");
+    if (line === killAt) child.kill("SIGKILL");
   await exited;
-  assert.equal(child.signalCode, until === undefined ? null : "SIGKILL");
-  if (until === undefined) assert.equal(child.exitCode, 0);
+  assert.equal(child.signalCode, killAt === undefined ? null : "SIGKILL");
+  if (killAt === undefined) assert.equal(child.exitCode, 0);
 }
 
 /** Registers tests that create and delete 200 macvlan endpoints on `parent`: `up0` or a VLAN on it. */

@@ -11,22 +11,22 @@ import { withNetns } from "../../support/netns-fixture.ts";
 const port = 5353;
 const small: DatagramBatchInit = { slots: 4, maxBytes: 64, replyBytes: 256 };
 
-interface Rig {
+interface Fixture {
   readonly fd: number;
   readonly exec: (command: string, ...args: readonly string[]) => string;
   readonly client: () => BurstClient;
 }
 
 /** Runs `work` with a UDP socket in a new network namespace. */
-async function withSocket(work: (rig: Rig) => Promise<void> | void): Promise<void> {
+async function withSocket(work: (fixture: Fixture) => Promise<void> | void): Promise<void> {
   await withNetns(1, async ([ns]) => {
     ns.exec("ip", "link", "set", "lo", "up");
     const { udpFd, tcpFd } = openUdpAndTcp(ns.path, parseIpv4("127.0.0.1"), port);
     const clients: BurstClient[] = [];
     const client = () => {
-      const made = ns.run(() => new BurstClient(port));
-      clients.push(made);
-      return made;
+      const created = ns.run(() => new BurstClient(port));
+      clients.push(created);
+      return created;
     };
     try {
       await work({ fd: udpFd, exec: ns.exec, client });

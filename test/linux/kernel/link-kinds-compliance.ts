@@ -224,10 +224,10 @@ export function linkKindsCompliance(name: string, withHost: OnHost): void {
       link(box, "eth0", ipvlan("l2", "bridge")),
       link(second, "eth0", ipvlan("l3", "private")),
     ];
-    const alike = link(box, "eth0", ipvlan("l3", "private"));
+    const updated = link(box, "eth0", ipvlan("l3", "private"));
     assert.deepEqual(await outcomes(host, create(first), create(later)), ["done", "done"]);
-    assert.deepEqual(await states(host, [first, alike, later]), ["in-place", "right", "right"]);
-    assert.deepEqual(await outcomes(host, { op: "change", object: first, previous: alike }), ["done"]);
+    assert.deepEqual(await states(host, [first, updated, later]), ["in-place", "right", "right"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: first, previous: updated }), ["done"]);
     assert.deepEqual(await states(host, [first, later]), ["right", "in-place"]);
     const elsewhere = link(box, "eth0", ipvlan("l2", "bridge", "none0"));
     assert.deepEqual(await states(host, [elsewhere]), ["recreate"]);
@@ -235,19 +235,19 @@ export function linkKindsCompliance(name: string, withHost: OnHost): void {
 
   on("VLANs can share a parent with macvlans, ipvlans or a bridge", async (host) => {
     const { box, second } = await setUp(host);
-    const [mine, theirs] = [
+    const [ipvlanLink, macvlanLink] = [
       link(box, "eth0", ipvlan("l2", "bridge")),
       link(second, "eth0", macvlan("bridge")),
     ];
     const tagged = onHost("eth9.10", vlan(10));
     const bridged = [bridge("br9"), port("eth9", "br9")];
-    assert.deepEqual(await outcomes(host, create(mine), create(tagged)), ["done", "done"]);
-    assert.deepEqual(await outcomes(host, create(theirs)), ["EBUSY"]);
+    assert.deepEqual(await outcomes(host, create(ipvlanLink), create(tagged)), ["done", "done"]);
+    assert.deepEqual(await outcomes(host, create(macvlanLink)), ["EBUSY"]);
     assert.deepEqual(await outcomes(host, ...bridged.map(create)), ["done", "EBUSY"]);
-    assert.deepEqual(await outcomes(host, remove(mine), create(theirs)), ["done", "done"]);
-    assert.deepEqual(await outcomes(host, create(mine)), ["EBUSY"]);
-    assert.deepEqual(await outcomes(host, remove(theirs), create(port("eth9", "br9"))), ["done", "done"]);
-    assert.deepEqual(await outcomes(host, create(mine)), ["EBUSY"]);
+    assert.deepEqual(await outcomes(host, remove(ipvlanLink), create(macvlanLink)), ["done", "done"]);
+    assert.deepEqual(await outcomes(host, create(ipvlanLink)), ["EBUSY"]);
+    assert.deepEqual(await outcomes(host, remove(macvlanLink), create(port("eth9", "br9"))), ["done", "done"]);
+    assert.deepEqual(await outcomes(host, create(ipvlanLink)), ["EBUSY"]);
     assert.deepEqual(await states(host, [tagged]), ["right"]);
   });
 

@@ -20,16 +20,16 @@ const currentNetns = () => readlinkSync("/proc/thread-self/ns/net");
 
 test("inNetns() runs a callback in the namespace and switches back, even if it throws", async () => {
   await withNetns(1, ([ns]) => {
-    const home = currentNetns();
+    const original = currentNetns();
     const inside = inNetns(ns.fd, currentNetns);
-    assert.notEqual(inside, home);
+    assert.notEqual(inside, original);
     assert.equal(inNetnsAt(ns.path, currentNetns), inside);
-    assert.equal(currentNetns(), home);
+    assert.equal(currentNetns(), original);
     const failing = () => {
       throw new Error("work");
     };
     assert.throws(() => inNetns(ns.fd, failing), /work/);
-    assert.equal(currentNetns(), home);
+    assert.equal(currentNetns(), original);
     assert.equal(
       inNetns(ns.fd, () => readFileSync("/proc/thread-self/net/dev", "utf8").includes("lo:")),
       true,

@@ -19,7 +19,7 @@ import {
 } from "../../../src/linux/reconciler/diff.ts";
 import {
   comparePlanned,
-  containersOfPlanned,
+  parentsOfPlanned,
   identityOfPlanned,
   type PlannedObject,
 } from "../../../src/linux/reconciler/object.ts";
@@ -270,7 +270,7 @@ function withoutOrphans(objects: readonly PlannedObject[]): readonly PlannedObje
   const existing = new Set<Identity>(objects.map(identityOfPlanned));
   const pair = objects.find((object) => object.kind === "link" && object.spec.type === "veth");
   if (pair !== undefined) existing.add(linkIdentity(sandbox, "eth0"));
-  const kept = objects.filter((object) => containersOfPlanned(object).every((one) => existing.has(one)));
+  const kept = objects.filter((object) => parentsOfPlanned(object).every((one) => existing.has(one)));
   return kept.length === objects.length ? kept : withoutOrphans(kept);
 }
 

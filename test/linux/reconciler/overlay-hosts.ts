@@ -8,9 +8,9 @@ import { bridge, neighbor, port, up, wanted } from "./objects.ts";
 const macOf = (host: number) => parseMac(`02:57:00:00:00:0${host}`);
 
 /** Returns the kernel objects for one side (host 1 or 2) of a two-host overlay network. */
-function overlayOn(own: number, underlay: string): readonly KernelObject[] {
+function overlayOn(local: number, underlay: string): readonly KernelObject[] {
   const vtep = (host: number) => parseAddress(`${underlay}${host}`);
-  const other = 3 - own;
+  const other = 3 - local;
   const entry = { kind: "fdb", netns: hostNetns, link: "vx0", mac: macOf(other) } as const;
   const address = (text: string): KernelObject => ({
     kind: "address",
@@ -19,11 +19,11 @@ function overlayOn(own: number, underlay: string): readonly KernelObject[] {
     address: parseInterfaceAddress(text),
   });
   return [
-    bridge("ov0", { mac: macOf(own), mtu: 1430 }),
-    bridge("vx0", { spec: { type: "vxlan", vni: 70_000, local: vtep(own), port: 4789 }, mtu: 1430 }),
+    bridge("ov0", { mac: macOf(local), mtu: 1430 }),
+    bridge("vx0", { spec: { type: "vxlan", vni: 70_000, local: vtep(local), port: 4789 }, mtu: 1430 }),
     { ...port("vx0", "ov0"), tunnel: true },
-    address(`10.88.0.${own}/24`),
-    address(`fd88::${own}/64`),
+    address(`10.88.0.${local}/24`),
+    address(`fd88::${local}/64`),
     up("ov0"),
     up("vx0"),
     { ...entry, destination: vtep(other) },

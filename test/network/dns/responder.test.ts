@@ -5,7 +5,7 @@ import fc from "fast-check";
 import { newCounters } from "../../../src/network/dns/counters.ts";
 import { NameTable } from "../../../src/network/dns/name-table.ts";
 import { createView } from "../../../src/network/dns/name-view.ts";
-import type { Transport } from "../../../src/network/dns/protocol.ts";
+import type { DnsTransport } from "../../../src/network/dns/protocol.ts";
 import { createResponder, type Forward } from "../../../src/network/dns/responder.ts";
 import { mutated } from "./mutation.ts";
 import { addresses, dataOf, decodeResponse, idOf, opt, queryFor, seeded } from "./samples.ts";
@@ -27,7 +27,7 @@ function responder(forward?: Forward) {
   return { respond: createResponder({ ...init, upstreams: () => forward }), counters };
 }
 
-async function ask(message: Buffer, transport: Transport = "udp") {
+async function ask(message: Buffer, transport: DnsTransport = "udp") {
   return decodeResponse(await responder().respond(message, transport));
 }
 
@@ -80,7 +80,7 @@ test("truncates responses to the client's size limit", async () => {
   const plain = 12 + 10;
   const table: readonly (readonly [
     name: string,
-    transport: Transport,
+    transport: DnsTransport,
     edns: number | undefined,
     records: number,
     cut: boolean,

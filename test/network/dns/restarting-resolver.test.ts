@@ -38,11 +38,11 @@ class Rig {
     this.resolver.events.subscribe(({ error }) => this.events.push(error.message));
   }
 
-  /** Returns a function that opens new sockets for sandbox `who`. */
-  open(who: string) {
+  /** Returns a function that opens new sockets for sandbox `sandboxId`. */
+  open(sandboxId: string) {
     return () => {
       const pair = boundPair();
-      this.ports.set(who, pair.udpPort);
+      this.ports.set(sandboxId, pair.udpPort);
       return pair.fds;
     };
   }
@@ -68,8 +68,8 @@ class Rig {
     });
   }
 
-  async ask(who: string, name: string) {
-    const client = new UdpClient(this.ports.get(who) ?? 0);
+  async ask(sandboxId: string, name: string) {
+    const client = new UdpClient(this.ports.get(sandboxId) ?? 0);
     const reply = decodeResponse(await client.ask(queryFor(name)));
     await client.close();
     return reply;

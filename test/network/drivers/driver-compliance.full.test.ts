@@ -31,7 +31,7 @@ for (const mode of ["bridge", "passthru"])
 driverCompliance({ name: "null", driver: () => new NullDriver() });
 
 /** No-op host operations, since planning never touches the host. */
-const idleHand: HostAdmin = {
+const noopAdmin: HostAdmin = {
   addBridge() {},
   addVeth() {},
   addMarkedBridge() {},
@@ -54,15 +54,15 @@ const idleHand: HostAdmin = {
 let plugin: FakePluginDriver | undefined;
 driverCompliance({
   name: "plugin",
-  driver: () => new FakePluginDriver(idleHand),
+  driver: () => new FakePluginDriver(noopAdmin),
   world: () => {
     // Create one plugin per test host, because a plugin survives controller restarts.
     let own: FakePluginDriver | undefined;
-    let ownHand: HostAdmin | undefined;
+    let pluginAdmin: HostAdmin | undefined;
     return {
       drivers: (hand) => {
-        if (own === undefined || ownHand !== hand) own = new FakePluginDriver(hand);
-        ownHand = hand;
+        if (own === undefined || pluginAdmin !== hand) own = new FakePluginDriver(hand);
+        pluginAdmin = hand;
         plugin = own;
         return [own];
       },

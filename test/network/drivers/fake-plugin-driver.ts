@@ -52,11 +52,11 @@ export class FakePluginDriver extends ImperativeDriver {
   /** A one-shot failure to inject. */
   failure: { readonly verb: PluginMethod; readonly how: FailureMode } | undefined;
   onHang: () => void = () => {};
-  readonly #hand: HostAdmin;
+  readonly #admin: HostAdmin;
 
-  constructor(hand: HostAdmin) {
+  constructor(admin: HostAdmin) {
     super();
-    this.#hand = hand;
+    this.#admin = admin;
   }
 
   createNetwork({ name }: Pick<DriverNetwork, "name">, _others: unknown, signal?: AbortSignal) {
@@ -86,7 +86,7 @@ export class FakePluginDriver extends ImperativeDriver {
   join(network: DriverNetwork, { id, name }: DriverEndpoint, _sandbox: unknown, signal?: AbortSignal) {
     return this.#do<JoinResult>("join", name, signal, (how) => {
       this.state.add(`joined ${name}`);
-      this.#hand.addVeth(pluginLink(id));
+      this.#admin.addVeth(pluginLink(id));
       const link = how === "names a link that is not there" ? "pg-nowhere" : pluginLink(id);
       return {
         ...(how === "names no link" ? {} : { link }),
@@ -102,7 +102,7 @@ export class FakePluginDriver extends ImperativeDriver {
   leave(_network: DriverNetwork, { id, name }: DriverEndpoint) {
     return this.#do("leave", name, undefined, () => {
       // weft must move the link back to the host namespace before calling leave.
-      if (this.#hand.hasLink(pluginLink(id))) this.#hand.deleteLink(pluginLink(id));
+      if (this.#admin.hasLink(pluginLink(id))) this.#admin.deleteLink(pluginLink(id));
       else if (this.state.has(`joined ${name}`)) this.calls.push(`the link of ${name} was not given back`);
       this.state.delete(`joined ${name}`);
     });

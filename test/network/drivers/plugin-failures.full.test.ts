@@ -15,8 +15,8 @@ function withPlugin(
     test(`${name} (${kind})`, async () => {
       let plugin: FakePluginDriver | undefined;
       const options: WorldOptions = {
-        drivers: (hand) => {
-          plugin ??= new FakePluginDriver(hand);
+        drivers: (admin) => {
+          plugin ??= new FakePluginDriver(admin);
           return [plugin];
         },
       };
@@ -33,7 +33,7 @@ function withPlugin(
 }
 
 /** Picks the backends to test on. All variants make the same kernel calls, so only one uses Linux. */
-function kindsFor(variant: string): Readonly<Record<string, typeof withFakeHost>> {
+function backendsFor(variant: string): Readonly<Record<string, typeof withFakeHost>> {
   return variant === "via connect" ? { dryRun: withFakeHost, Linux: withLinux } : { dryRun: withFakeHost };
 }
 
@@ -160,7 +160,7 @@ for (const { verb, how, code, message } of failures) {
         assert.deepEqual(await snapshot(world, plugin), empty);
         assert.deepEqual(world.events, []);
       },
-      kindsFor(variant),
+      backendsFor(variant),
     );
   }
 }
@@ -275,7 +275,7 @@ for (const verb of ["createNetwork", "createEndpoint", "join"] as const) {
         }
         assert.deepEqual(await snapshot(world, plugin), empty);
       },
-      kindsFor(variant),
+      backendsFor(variant),
     );
   }
 }

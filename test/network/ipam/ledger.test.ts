@@ -97,7 +97,7 @@ describe("lease storage", () => {
 
   const unreadable = (field: string) => (key: string) =>
     `cannot read record ${key} because field ${field} is invalid. Use the weft version that wrote it, or restore from a backup`;
-  const noLease = (key: string) =>
+  const invalidLease = (key: string) =>
     `the store is corrupt: ${key} is not a valid address lease. Restore from a backup`;
   for (const [what, key, value, message] of [
     ["a value without an owner", leaseKey(lease("10.0.1.2")), { kind: "aux" }, unreadable("owner")],
@@ -106,7 +106,7 @@ describe("lease storage", () => {
       "a key without an address",
       `${leasePrefix("default", poolId)}here`,
       { owner: "e1", kind: "aux" },
-      noLease,
+      invalidLease,
     ],
   ] as const) {
     it(`throws on a stored lease with ${what}`, async () => {

@@ -16,14 +16,14 @@ import { withNetns } from "../../support/netns-fixture.ts";
 
 let root = "";
 const servers: Pick<Server, "close">[] = [];
-const leftBehind: WeftError[] = [];
+const leaks: WeftError[] = [];
 beforeEach(() => {
   root = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugins-"));
   mkdirSync(join(root, "run"));
 });
 afterEach(() => {
   for (const server of servers.splice(0)) server.close();
-  leftBehind.splice(0);
+  leaks.splice(0);
   rmSync(root, { recursive: true });
 });
 
@@ -31,7 +31,7 @@ const plugin = (options: Partial<PluginOptions> = {}) =>
   new Plugin("net", {
     dirs: { sockets: join(root, "run"), specs: [root] },
     timeoutMs: 10_000,
-    onLeak: (error) => leftBehind.push(error),
+    onLeak: (error) => leaks.push(error),
     isFinal: false,
     shutdown: new AbortController().signal,
     ...options,
@@ -149,7 +149,7 @@ test("discovers a plugin that starts late or changes its address", async () => {
 
 test("reports a leak if the plugin rejects a cleanup or is still missing on the final attempt", async () => {
   await assert.rejects(plugin().undo("NetworkDriver.Leave", {}), { code: "DRIVER_NOT_FOUND" });
-  assert.equal(leftBehind.length, 0);
+  assert.equal(leaks.length, 0);
   await plugin({ isFinal: true }).undo("NetworkDriver.Leave", {});
   const handler = withActivation((_request, response) =>
     response.writeHead(500).end('{"Err": "no\u001b[31m such"}'),
@@ -157,7 +157,7 @@ test("reports a leak if the plugin rejects a cleanup or is still missing on the 
   await listen(createServer(handler), join(root, "run/net.sock"));
   await plugin().undo("NetworkDriver.Leave", {});
   assert.deepEqual(
-    leftBehind.map(({ code }) => code),
+    leaks.map(({ code }) => code),
     ["DRIVER_NOT_FOUND", "INVALID_DRIVER_RESPONSE"],
   );
 });

@@ -191,15 +191,15 @@ test("an owner cannot release, look up or reserve another owner's ports", () => 
 
 test("treats ports set aside for other owners as taken", () => {
   const { ports } = setup();
-  const promised = hostPortOf("192.0.2.1:40000/tcp");
-  const isPromised = (one: HostPort) => hostPortsConflict(one, promised);
+  const reserved = hostPortOf("192.0.2.1:40000/tcp");
+  const isReserved = (one: HostPort) => hostPortsConflict(one, reserved);
   assert.throws(
-    () => ports.allocate("owner", [request("40000:80")], isPromised),
+    () => ports.allocate("owner", [request("40000:80")], isReserved),
     failsWith("PORT_IN_USE", "Bind for 0.0.0.0:40000 failed: port is already allocated"),
   );
-  const [free] = ports.allocate("owner", [request("80")], isPromised);
+  const [free] = ports.allocate("owner", [request("80")], isReserved);
   assert.equal(free?.hostPort, 40_001);
-  const other = ports.allocate("owner", [request("40000:80", addresses("192.0.2.2"))], isPromised);
+  const other = ports.allocate("owner", [request("40000:80", addresses("192.0.2.2"))], isReserved);
   assert.deepEqual(texts(other), ["192.0.2.2:40000/tcp>80"]);
   ports.close();
 });

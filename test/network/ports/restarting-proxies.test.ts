@@ -131,20 +131,20 @@ test("retries in-flight requests after restarting a crashed proxy service", asyn
 /** Fake proxies whose serve() calls can be made to hang until crash() rejects them. */
 class CrashingProxies extends MemoryPortProxies {
   readonly bothPending: Promise<void>;
-  readonly #isSilent: boolean;
+  readonly #hangs: boolean;
   readonly #pending: ((error: Error) => void)[] = [];
   #onBothPending: () => void = () => {};
 
-  constructor(isSilent: boolean) {
+  constructor(hangs: boolean) {
     super();
-    this.#isSilent = isSilent;
+    this.#hangs = hangs;
     this.bothPending = new Promise((resolve) => {
       this.#onBothPending = resolve;
     });
   }
 
   override serve(proxies: readonly PortProxy[]): Promise<void> {
-    if (!this.#isSilent || proxies.length === 0) return super.serve(proxies);
+    if (!this.#hangs || proxies.length === 0) return super.serve(proxies);
     return new Promise((_resolve, reject) => {
       this.#pending.push(reject);
       if (this.#pending.length === 2) this.#onBothPending();

@@ -27,11 +27,11 @@ function setUp(max?: number) {
         ? `${Date.parse(one.Time)} ${one.From.Name} ${one.To.Name} ${one.Port ?? "-"}/${one.Protocol} ${one.Count} ${one.Reason}`.trim()
         : Object.values(one).join(" "),
     );
-  return { scene: fixture, web, sample };
+  return { fixture, web, sample };
 }
 
 test("omits IGMP, MLD and policy-blocked traffic from the connection report", async () => {
-  const { scene: fixture, sample } = setUp();
+  const { fixture, sample } = setUp();
   const flows = (
     [
       ["10.1.0.3", "10.1.0.1", 1],
@@ -54,7 +54,7 @@ test("omits IGMP, MLD and policy-blocked traffic from the connection report", as
 });
 
 test("reports new denials since the last sample, and notes if the traffic is now allowed", async () => {
-  const { scene: fixture, web, sample } = setUp();
+  const { fixture, web, sample } = setUp();
   const count = (packets: number) => {
     fixture.facts.elements.set("refused4", [
       { key: ["10.1.0.2", "10.1.0.3", "tcp", 80], packets, expiresInMs: 599_000 },
@@ -78,7 +78,7 @@ test("reports new denials since the last sample, and notes if the traffic is now
 });
 
 test("warns once when the host has more connections than the sampling limit", async () => {
-  const { scene: fixture, sample } = setUp(2);
+  const { fixture, sample } = setUp(2);
   const tuple = { protocol: 1, source: parseAddress("203.0.113.1"), destination: parseAddress("192.0.2.1") };
   const flows = [1, 2, 3].map((id) => ({ id, status: 0, original: tuple, reply: tuple }));
   fixture.facts.flows.set("host", flows.slice(1));

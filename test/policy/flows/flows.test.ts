@@ -14,7 +14,7 @@ function format(report: FlowReport): string {
 }
 
 /** Starts reading flows on a host. `taken` returns the reports received since its last call. */
-function reader({ scene: fixture }: Fixture, query: Partial<FlowQuery> = {}, on = 1) {
+function reader({ fixture }: Fixture, query: Partial<FlowQuery> = {}, on = 1) {
   const end = new AbortController();
   const lines: string[] = [];
   const read = async () => {
@@ -29,7 +29,7 @@ function reader({ scene: fixture }: Fixture, query: Partial<FlowQuery> = {}, on 
 
 test("a manager reports the whole cluster's flows, and a worker only its own", async () => {
   const world = await policyFixture();
-  const { scene: fixture, apply, flow, address } = world;
+  const { fixture, apply, flow, address } = world;
   await apply([
     dbPolicy,
     { name: "trial", network: "front", select: { container: "web" }, mode: "audit", egress: [] },
@@ -61,7 +61,7 @@ test("a manager reports the whole cluster's flows, and a worker only its own", a
 
 test("follow mode streams new flows and enables bridge conntrack only while active", async () => {
   const world = await policyFixture();
-  const { scene: fixture, flow, sandboxes, during } = world;
+  const { fixture, flow, sandboxes, during } = world;
   const { facts, kernel } = fixture.host(1);
   const isTracked = () => kernel.all().some(({ object }) => object.kind === "bridge-netfilter");
   assert.equal(isTracked(), false);
@@ -88,7 +88,7 @@ test("follow mode streams new flows and enables bridge conntrack only while acti
 
 test("attributes a denied flow to the container that had the IP at the time", async () => {
   const world = await policyFixture();
-  const { scene: fixture, apply, address, sandboxes, during } = world;
+  const { fixture, apply, address, sandboxes, during } = world;
   await apply([dbPolicy]);
   await during(sandboxes.web.delete());
   const { controller, facts } = fixture.host(1);
@@ -130,7 +130,7 @@ test("attributes a denied flow to the container that had the IP at the time", as
 
 test("filters flows by name, service, task slot, address and port", () => {
   const passes = (query: Partial<FlowQuery>) => flowFilter({ denied: false, ...query })(sampleFlow);
-  const [right, wrong] = [
+  const [matching, nonMatching] = [
     [
       { from: "api" },
       { from: "api.1" },
@@ -155,7 +155,7 @@ test("filters flows by name, service, task slot, address and port", () => {
       { denied: true },
     ],
   ];
-  assert.deepEqual([right.filter((one) => !passes(one)), wrong.filter(passes)], [[], []]);
+  assert.deepEqual([matching.filter((one) => !passes(one)), nonMatching.filter(passes)], [[], []]);
   const lookup = { Kind: "external", Name: "a.org", Address: "" } as const;
   assert.ok(flowFilter({ denied: false, network: "app" })({ ...sampleFlow, From: lookup }));
   assert.ok(

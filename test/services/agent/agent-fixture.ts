@@ -10,7 +10,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import type { ListeningSocket } from "../../../src/linux/kernel/index.ts";
 import type { Endpoint } from "../../../src/network/cnm/index.ts";
 import type { Backend, MeshPort } from "../../../src/network/load-balancer/index.ts";
-import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
+import type { TaskExecutor, ExecutorContainer } from "../../../src/services/agent/executor.ts";
 import { localTask } from "../../../src/services/agent/local-tasks.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
@@ -108,7 +108,7 @@ class ScriptedContainer {
     this.#exited.abort();
   }
 
-  handle(log: (what: string) => void, remove: () => void): TaskContainer {
+  handle(log: (what: string) => void, remove: () => void): ExecutorContainer {
     const endpoint = {
       networkId,
       record: () => ({
@@ -165,7 +165,7 @@ export class AgentFixture {
   readonly secretFiles = new Map<string, readonly string[]>();
   /** The tasks passed to the executor's `start`. */
   readonly started: FilledTask[] = [];
-  onPull: Executor["pull"] = async () => {};
+  onPull: TaskExecutor["pull"] = async () => {};
   unusedImages: readonly UnusedImage[] = [];
   /** Whether the fake manager reports images as still needed. */
   retainsImages = false;
@@ -286,7 +286,7 @@ export class AgentFixture {
     };
   }
 
-  #executor(): Executor {
+  #executor(): TaskExecutor {
     const remove = (id: string) => {
       this.#log("remove");
       this.containers.delete(id);

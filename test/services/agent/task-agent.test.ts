@@ -12,20 +12,20 @@ import { AgentFixture, ids, type TaskFields, taskRecord } from "./agent-fixture.
 const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
 const Health = { Args: ["check"], Interval: 2, Retries: 2 };
 
-async function started(task = taskRecord(), prepare = (_scene: AgentFixture) => {}, service = {}) {
+async function started(task = taskRecord(), prepare = (_fixture: AgentFixture) => {}, service = {}) {
   const fixture = await AgentFixture.create(service);
   await fixture.putTask(task);
   prepare(fixture);
   fixture.agent.start();
   const container = () => fixture.containers.get(task.id) ?? assert.fail("the task has no container");
-  return { scene: fixture, task, container };
+  return { fixture, task, container };
 }
 
 /** The agent may skip intermediate status reports, so tests can rely only on the last one. */
 const lastOf = (events: readonly string[]) => events.at(-1);
 
 test("takes a task through its lifecycle: start, serve, drain, stop and remove", async () => {
-  const { scene: fixture, task } = await started();
+  const { fixture, task } = await started();
   const events = await fixture.after(10_000);
   assert.deepEqual(
     [events[0], events.filter((line) => /start$|weight/.test(line)), lastOf(events)],
@@ -38,7 +38,7 @@ test("takes a task through its lifecycle: start, serve, drain, stop and remove",
 });
 
 test("extends the drain period by the DNS TTL for a service without a VIP", async () => {
-  const { scene: fixture, task } = await started(taskRecord(), () => {}, { vips: [] });
+  const { fixture, task } = await started(taskRecord(), () => {}, { vips: [] });
   await fixture.after(0);
   await fixture.putTask(task, { status: { state: "running" }, spec: { desiredState: "shutdown" } });
   assert.equal(lastOf(await fixture.after(1_000_000)), `${2000 + ttlSeconds * 1000} shutdown`);
@@ -51,14 +51,14 @@ for (const [status, report] of [
   [null, "failed: stopped without an exit code, possibly because the node rebooted"],
 ] as const)
   test(`reports exit code ${status} and keeps the container for its logs`, async () => {
-    const { scene: fixture, container } = await started();
+    const { fixture, container } = await started();
     await fixture.after(0);
     container().exit(status);
     assert.deepEqual(await fixture.after(60_000), [`0 ${report}`]);
   });
 
 test("a failed task reports an out-of-memory kill", async () => {
-  const { scene: fixture, container } = await started();
+  const { fixture, container } = await started();
   await fixture.after(0);
   container().isOomKilled = true;
   container().exit(137);
@@ -67,7 +67,7 @@ test("a failed task reports an out-of-memory kill", async () => {
 
 test("adopts a running task after a daemon restart without restarting or re-reporting it", async () => {
   const task = taskRecord({ status: { state: "running" } }, { Health });
-  const { scene: fixture } = await started(task, (one) => {
+  const { fixture } = await started(task, (one) => {
     one.addContainer(task.id).isConnected = false;
   });
   assert.deepEqual(await fixture.after(60_000), ["0 weight 1"]);
@@ -75,20 +75,20 @@ test("adopts a running task after a daemon restart without restarting or re-repo
 
 test("reuses a container that was started but not reported before a daemon crash", async () => {
   const task = taskRecord({ status: { state: "preparing" } });
-  const { scene: fixture } = await started(task, (one) => void one.addContainer(task.id));
+  const { fixture } = await started(task, (one) => void one.addContainer(task.id));
   const events = await fixture.after(0);
   assert.deepEqual([events.includes("0 start"), lastOf(events)], [false, "0 running"]);
 });
 
 test("fails a task whose container is missing, and never starts a finished task", async () => {
-  const { scene: fixture } = await started(taskRecord({ status: { state: "running" } }));
+  const { fixture } = await started(taskRecord({ status: { state: "running" } }));
   await fixture.putTask(taskRecord({ status: { state: "failed" } }));
   assert.deepEqual(await fixture.after(0), ["0 failed: container was removed externally"]);
 });
 
 test("reports a still-running orphaned task exactly once", async () => {
   const task = taskRecord({ status: { state: "orphaned" } });
-  const { scene: fixture } = await started(task, (one) => void one.addContainer(task.id));
+  const { fixture } = await started(task, (one) => void one.addContainer(task.id));
   assert.deepEqual(await fixture.after(60_000), ["0 weight 1", "0 running"]);
 });
 
@@ -100,7 +100,7 @@ test("stops and removes a container with no task record, even if its label is ma
 });
 
 test("routes traffic to a task only while it is healthy", async () => {
-  const { scene: fixture, container } = await started(taskRecord({}, { Health }), (one) => {
+  const { fixture, container } = await started(taskRecord({}, { Health }), (one) => {
     one.onStart = async (created) => {
       created.healthStatus = 1;
     };
@@ -124,7 +124,7 @@ test("fails a task that never becomes healthy or connected, without routing traf
       "30000 failed: timed out waiting for the engine to connect the container to its weft networks",
     ],
   ] as const) {
-    const { scene: fixture } = await started(taskRecord({}, { Health }), (one) => {
+    const { fixture } = await started(taskRecord({}, { Health }), (one) => {
       one.onStart = async (created) => void Object.assign(created, fault);
     });
     const events = await fixture.after(60_000);
@@ -133,7 +133,7 @@ test("fails a task that never becomes healthy or connected, without routing traf
 });
 
 test("updates the backend weight when the node weight changes", async () => {
-  const { scene: fixture } = await started();
+  const { fixture } = await started();
   await fixture.after(0);
   await fixture.put(nodeTable, ids.node, nodeRecord(ids.node, { labels: { "weft.weight": "5" } }));
   assert.deepEqual(await fixture.after(0), ["0 weight 5"]);
@@ -141,14 +141,14 @@ test("updates the backend weight when the node weight changes", async () => {
 
 for (const step of ["start", "catchUp"] as const)
   test(`rejects the task with a truncated error message when ${step} fails`, async () => {
-    const { scene: fixture } = await started(taskRecord(), (one) => {
+    const { fixture } = await started(taskRecord(), (one) => {
       one.faults[step] = new Error("x".repeat(600));
     });
     assert.equal(lastOf(await fixture.after(60_000)), `0 rejected: ${"x".repeat(500)}`);
   });
 
 test("keeps trying to start a task while no manager is reachable", async () => {
-  const { scene: fixture } = await started(taskRecord(), (one) => {
+  const { fixture } = await started(taskRecord(), (one) => {
     one.faults.start = unreachable;
   });
   assert.deepEqual(await fixture.after(100_000), ["0 preparing"]);
@@ -162,7 +162,7 @@ test("keeps trying to start a task while no manager is reachable", async () => {
 });
 
 test("retries on a full disk and fails the task after 20 errors", async () => {
-  const { scene: fixture } = await started(taskRecord(), (one) => {
+  const { fixture } = await started(taskRecord(), (one) => {
     one.faults.start = new WeftError("DISK_FULL", "no room");
   });
   // The second report confirms that no container is running.
@@ -174,7 +174,7 @@ test("retries on a full disk and fails the task after 20 errors", async () => {
 });
 
 test("resends a task's status until the manager has recorded it", async () => {
-  const { scene: fixture, task } = await started(taskRecord(), (one) => {
+  const { fixture, task } = await started(taskRecord(), (one) => {
     one.faults.manager = unreachable;
   });
   assert.deepEqual(await fixture.after(10_000), ["0 start", "0 weight 1"]);
@@ -197,7 +197,7 @@ test("starts at most 8 tasks concurrently and sends at most 40 reports per reque
 });
 
 test("leaves tasks running when the daemon stops", async () => {
-  const { scene: fixture, task } = await started();
+  const { fixture, task } = await started();
   await fixture.after(0);
   fixture.agent.close();
   await fixture.putTask(task, { spec: { desiredState: "shutdown" } });
@@ -206,7 +206,7 @@ test("leaves tasks running when the daemon stops", async () => {
 
 test("a running task survives repeated short engine outages", async () => {
   const task = taskRecord({ status: { state: "running" } });
-  const { scene: fixture, container } = await started(task, (one) => void one.addContainer(task.id));
+  const { fixture, container } = await started(task, (one) => void one.addContainer(task.id));
   await fixture.after(0);
   for (let outage = 0; outage < 10; outage++) {
     fixture.faults.find = new Error("socket hang up");

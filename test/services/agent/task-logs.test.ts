@@ -22,11 +22,11 @@ async function withOutput(lines: readonly string[]) {
     void read({ service: ids.service, follow: false, ...fields });
     await fixture.after(0);
   };
-  return { scene: fixture, task, ask, texts, reader };
+  return { fixture, task, ask, texts, reader };
 }
 
 test("sends each log line once, splits long lines and ends the response", async () => {
-  const { scene: fixture, task, ask, texts } = await withOutput(["one", "", "x".repeat(maxLineLength + 1)]);
+  const { fixture, task, ask, texts } = await withOutput(["one", "", "x".repeat(maxLineLength + 1)]);
   await ask();
   await fixture.putTask(task);
   await fixture.after(1000);
@@ -40,7 +40,7 @@ test("does not send logs from other services", async () => {
 });
 
 test("follow mode picks up logs from new tasks until the client disconnects", async () => {
-  const { scene: fixture, ask, texts, reader } = await withOutput(["early"]);
+  const { fixture, ask, texts, reader } = await withOutput(["early"]);
   await ask({ follow: true });
   fixture.onStart = async (container) => {
     await fixture.clock.sleep(1000);
@@ -55,7 +55,7 @@ test("follow mode picks up logs from new tasks until the client disconnects", as
 });
 
 test("tells the client why logs are missing", async () => {
-  const { scene: fixture, ask, texts } = await withOutput(["one"]);
+  const { fixture, ask, texts } = await withOutput(["one"]);
   await fixture.after(0);
   fixture.faults.find = new Error("Docker does not answer");
   await ask();

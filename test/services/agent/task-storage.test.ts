@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { Executor, StoredVolume } from "../../../src/services/agent/executor.ts";
+import type { TaskExecutor, StoredVolume } from "../../../src/services/agent/executor.ts";
 import { nodeVolumes, prepareMounts, unmountedVolumes } from "../../../src/services/agent/task-storage.ts";
 import { nfs, specWith, volume } from "../manager/stateful-world.ts";
 import { AgentFixture, taskRecord } from "./agent-fixture.ts";
@@ -12,7 +12,7 @@ const taskWith = (...mounts: object[]) => taskRecord({}, specWith("web", mounts)
 const bind = (Source: string, more = {}) => ({ Type: "bind", Source, Target: "/data", ...more });
 const disposable = { Labels: { "weft.disposable": "true" } };
 
-function executorWith(...volumes: Partial<StoredVolume>[]): Executor {
+function executorWith(...volumes: Partial<StoredVolume>[]): TaskExecutor {
   const plain = {
     Name: "data",
     Labels: {},

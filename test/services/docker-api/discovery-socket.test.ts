@@ -27,11 +27,11 @@ async function twoServices() {
   const swarm = await fixture.cluster.during(readSwarm(fixture.host(1).node));
   const call = async (url: string, method = "GET") =>
     JSON.parse(JSON.stringify(await handleRequest({ method, url, headers: {} }, async () => swarm)));
-  return { scene: fixture, swarm, ask: call };
+  return { fixture, swarm, ask: call };
 }
 
 test("exposes services, tasks, networks and nodes, but not commands or environment variables", async () => {
-  const { scene: fixture, swarm, ask: call } = await twoServices();
+  const { fixture, swarm, ask: call } = await twoServices();
   assert.doesNotMatch(JSON.stringify(swarm), /SECRET|"serve"/);
   const [{ Id: network, Name }] = await call("/v1.24/networks");
   const { Endpoint, Spec } = await call("/v1.52/services/web");

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { ContainerRecord } from "../../../src/containers/index.ts";
 import { systemClock } from "../../../src/core/index.ts";
 import { sys } from "../../../src/linux/kernel/index.ts";
-import { type ContainerParts, containerTarget } from "../../../src/services/exec/container-target.ts";
+import { type ContainerTargetDeps, containerTarget } from "../../../src/services/exec/container-target.ts";
 import { withDir } from "../../api/http-fixture.ts";
 
 const record = { id: "1", name: "db" } as ContainerRecord; // no other fields are read
@@ -17,7 +17,7 @@ function depsWith(host: object = {}) {
   const openSandboxes = { ownerOf: () => ({ id: "owner" }), get: (id: string) => namespaces.get(id) };
   const manager = { openSandboxes, killContainer: async (...request: unknown[]) => void kills.push(request) };
   const deps: object = { registry: { require: () => record }, manager, host, clock: systemClock };
-  return { deps: deps as ContainerParts, namespaces, kills }; // no other members are used
+  return { deps: deps as ContainerTargetDeps, namespaces, kills }; // no other members are used
 }
 
 /** Listens on a SEQPACKET socket like conmon's attach socket. Returns the fd. */

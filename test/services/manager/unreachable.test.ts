@@ -4,7 +4,7 @@ import type { ServiceSpecInput } from "../../../src/api/index.ts";
 import { digestOf } from "../../../src/services/model/records.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 
-const why = "it listens on 3000, not on 80";
+const listenError = "it listens on 3000, not on 80";
 const version = (name: string) => ({ Container: { Command: { Args: [name] } } });
 const statusOf = ({ services }: ServiceWorld) => services.status(services.all())[0] ?? assert.fail();
 const commandsOf = ({ running }: ServiceWorld) =>
@@ -13,7 +13,7 @@ const commandsOf = ({ running }: ServiceWorld) =>
 /** Returns a cluster running two tasks. A command that starts with "deaf" never opens its port. */
 async function serving(first: string, Update: ServiceSpecInput["Update"] = {}): Promise<ServiceWorld> {
   const world = await worldOf(1);
-  world.listenFault = ({ container }) => (container.Command.Args[0]?.startsWith("deaf") ? why : "");
+  world.listenFault = ({ container }) => (container.Command.Args[0]?.startsWith("deaf") ? listenError : "");
   await world.put({ ...version(first), Replicas: 2, Ports: [{ Published: 8080, Target: 80 }], Update });
   await world.run(2000);
   return world;
@@ -30,7 +30,7 @@ for (const [Update, state, commands] of [
     await world.run(60_000);
     const { update } = statusOf(world);
     assert.deepEqual([update?.state, commandsOf(world)], [state, commands]);
-    assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${why}$`));
+    assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${listenError}$`));
     if (state === "paused")
       assert.match(statusOf(world).problems.join(), /is not running: it listens on 3000/);
     await world.put(version("mended"));
@@ -44,7 +44,7 @@ test("a service that has never listened on its port runs with a warning and can 
     statusOf(world)
       .closedPorts.map(({ Message }) => Message)
       .join(),
-    new RegExp(`^cannot reach 2 tasks of \\w+ on a published port: ${why}$`),
+    new RegExp(`^cannot reach 2 tasks of \\w+ on a published port: ${listenError}$`),
   );
   await world.put(version("deaf2"));
   await world.run(60_000);
@@ -55,7 +55,7 @@ test("marks a restarted task as running despite a closed port if no update is in
   const world = await serving("good");
   await world.put(version("better"));
   await world.run(60_000);
-  world.listenFault = () => why;
+  world.listenFault = () => listenError;
   await world.fail(world.running[0] ?? assert.fail());
   await world.run(20_000);
   assert.equal(world.running.length, 2);

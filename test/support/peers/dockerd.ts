@@ -124,8 +124,8 @@ export class Dockerd {
     const init = this.#init();
     if (init === undefined) throw new Error("dockerd has exited");
     if (!State.Running) throw new Error(`${container.name} is not running`);
-    const mounts = readlinkSync(`/proc/${init}/root/proc/${State.Pid}/ns/mnt`);
-    const pid = readdirSync("/proc").find((name) => isProcess(name, State.Pid, mounts));
+    const mountNs = readlinkSync(`/proc/${init}/root/proc/${State.Pid}/ns/mnt`);
+    const pid = readdirSync("/proc").find((name) => isContainerProcess(name, State.Pid, mountNs));
     if (pid === undefined) throw new Error(`${container.name} has exited`);
     return Number(pid);
   }
@@ -194,11 +194,11 @@ function spawnDaemon(netns: string, dir: string, release: DockerRelease): ChildP
 }
 
 /** Whether a /proc entry is the container process with the given namespaced PID and mount namespace. */
-function isProcess(name: string, inner: number, mounts: string): boolean {
+function isContainerProcess(name: string, innerPid: number, mountNs: string): boolean {
   if (!/^\d+$/.test(name)) return false;
   try {
     const [, numbers = ""] = /^NSpid:\s+(.*)$/m.exec(readFileSync(`/proc/${name}/status`, "utf8")) ?? [];
-    return numbers.split("\t")[1] === String(inner) && readlinkSync(`/proc/${name}/ns/mnt`) === mounts;
+    return numbers.split("\t")[1] === String(innerPid) && readlinkSync(`/proc/${name}/ns/mnt`) === mountNs;
   } catch {
     return false; // already exited
   }

@@ -71,7 +71,7 @@ const maxSharingGroups = 3;
 /** Finds groups to place side by side: those that exchange traffic or, failing that, share a network. */
 function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
   const groupOf = new Map(cards.map(({ id, group }) => [id, group]));
-  const talks = new Set(lines.map(({ from, to }) => `${groupOf.get(from)} ${groupOf.get(to)}`));
+  const trafficPairs = new Set(lines.map(({ from, to }) => `${groupOf.get(from)} ${groupOf.get(to)}`));
   const uses = groupBy(
     groups.flatMap(({ items }) => items),
     (id) => id,
@@ -83,7 +83,7 @@ function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
     const networks = group.items.filter((id) => (uses.get(id)?.length ?? 0) <= maxSharingGroups);
     const others = [...waiting].filter(({ kind }) => kind === "network");
     const next =
-      others.find(({ id }) => talks.has(`${group.id} ${id}`)) ??
+      others.find(({ id }) => trafficPairs.has(`${group.id} ${id}`)) ??
       others.find(({ items }) => items.some((id) => networks.includes(id)));
     return next === undefined ? [group] : [group, ...chainFrom(next)];
   };

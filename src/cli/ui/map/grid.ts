@@ -1,4 +1,4 @@
-import type { Cell, Frame, Layout } from "./layout.ts";
+import type { Cell, GroupFrame, Layout } from "./layout.ts";
 
 /** A rectangle on the map, in pixels. */
 export interface Box {
@@ -52,7 +52,7 @@ export class Grid {
     };
   }
 
-  frame(frame: Frame): Box {
+  frame(frame: GroupFrame): Box {
     const first = this.card(frame);
     const last = this.card({ column: frame.column + frame.columns - 1, row: frame.row + frame.rows - 1 });
     const [left, top] = [first.left - sizes.padding, first.top - sizes.title];

@@ -12,7 +12,7 @@ export interface Cell {
 }
 
 /** A rectangle of cells that holds a group's cards. If it can't grow, the group gets an additional frame. */
-export interface Frame extends Cell {
+export interface GroupFrame extends Cell {
   readonly group: string;
   readonly columns: number;
   readonly rows: number;
@@ -20,7 +20,7 @@ export interface Frame extends Cell {
 
 /** The positions of a graph's group frames and cards. `cells` is keyed by card ID. */
 export interface Layout {
-  readonly frames: readonly Frame[];
+  readonly frames: readonly GroupFrame[];
   readonly cells: ReadonlyMap<string, Cell>;
 }
 
@@ -64,7 +64,7 @@ export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout
 }
 
 /** Trims empty trailing rows and drops empty frames, keeping at least one frame per group. */
-function keptFrames(frames: readonly Frame[], { groups }: Graph, cells: readonly Cell[]): Frame[] {
+function keptFrames(frames: readonly GroupFrame[], { groups }: Graph, cells: readonly Cell[]): GroupFrame[] {
   return groups.flatMap(({ id }) => {
     const groupFrames = frames.filter(({ group }) => group === id);
     const used = groupFrames.flatMap((frame) => {
@@ -76,7 +76,7 @@ function keptFrames(frames: readonly Frame[], { groups }: Graph, cells: readonly
 }
 
 /** Extends one of the group's frames downward by `count` cells. Returns false if none can grow. */
-function growFrame(frames: Frame[], group: string, count: number): boolean {
+function growFrame(frames: GroupFrame[], group: string, count: number): boolean {
   for (const [at, frame] of frames.entries()) {
     const moreRows = Math.ceil(count / frame.columns);
     const grown = { ...frame, rows: frame.rows + moreRows };
@@ -93,7 +93,7 @@ function growFrame(frames: Frame[], group: string, count: number): boolean {
 }
 
 /** Sizes a frame for `count` cards. When grouping by node, frames are narrowed to fit side by side. */
-function newFrame({ id, kind }: Group, count: number, gridColumns: number, groupCount: number): Frame {
+function newFrame({ id, kind }: Group, count: number, gridColumns: number, groupCount: number): GroupFrame {
   const widest =
     kind === "node" && count <= 4 * cardsPerColumn
       ? Math.max(1, Math.floor(gridColumns / groupCount))
@@ -103,7 +103,7 @@ function newFrame({ id, kind }: Group, count: number, gridColumns: number, group
 }
 
 /** Places frames side by side in the first free spot, wrapping those that don't fit the grid width. */
-function addSideBySide(frames: Frame[], wanted: readonly Frame[], gridColumns: number, firstRow = 0): void {
+function addSideBySide(frames: GroupFrame[], wanted: readonly GroupFrame[], gridColumns: number, firstRow = 0): void {
   const widthOf = (count: number) => wanted.slice(0, count).reduce((sum, { columns }) => sum + columns, 0);
   const fitting = wanted.filter((_, at) => widthOf(at + 1) <= gridColumns);
   for (let row = firstRow; fitting.length > 0; row++)
@@ -116,18 +116,18 @@ function addSideBySide(frames: Frame[], wanted: readonly Frame[], gridColumns: n
     }
 }
 
-export function hasCell(frame: Frame, cell: Cell): boolean {
+export function hasCell(frame: GroupFrame, cell: Cell): boolean {
   return overlap(frame, { ...cell, columns: 1, rows: 1 });
 }
 
-function cellsOf({ column, row, columns, rows }: Frame): readonly Cell[] {
+function cellsOf({ column, row, columns, rows }: GroupFrame): readonly Cell[] {
   return Array.from({ length: columns * rows }, (_, at) => ({
     column: column + (at % columns),
     row: row + Math.floor(at / columns),
   }));
 }
 
-function overlap(a: Omit<Frame, "group">, b: Omit<Frame, "group">): boolean {
+function overlap(a: Omit<GroupFrame, "group">, b: Omit<GroupFrame, "group">): boolean {
   return (
     a.column < b.column + b.columns &&
     b.column < a.column + a.columns &&

@@ -7,7 +7,7 @@ import { parseResolvConf, type ResolvConf } from "../../../linux/facts/index.ts"
 import type { Sandbox } from "../../../network/cnm/index.ts";
 import { queryServer, type ServerReply } from "../../../network/dns/index.ts";
 import { limits } from "../evidence.ts";
-import type { Lookup } from "../rpcs.ts";
+import type { TracedLookup } from "../rpcs.ts";
 import type { TraceDeps } from "./trace-deps.ts";
 
 /** DNS timeouts. Shorter for node names, which can fall back to the node's address. */
@@ -21,7 +21,7 @@ export async function lookUp(
   sandbox: Sandbox | undefined,
   name: string,
   isIpv6: boolean,
-): Promise<Lookup> {
+): Promise<TracedLookup> {
   if (isIP(name) !== 0) return { result: "address", addresses: [parseAddress(name)], queried: [] };
   const families: readonly Family[] = isIpv6 ? [6] : [4, 6];
   const read = filesOf(sandbox);

@@ -29,9 +29,9 @@ export function hopsOf(
     const hops = [
       ...describeStep(ctx, step, before, steps.slice(at + 1)),
       ...describePolicy(ctx, step, before),
-    ].map(([PathStep, Text], nth) => ({
+    ].map(([Step, Text], nth) => ({
       ...locationOf(step),
-      ...{ Step: PathStep, Text, Rules: nth === 0 ? [...rules] : [] },
+      ...{ Step, Text, Rules: nth === 0 ? [...rules] : [] },
     }));
     rules = [...(hops.length === 0 ? rules : []), ...(isVerbose ? step.rules.map(ruleLine) : [])];
     return hops;

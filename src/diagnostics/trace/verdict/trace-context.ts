@@ -34,7 +34,7 @@ export interface Evidence {
 }
 
 /** A node that returned a trace report. */
-export interface NodeView extends Omit<NodeReport, "namespaces"> {
+export interface TracedNode extends Omit<NodeReport, "namespaces"> {
   readonly id: Id;
   readonly name: string;
   readonly namespaces: readonly NetnsView[];
@@ -43,7 +43,7 @@ export interface NodeView extends Omit<NodeReport, "namespaces"> {
 /** A namespace report, with its node and its display name (the container or node name). */
 export interface NetnsView extends NetnsReport {
   readonly name: string;
-  readonly node: NodeView;
+  readonly node: TracedNode;
 }
 
 /** A trace event on a packet's path. `isBridged` marks IP hooks invoked by br_netfilter. */

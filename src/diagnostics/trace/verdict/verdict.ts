@@ -239,18 +239,18 @@ function listenerHop(last: PathStep | undefined): readonly TraceHop[] {
 
 function lastHop({ nodes, container }: TraceContext, { last, failure }: Stop, isVerbose: boolean): TraceHop {
   const Node = nodes[0]?.name ?? "";
-  const PathStep = last && dropAfter(last) ? "dropped" : failure.cause === "not-seen" ? "not seen" : "lost";
+  const Step = last && dropAfter(last) ? "dropped" : failure.cause === "not-seen" ? "not seen" : "lost";
   if (last === undefined)
     return {
       Node,
       Namespace: container || Node,
       Direction: "forward",
-      Step: PathStep,
+      Step,
       Text: "before it was sent",
       Rules: [],
     };
   const Text = failure.detail ?? (hasArrived(last) ? "after arrival" : positionText(last));
-  return { ...locationOf(last), Step: PathStep, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
+  return { ...locationOf(last), Step, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
 }
 
 /** For a probe lost in transit, also reports if the target isn't listening on the port. */

@@ -124,7 +124,7 @@ export class MemoryKernel implements Kernel {
     while (outcomes.length < operations.length) {
       const rest = operations.slice(outcomes.length);
       const failed = outcomes.some((outcome) => outcome !== undefined);
-      outcomes.push(...(failed ? rest.map((): OpResult => "skipped") : this.#applyRun(nextRun(rest))));
+      outcomes.push(...(failed ? rest.map((): OpResult => "skipped") : this.#applyBatch(nextBatch(rest))));
     }
     return outcomes;
   }
@@ -133,7 +133,7 @@ export class MemoryKernel implements Kernel {
    * Applies one nftables transaction or one non-nftables operation. As in Linux, a failed transaction is
    * rolled back and reports all of its invalid operations, not just the first.
    */
-  #applyRun(run: readonly Operation[]): readonly OpResult[] {
+  #applyBatch(run: readonly Operation[]): readonly OpResult[] {
     const before = new Map(run.length > 1 ? this.#found : []);
     const errors = run.map((operation) => this.onOperation(operation) ?? this.#applyOne(operation));
     if (errors.every((error) => error === undefined)) {
@@ -371,7 +371,7 @@ function rebuilt(object: NftTableObject, previous: NftTableObject): NftTableObje
 }
 
 /** Returns the next atomic unit: an nftables transaction in one namespace, or a single operation. */
-function nextRun(operations: readonly Operation[]): readonly Operation[] {
+function nextBatch(operations: readonly Operation[]): readonly Operation[] {
   const ruleset = operations[0] === undefined ? undefined : ruleSetOf(operations[0]);
   if (ruleset === undefined) return operations.slice(0, 1);
   const end = operations.findIndex((operation) => ruleSetOf(operation) !== ruleset);

@@ -109,8 +109,8 @@ export class LinuxKernel implements Kernel {
     return this.#withSession(async (session) => {
       const outcomes: OpResult[] = [];
       while (outcomes.length < operations.length && !outcomes.some((outcome) => outcome !== undefined)) {
-        const run = nextRun(operations.slice(outcomes.length));
-        outcomes.push(...(await this.#applyRun(session, run)));
+        const run = nextBatch(operations.slice(outcomes.length));
+        outcomes.push(...(await this.#applyBatch(session, run)));
       }
       while (outcomes.length < operations.length) outcomes.push("skipped");
       return outcomes;
@@ -159,7 +159,7 @@ export class LinuxKernel implements Kernel {
   }
 
   /** Applies a batch of operations in one namespace. Throws if the kernel doesn't respond. */
-  async #applyRun(session: NetlinkSession, run: readonly Operation[]): Promise<readonly OpResult[]> {
+  async #applyBatch(session: NetlinkSession, run: readonly Operation[]): Promise<readonly OpResult[]> {
     const [first] = run;
     if (first === undefined) return [];
     try {
@@ -281,7 +281,7 @@ export class LinuxKernel implements Kernel {
 }
 
 /** Returns the leading operations that can be applied together as one batch. */
-function nextRun(operations: readonly Operation[]): readonly Operation[] {
+function nextBatch(operations: readonly Operation[]): readonly Operation[] {
   const [first] = operations;
   if (first === undefined) return [];
   const channel = channelOf(first);

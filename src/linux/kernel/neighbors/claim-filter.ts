@@ -42,12 +42,12 @@ export function claimFilter(index: number, family: Family, addresses: readonly I
     instruction(bpf.loadByte, SKF_AD_OFF + SKF_AD_PKTTYPE),
     instruction(bpf.jumpIfEqual, PACKET_OTHERHOST, 0, 1),
     reject,
-    ...(family === 4 ? arpOf(addresses) : neighborDiscoveryOf(addresses)),
+    ...(family === 4 ? arpFilter(addresses) : ndpFilter(addresses)),
   ];
   return Buffer.concat(instructions);
 }
 
-function arpOf(addresses: readonly IpAddress[]): readonly Buffer[] {
+function arpFilter(addresses: readonly IpAddress[]): readonly Buffer[] {
   if (addresses.length > maxAddresses) return [pass];
   const anyOf = addresses.flatMap((address) => passIf(wordOf(address, 0)));
   return [
@@ -60,7 +60,7 @@ function arpOf(addresses: readonly IpAddress[]): readonly Buffer[] {
   ];
 }
 
-function neighborDiscoveryOf(addresses: readonly IpAddress[]): readonly Buffer[] {
+function ndpFilter(addresses: readonly IpAddress[]): readonly Buffer[] {
   const types = [neighborSolicitationType, neighborAdvertisementType];
   const checks =
     addresses.length > maxAddresses

@@ -11,13 +11,13 @@ const noop = async () => {};
  * the real driver throw FEATURE_MISSING, and the other mutating calls do nothing.
  */
 export function dryRunDriver(driver: Driver): Driver {
-  const unknown = unplannable(`driver ${driver.name}`);
+  const unsupported = unplannable(`driver ${driver.name}`);
   const changes: Required<DriverChanges> = {
-    allocateNetwork: unknown,
+    allocateNetwork: unsupported,
     freeNetwork: noop,
-    createNetwork: unknown,
-    createEndpoint: unknown,
-    join: unknown,
+    createNetwork: unsupported,
+    createEndpoint: unsupported,
+    join: unsupported,
     deleteNetwork: noop,
     deleteEndpoint: noop,
     leave: noop,
@@ -25,16 +25,16 @@ export function dryRunDriver(driver: Driver): Driver {
     revokeExternalConnectivity: noop,
     discover: noop,
   };
-  const cluster = driver.cluster && withOverrides(driver.cluster, { enterMesh: unknown, leaveMesh: noop });
+  const cluster = driver.cluster && withOverrides(driver.cluster, { enterMesh: unsupported, leaveMesh: noop });
   return withOverrides(driver, { ...changes, cluster });
 }
 
 /** Wraps a custom IPAM driver for dry runs. Allocation throws FEATURE_MISSING. */
 export function dryRunIpamDriver(driver: IpamDriver): IpamDriver {
-  const unknown = unplannable(`IPAM driver ${driver.name}`);
+  const unsupported = unplannable(`IPAM driver ${driver.name}`);
   return withOverrides(driver, {
-    requestPool: unknown,
-    requestAddress: unknown,
+    requestPool: unsupported,
+    requestAddress: unsupported,
     releasePool: noop,
     releaseAddress: noop,
   });
@@ -49,8 +49,8 @@ export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
 
 /** Wraps the overlay driver's cluster state for dry runs. Joining another cluster network throws. */
 export function dryRunOverlay(overlay: OverlayFacts): OverlayFacts {
-  const unknown = unplannable("the cluster");
-  return withOverrides(overlay, { joinNetwork: unknown, subscribe: unknown, leaveNetwork: noop });
+  const unsupported = unplannable("the cluster");
+  return withOverrides(overlay, { joinNetwork: unsupported, subscribe: unsupported, leaveNetwork: noop });
 }
 
 function unplannable(target: string): () => Promise<never> {

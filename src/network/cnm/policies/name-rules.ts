@@ -20,8 +20,8 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
   const external = networks.filter(({ internal }) => !internal);
   // Fall back to internal networks, where the engine or user may have configured a DNS server.
   const paths = external.length > 0 ? external : networks;
-  const closures = paths.map((network) => isolationOf(enforced(policiesOf(network)), container, "egress"));
-  const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
+  const isolations = paths.map((network) => isolationOf(enforced(policiesOf(network)), container, "egress"));
+  const patterns = [...new Set(isolations.flatMap((isolation) => (isolation ? namesOf(isolation) : [])))];
   const decision = (network: NetworkRecord, address: IpAddress) => {
     const source = sandboxAddress(context, sandbox, network, address);
     const server = { address, container: memberAt(context, network, address) };
@@ -29,7 +29,7 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
   };
   const canQuery = (network: NetworkRecord) =>
     nameServersOf(sandbox).some((address) => decision(network, address).egress.ruling === "allowed");
-  if (closures.includes(undefined) || paths.some(canQuery)) {
+  if (isolations.includes(undefined) || paths.some(canQuery)) {
     const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }

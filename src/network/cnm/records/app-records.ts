@@ -46,6 +46,6 @@ export class AppRecords implements StoreReader {
    * nothing is written. Throws CONTROLLER_CLOSED, STORE or DISK_FULL.
    */
   transact<T>(work: (transaction: Transaction) => T): Promise<T> {
-    return this.#operations.run(() => this.#records.transact(work), "own records");
+    return this.#operations.run(() => this.#records.transact(work), "app records");
   }
 }

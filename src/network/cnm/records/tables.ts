@@ -8,7 +8,7 @@ import {
   WeftError,
 } from "../../../core/index.ts";
 import type { StoreReader, Transaction } from "../../../core/store/index.ts";
-import { sameName } from "../names.ts";
+import { findIgnoringCase } from "../names.ts";
 import { CachedTable } from "./cached-table.ts";
 import {
   EndpointRecord,
@@ -277,6 +277,6 @@ function assertNameFree(
   code: ErrorCode,
   message: string,
 ): void {
-  const taken = sameName(names.keys(), name);
+  const taken = findIgnoringCase(names.keys(), name);
   if (taken !== undefined) throw new WeftError(code, taken === name ? message : `${message} (as ${taken})`);
 }

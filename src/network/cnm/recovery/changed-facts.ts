@@ -10,10 +10,10 @@ import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
  * changes. The desired state is not updated. Throws STORE, or KernelError if the host cannot be read.
  */
 export async function recordChangedFacts(context: CnmContext): Promise<void> {
-  await record(context, changedNetworks(context));
+  await saveNetworks(context, changedNetworks(context));
 }
 
-async function record({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
+async function saveNetworks({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
   if (changed.length === 0) return;
   await store.transact((transaction) => {
     for (const { id, answer } of changed)
@@ -79,16 +79,16 @@ async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: 
 async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: When): Promise<boolean> {
   const changed = changedNetworks(context);
   if (changed.some(({ id }) => !locked.has(id))) return false;
-  await record(context, changed);
-  const own = (): readonly [OwnerId, readonly Wanted[]][] =>
+  await saveNetworks(context, changed);
+  const networkPlans = (): readonly [OwnerId, readonly Wanted[]][] =>
     changed.map((network) => [networkOwner(network.id), networkPlan(context, network)]);
-  const joined = (): readonly [OwnerId, readonly Wanted[]][] =>
+  const endpointPlans = (): readonly [OwnerId, readonly Wanted[]][] =>
     changed
       .flatMap(({ id }) => joinedEndpoints(context, id))
       .map((endpoint) => [endpointOwner(endpoint.id), endpointPlan(context, endpoint)]);
-  await context.reconciler.stageAfterPending(() => new Map([...own(), ...joined()]));
+  await context.reconciler.stageAfterPending(() => new Map([...networkPlans(), ...endpointPlans()]));
   // Safe to ignore: the failure is later detected as drift, and the join reports its own error.
-  if (when === "now") await context.reconciler.change(new Map(own())).catch(() => {});
+  if (when === "now") await context.reconciler.change(new Map(networkPlans())).catch(() => {});
   return true;
 }
 

@@ -81,13 +81,13 @@ export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): r
   const missing = new Set(
     drifts.flatMap((one) => (one.drift === "missing" ? [one.identity, ...alsoProvides(one.wanted)] : [])),
   );
-  const texts = drifts.flatMap((one) => {
+  const descriptions = drifts.flatMap((one) => {
     const object = one.drift === "left-over" ? one.found : one.wanted;
-    if (parentsOf(object).some((container) => missing.has(container))) return [];
+    if (parentsOf(object).some((parent) => missing.has(parent))) return [];
     const change = one.drift !== "missing" ? one.drift : object.kind === "up" ? "brought down" : "deleted";
     return [`${describeObject(context, one.identity, object)} ${change}`];
   });
-  return [...new Set(texts)];
+  return [...new Set(descriptions)];
 }
 
 /** Formats an object and its owner for display: `web on front: address eth0 10.2.0.2/16`. */

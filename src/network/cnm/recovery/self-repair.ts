@@ -58,7 +58,7 @@ export class SelfRepair {
   readonly #removalsOnFullDisk: RepairLoop;
   readonly #ports: RepairLoop;
   /** The process that last modified nftables rules. Cleared once reported. */
-  #lastProgram: string | undefined;
+  #lastProcess: string | undefined;
   #repairs = 0;
   #repairedObjects = 0;
 
@@ -100,7 +100,7 @@ export class SelfRepair {
   onHostChange(change: HostChange): void {
     switch (change.change) {
       case "rules":
-        this.#lastProgram = change.program;
+        this.#lastProcess = change.program;
         if (change.ours || change.chains) this.#rules.schedule();
         break;
       case "links":
@@ -142,8 +142,8 @@ export class SelfRepair {
     await applyFirewallChange(this.#context);
     const { repaired, failures } = await this.#context.reconciler.syncRules();
     if (repaired.length > 0) await reopenAddresses(this.#context); // new tables are empty
-    const by = this.#lastProgram;
-    this.#lastProgram = undefined;
+    const by = this.#lastProcess;
+    this.#lastProcess = undefined;
     return this.#report(repaired, failures, by);
   }
 

@@ -7,9 +7,9 @@ import type { SandboxRecord } from "../records/records.ts";
 export function recordHostResolvConf(context: CnmContext): void {
   for (const { sandbox, text } of outdated(context)) {
     const { id } = sandbox;
-    context.tables.sandboxes.set(withText(sandbox, text));
+    context.tables.sandboxes.set(withResolvConf(sandbox, text));
     context.store.transactLater((transaction) =>
-      context.tables.sandboxes.change(transaction, id, (record) => withText(record, text)),
+      context.tables.sandboxes.change(transaction, id, (record) => withResolvConf(record, text)),
     );
   }
 }
@@ -34,13 +34,13 @@ export function applyHostResolvConf(context: CnmContext): Promise<void> {
 async function updateSandbox(context: CnmContext, id: Id, text: string): Promise<void> {
   const sandbox = context.tables.sandboxes.get(id);
   if (sandbox === undefined || sandbox.state === "deleting") return;
-  const current = withText(sandbox, text);
+  const current = withResolvConf(sandbox, text);
   await context.store.transact((transaction) => context.tables.sandboxes.put(transaction, current));
   context.tables.sandboxes.set(current);
   await applySandbox(context, current);
 }
 
-function withText(sandbox: SandboxRecord, hostResolvConf: string): SandboxRecord {
+function withResolvConf(sandbox: SandboxRecord, hostResolvConf: string): SandboxRecord {
   return { ...sandbox, hostResolvConf };
 }
 

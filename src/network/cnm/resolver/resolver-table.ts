@@ -22,9 +22,9 @@ const dnsPort = 53;
 const isDns = match(meta("l4proto"), "==", ["tcp", "udp"]);
 const toResolver = match(payload("ip daddr"), "==", parseIpv4(resolverAddress));
 /** Excludes the queries that weft forwards to Docker's embedded DNS server. */
-const notOwn = match(payload("ip saddr"), "!=", parseIpv4(querySourceAddress));
-const fromOthers = match(payload("ip saddr"), "!=", parseIpv4(resolverAddress));
-const query = [toResolver, notOwn, isDns, match(payload("th dport"), "==", dnsPort)];
+const notFromWeft = match(payload("ip saddr"), "!=", parseIpv4(querySourceAddress));
+const notFromResolver = match(payload("ip saddr"), "!=", parseIpv4(resolverAddress));
+const query = [toResolver, notFromWeft, isDns, match(payload("th dport"), "==", dnsPort)];
 
 /**
  * Like {@link resolverTable}, but uses NAT. Newer kernels reject payload-mangling rules in a network
@@ -65,7 +65,7 @@ function definitionFor(port: number): NftTableObject["definition"] {
       answer: {
         hook: { type: "filter", hook: "output", priority: priorities.raw, policy: "accept" },
         rules: rules("ip", [
-          [fromOthers, accept], // first, since every outgoing packet hits this chain
+          [notFromResolver, accept], // first, since every outgoing packet hits this chain
           [...answer, ...writePort(0, dnsPort, { pseudoHeader: true }), accept],
           // Rewrite ICMP port unreachable errors too, so that clients fail fast while weft is down.
           [...error, ...writePort(quotedPort, dnsPort, { checksum: { type: "inet", offset: 2 } })],

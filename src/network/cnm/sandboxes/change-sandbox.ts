@@ -44,7 +44,7 @@ export async function changeSandbox(
 ): Promise<void> {
   const { id } = sandbox;
   const previous = [sandboxOf(context, id), context.tables.endpointsIn(id)] as const;
-  await record(context, sandbox, endpoints);
+  await saveRecords(context, sandbox, endpoints);
   try {
     await context.reconciler.change(
       new Map([
@@ -54,12 +54,12 @@ export async function changeSandbox(
       ]),
     );
   } catch (error) {
-    await record(context, ...previous);
+    await saveRecords(context, ...previous);
     throw error;
   }
 }
 
-async function record(
+async function saveRecords(
   { store, tables }: CnmContext,
   sandbox: SandboxRecord,
   endpoints: readonly EndpointRecord[],

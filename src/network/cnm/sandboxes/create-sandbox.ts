@@ -223,8 +223,8 @@ function extraHostsOf(
   return Object.entries(hosts).flatMap(([name, given]) => {
     if (name === "") throw new WeftError("INVALID_NAME", "invalid extra host: name is empty");
     checkHostname("extra host", name);
-    const texts = typeof given === "string" ? [given] : given;
-    const addresses = texts.flatMap((text) =>
+    const values = typeof given === "string" ? [given] : given;
+    const addresses = values.flatMap((text) =>
       text === hostGateway ? hostAddresses(context) : [parseAddress(text)],
     );
     return addresses.map((address) => ({ name, address }));

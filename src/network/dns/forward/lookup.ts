@@ -71,13 +71,13 @@ export class Lookup {
   /** The servers to query in the current round. Later rounds retry only the unresponsive servers. */
   #round: readonly Upstream[];
   #sentInRound = 0;
-  #step: Timer | undefined;
+  #nextQueryTimer: Timer | undefined;
   #deadline: Timer | undefined;
   #finished = false;
   #negative: NegativeAnswer | undefined;
   #truncated: UpstreamAnswer | undefined;
   #errorRcode: number | undefined;
-  #reached = false;
+  #anyQuerySent = false;
   /** Position of the first server that was skipped because the sandbox hit its socket limit. */
   #firstSkippedRank = Number.POSITIVE_INFINITY;
 
@@ -102,13 +102,13 @@ export class Lookup {
   /** Cancels the lookup without calling `done`. */
   cancel(): void {
     this.#finished = true;
-    this.#step?.stop();
+    this.#nextQueryTimer?.stop();
     this.#deadline?.stop();
     for (const attempt of this.#attempts) closeAttempt(attempt);
   }
 
   #queryNext(): void {
-    this.#step?.stop();
+    this.#nextQueryTimer?.stop();
     const upstream = this.#round[this.#sentInRound++];
     if (upstream === undefined) return; // unreachable: callers check first
     const { startTimer, now } = this.#deps;
@@ -124,7 +124,7 @@ export class Lookup {
     this.#attempts.push(attempt);
     attempt.timer = startTimer(attemptTimeoutMs, () => this.#handleTimeout(attempt));
     const isLast = this.#sentInRound === this.#round.length;
-    this.#step = startTimer(isLast ? attemptTimeoutMs : upstream.fallbackDelayMs, () => this.#continue());
+    this.#nextQueryTimer = startTimer(isLast ? attemptTimeoutMs : upstream.fallbackDelayMs, () => this.#continue());
     attempt.exchange = new Exchange(upstream, this.#question, isRetry, this.#deps, (outcome) =>
       this.#handleOutcome(attempt, outcome),
     );
@@ -148,14 +148,14 @@ export class Lookup {
     attempt.state = "silent";
     this.#deps.counters.upstreamTimeouts++;
     attempt.upstream.recordTimeout(attempt.startedAt);
-    this.#reached = true;
+    this.#anyQuerySent = true;
     this.#finishIfNegative();
   }
 
   #handleOutcome(attempt: Attempt, outcome: ExchangeResult): void {
     closeAttempt(attempt);
     if (outcome.kind === "no-socket") this.#firstSkippedRank = Math.min(this.#firstSkippedRank, attempt.rank);
-    else if (outcome.kind !== "not-sent") this.#reached = true;
+    else if (outcome.kind !== "not-sent") this.#anyQuerySent = true;
     if (outcome.kind === "refusal") this.#errorRcode = outcome.rcode;
     if (outcome.kind === "answer") {
       if (outcome.truncated) this.#truncated = outcome;
@@ -177,7 +177,7 @@ export class Lookup {
 
   #keepNegative(answer: UpstreamAnswer, rank: number): void {
     if (this.#negative === undefined || rank < this.#negative.rank) this.#negative = { answer, rank };
-    this.#step?.stop();
+    this.#nextQueryTimer?.stop();
   }
 
   /** Accepts a negative answer once no higher-priority server is pending. Returns true if finished. */
@@ -200,7 +200,7 @@ export class Lookup {
 
   /** Finishes with the best result so far, once the deadline passes or all attempts are done. */
   #finishWithBest(): void {
-    const failure: LookupResult = this.#reached
+    const failure: LookupResult = this.#anyQuerySent
       ? { kind: "failure", rcode: this.#errorRcode ?? rcode.SERVFAIL, ttlSeconds: failureTtlSeconds }
       : notSent;
     const negative = this.#negative === undefined ? undefined : this.#resultOf(this.#negative);

@@ -50,11 +50,11 @@ const defaultMtu = 1500;
 
 const bridgeUnderlay: DriverUnderlay = {
   of(network) {
-    const answer = bridgeStateOf(network);
-    const { bridge, parent, underlayPorts = [] } = answer;
+    const state = bridgeStateOf(network);
+    const { bridge, parent, underlayPorts = [] } = state;
     const port = parent?.link ?? underlayPorts[0];
     if (network.internal || port === undefined) return undefined;
-    const mtu = mtuOf(parseBridgeOptions(network), answer) ?? defaultMtu;
+    const mtu = mtuOf(parseBridgeOptions(network), state) ?? defaultMtu;
     return { link: bridge, port, mtu, promiscuous: "always" };
   },
   parentUse(network) {
@@ -130,7 +130,7 @@ export class BridgeDriver extends NativeDriver {
       bridge,
       this.#facts,
     );
-    const answer: BridgeState = {
+    const state: BridgeState = {
       bridge,
       adopted,
       underlayPorts: withParent(adopted ? foreignPorts(bridge, this.#facts) : [], parent),
@@ -139,9 +139,9 @@ export class BridgeDriver extends NativeDriver {
       ...readForwarding(network, this.#facts),
       guardedBridges: this.#guardedBridges(others),
     };
-    if (answer.underlayPorts?.length === 0) this.checkHostSubnets(network, bridge);
+    if (state.underlayPorts?.length === 0) this.checkHostSubnets(network, bridge);
     // Look up only the links this network refers to, since a host can have thousands.
-    return withSmallLinks(answer, options, (link) => belowIpv6Mtu(this.#facts.parents.link(link)?.mtu));
+    return withSmallLinks(state, options, (link) => belowIpv6Mtu(this.#facts.parents.link(link)?.mtu));
   }
 
   /** Throws INVALID_OPTION if the parent's MTU has become too small. */
@@ -162,18 +162,18 @@ export class BridgeDriver extends NativeDriver {
 
   /** Picks up changes made outside weft: added or removed bridge ports, and link MTUs. */
   refreshState(network: DriverNetwork): BridgeState | undefined {
-    const answer = bridgeStateOf(network);
-    const parent = answer.parent && refreshParent(answer.parent, { use: "bridge port" }, this.#facts.parents);
-    const underlayPorts = withParent(foreignPorts(answer.bridge, this.#facts), parent);
+    const state = bridgeStateOf(network);
+    const parent = state.parent && refreshParent(state.parent, { use: "bridge port" }, this.#facts.parents);
+    const underlayPorts = withParent(foreignPorts(state.bridge, this.#facts), parent);
     const updated = withSmallLinks(
-      { ...answer, underlayPorts, ...(parent === undefined ? {} : { parent }) },
+      { ...state, underlayPorts, ...(parent === undefined ? {} : { parent }) },
       parseBridgeOptions(network),
       (link) => this.#facts.smallLinks().includes(link),
     );
     const same =
-      parent === answer.parent &&
-      deepEqual(underlayPorts, answer.underlayPorts ?? []) &&
-      deepEqual(updated.smallLinks ?? [], answer.smallLinks ?? []);
+      parent === state.parent &&
+      deepEqual(underlayPorts, state.underlayPorts ?? []) &&
+      deepEqual(updated.smallLinks ?? [], state.smallLinks ?? []);
     return same ? undefined : updated;
   }
 
@@ -228,7 +228,7 @@ export class BridgeDriver extends NativeDriver {
    * network takes this snapshot, and later networks copy it.
    */
   #guardedBridges(others: readonly DriverNetwork[]): readonly string[] {
-    const known = others.find(({ internal, answer }) => !internal && answer.guardedBridges !== undefined);
+    const known = others.find(({ internal, answer: state }) => !internal && state.guardedBridges !== undefined);
     return known === undefined ? this.#facts.bridgesInUse() : bridgeStateOf(known).guardedBridges;
   }
 
@@ -317,15 +317,15 @@ function checkLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: B
  * Linux has no IPv6 sysctls for these links, so plans skip them until the MTU is raised.
  */
 function withSmallLinks(
-  { smallLinks: _former, ...answer }: BridgeState,
+  { smallLinks: _previous, ...state }: BridgeState,
   options: Pick<BridgeOptions, "mtu">,
   isSmall: (link: string) => boolean,
 ): BridgeState {
-  const { bridge, advertisedLinks, forwardingLinks } = answer;
+  const { bridge, advertisedLinks, forwardingLinks } = state;
   const others = [...advertisedLinks, ...(forwardingLinks?.[6] ?? [])];
-  const candidates = new Set(bridgeMtu(options, answer) === undefined ? [bridge, ...others] : others);
+  const candidates = new Set(bridgeMtu(options, state) === undefined ? [bridge, ...others] : others);
   const smallLinks = [...candidates].filter(isSmall).sort();
-  return smallLinks.length === 0 ? answer : { ...answer, smallLinks };
+  return smallLinks.length === 0 ? state : { ...state, smallLinks };
 }
 
 /** Throws INVALID_OPTION if the network needs IPv6 and the existing bridge's MTU is too small. */

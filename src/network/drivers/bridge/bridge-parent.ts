@@ -41,15 +41,15 @@ export function findBridgeParent(
   if (parent === undefined) return undefined;
   checkNotBridged(parent, bridge, facts);
   requireFeature("nftables bridge", "a bridge network with a parent", facts.parents);
-  const answer = findParent({ driver: "bridge", parent, use: "bridge port" }, facts.parents);
+  const state = findParent({ driver: "bridge", parent, use: "bridge port" }, facts.parents);
   const lanHint = lanAdvice({ name, pools }, parent, facts);
   checkNoAddresses(
     parent,
     `use the network's gateway as the host's address${lanHint === undefined ? "" : `. ${lanHint}`}`,
     facts.parents,
   );
-  checkParentMtu({ ipv6 }, { mtu }, answer);
-  return answer;
+  checkParentMtu({ ipv6 }, { mtu }, state);
+  return state;
 }
 
 /**

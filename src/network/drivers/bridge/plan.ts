@@ -25,20 +25,20 @@ export function hostLinkName(endpoint: Id): string {
 export function planBridgeNetwork(
   network: DriverNetwork,
   options: BridgeOptions,
-  answer: BridgeState,
+  state: BridgeState,
 ): readonly Wanted[] {
   const objects = [
-    ...bridgeLink(network, options, answer),
-    ...hostForwarding(network, answer),
+    ...bridgeLink(network, options, state),
+    ...hostForwarding(network, state),
     hostTable,
-    ...(hasUplink(network, answer) ? [sandboxTable] : []),
+    ...(hasUplink(network, state) ? [sandboxTable] : []),
     ...networkElements(network, options, {
-      bridge: answer.bridge,
+      bridge: state.bridge,
       addresses: bridgeAddresses(network, options),
-      hasUplink: hasUplink(network, answer),
+      hasUplink: hasUplink(network, state),
     }),
   ];
-  return [...objects.map((object) => ({ object })), ...planUnderlayPorts(answer)];
+  return [...objects.map((object) => ({ object })), ...planUnderlayPorts(state)];
 }
 
 /** Returns the configured MTU, capped at the parent's. Undefined means the kernel default. */
@@ -52,9 +52,9 @@ export function mtuOf(
 /** Returns the MTU to set on the bridge, or undefined to leave it unchanged. */
 export function bridgeMtu(
   options: Pick<BridgeOptions, "mtu">,
-  answer: Pick<BridgeState, "adopted" | "parent">,
+  state: Pick<BridgeState, "adopted" | "parent">,
 ): number | undefined {
-  return answer.adopted ? undefined : mtuOf(options, answer);
+  return state.adopted ? undefined : mtuOf(options, state);
 }
 
 /** Whether the bridge is connected to a physical network through a host interface. */
@@ -62,8 +62,8 @@ function hasUplink({ internal }: DriverNetwork, { underlayPorts = [] }: BridgeSt
   return !internal && underlayPorts.length > 0;
 }
 
-function bridgeLink(network: DriverNetwork, options: BridgeOptions, answer: BridgeState): KernelObject[] {
-  const { bridge, adopted } = answer;
+function bridgeLink(network: DriverNetwork, options: BridgeOptions, state: BridgeState): KernelObject[] {
+  const { bridge, adopted } = state;
   const link: KernelObject = adopted
     ? { kind: "link", netns: hostNetns, name: bridge, spec: { type: "adopted" } }
     : {
@@ -71,13 +71,13 @@ function bridgeLink(network: DriverNetwork, options: BridgeOptions, answer: Brid
         netns: hostNetns,
         name: bridge,
         spec: { type: "bridge" },
-        mac: answer.mac ?? bridgeMac(network.id),
-        mtu: mtuOf(options, answer),
+        mac: state.mac ?? bridgeMac(network.id),
+        mtu: mtuOf(options, state),
         alias: `weft network ${network.name}`,
       };
   return [
     link,
-    ...bridgeSysctls(network, options, answer),
+    ...bridgeSysctls(network, options, state),
     ...bridgeAddresses(network, options).map(
       (address): KernelObject => ({ kind: "address", netns: hostNetns, link: bridge, address }),
     ),
@@ -85,8 +85,8 @@ function bridgeLink(network: DriverNetwork, options: BridgeOptions, answer: Brid
   ];
 }
 
-function bridgeSysctls(network: DriverNetwork, options: BridgeOptions, answer: BridgeState): KernelObject[] {
-  return [...forwardingSysctl(network, answer), ...bridgeIpv6Sysctls(network, options, answer)];
+function bridgeSysctls(network: DriverNetwork, options: BridgeOptions, state: BridgeState): KernelObject[] {
+  return [...forwardingSysctl(network, state), ...bridgeIpv6Sysctls(network, options, state)];
 }
 
 /** Linux forwards an IPv4 packet only if forwarding is enabled on the ingress interface. */
@@ -99,15 +99,15 @@ function forwardingSysctl({ internal, ipv4 }: DriverNetwork, { bridge }: BridgeS
 function bridgeIpv6Sysctls(
   network: DriverNetwork,
   options: BridgeOptions,
-  answer: BridgeState,
+  state: BridgeState,
 ): KernelObject[] {
-  const { bridge, adopted, ipv6Available, advertisedLinks } = answer;
+  const { bridge, adopted, ipv6Available, advertisedLinks } = state;
   if (!ipv6Available) return [];
   const ipv6 = bridgeHasIpv6(network, options);
-  if (!ipv6 && isMtuTooSmall(options, answer)) return [];
+  if (!ipv6 && isMtuTooSmall(options, state)) return [];
   // A preexisting bridge may carry the host's own traffic. The usual IPv6 sysctls would remove the host's
   // addresses or default route.
-  const usedByHost = adopted && (hasUplink(network, answer) || advertisedLinks.includes(bridge));
+  const usedByHost = adopted && (hasUplink(network, state) || advertisedLinks.includes(bridge));
   if (!usedByHost) return ipv6Sysctls(hostNetns, bridge, ipv6, undefined);
   return ipv6 ? [enableIpv6Sysctl(hostNetns, bridge)] : [];
 }
@@ -121,9 +121,9 @@ export function bridgeHasIpv6(
 }
 
 /** Whether the bridge's MTU (as configured, or else as observed) is too small for IPv6. */
-function isMtuTooSmall(options: BridgeOptions, answer: BridgeState): boolean {
-  const mtu = bridgeMtu(options, answer);
-  return mtu === undefined ? isSmallLink(answer, answer.bridge) : belowIpv6Mtu(mtu);
+function isMtuTooSmall(options: BridgeOptions, state: BridgeState): boolean {
+  const mtu = bridgeMtu(options, state);
+  return mtu === undefined ? isSmallLink(state, state.bridge) : belowIpv6Mtu(mtu);
 }
 
 /**
@@ -151,11 +151,11 @@ export function planBridgeEndpoint(
   endpoint: DriverEndpoint,
   { netns, ifname, publishes }: DriverJoin,
   options: BridgeOptions,
-  answer: BridgeState,
+  state: BridgeState,
 ): readonly Wanted[] {
   const name = hostLinkName(endpoint.id);
   const mac = endpoint.macAddress;
-  const mtu = mtuOf(options, answer);
+  const mtu = mtuOf(options, state);
   const link: KernelObject = {
     kind: "link",
     netns: hostNetns,
@@ -177,7 +177,7 @@ export function planBridgeEndpoint(
         ];
   return [
     { object: link, effectsWhenGone: endpoint.addresses.flatMap(flushFlowsOf) },
-    ...(answer.ipv6Available ? ipv6Sysctls(netns, ifname, network.ipv6, mtu) : []).map((object) => ({
+    ...(state.ipv6Available ? ipv6Sysctls(netns, ifname, network.ipv6, mtu) : []).map((object) => ({
       object,
     })),
     {
@@ -185,7 +185,7 @@ export function planBridgeEndpoint(
         kind: "port",
         netns: hostNetns,
         link: name,
-        master: answer.bridge,
+        master: state.bridge,
         // With br_netfilter, traffic from a sandbox to its own published port exits the bridge port it came
         // in on.
         hairpin: publishes,

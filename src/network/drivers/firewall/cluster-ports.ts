@@ -51,7 +51,7 @@ export const fromBridgeToControl = [
   match(meta("iifkind"), "==", "bridge"),
 ] as const;
 /** The bridges of libvirt, Proxmox, Multipass, LXC, LXD and Incus. Their guests can be nodes. */
-const machineBridges = ["virbr*", "vmbr*", "mpqemubr*", "lxcbr*", "lxdbr*", "incusbr*"];
+const vmBridges = ["virbr*", "vmbr*", "mpqemubr*", "lxcbr*", "lxdbr*", "incusbr*"];
 const toHost4 = match(payload("ip daddr"), "in", set("hosts4"));
 const toHost6 = match(payload("ip6 daddr"), "in", set("hosts6"));
 const toIncomingLink = match(fib(["daddr", "iif"], "type"), "==", "local");
@@ -73,7 +73,7 @@ export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> =
       [match(ct("direction"), "==", "reply"), ret],
       [match(masked(meta("mark"), sandboxMark), "!=", 0), drop],
       [match(meta("iifname"), "in", set("uplinks")), ret],
-      ...machineBridges.map((name) => [match(meta("iifname"), "==", name), ret]),
+      ...vmBridges.map((name) => [match(meta("iifname"), "==", name), ret]),
       [isSpoofed, drop],
       [match(payload("ip saddr"), "in", set("hosts4")), ret],
       [match(payload("ip6 saddr"), "in", set("hosts6")), ret],

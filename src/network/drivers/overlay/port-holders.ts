@@ -10,14 +10,14 @@ const unusedVni = 0;
  * is down and shares them with the real tunnels.
  */
 export function planPortHolders({ port, own }: TunnelEnds): readonly KernelObject[] {
-  return Object.values(tunnelPorts(port)).flatMap((held: number): readonly KernelObject[] => {
-    const name = `weft-udp${held}`;
+  return Object.values(tunnelPorts(port)).flatMap((udpPort: number): readonly KernelObject[] => {
+    const name = `weft-udp${udpPort}`;
     return [
       {
         kind: "link",
         netns: hostNetns,
         name,
-        spec: { type: "vxlan", vni: unusedVni, local: own, port: held },
+        spec: { type: "vxlan", vni: unusedVni, local: own, port: udpPort },
         alias: "weft holds this port for overlay networks",
       },
       { kind: "up", netns: hostNetns, link: name },

@@ -149,7 +149,7 @@ async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterFixture):
 }
 
 /**
- * Puts the XSS payload in a label because weft rejects it as a name. looks.full.test.ts covers names using a
+ * Puts the XSS payload in a label because weft rejects it as a name. appearance.full.test.ts covers names using a
  * fake daemon.
  */
 async function escapesHtml(map: MapPage, { nodes: [, two] }: ClusterFixture): Promise<void> {

@@ -25,9 +25,9 @@ const served = [7000, 7001, 7005];
 const minProbes = 5000;
 
 /** Starts the probe process and returns a function that submits probes to it. */
-function prober(place: LabNetns, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
+function prober(netns: LabNetns, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
   const program = fileURLToPath(new URL("./probe-program.js", import.meta.url));
-  const { stdin, stdout } = place.start(process.execPath, [program, ...ports.map(String)], {
+  const { stdin, stdout } = netns.start(process.execPath, [program, ...ports.map(String)], {
     stdio: ["pipe", "pipe", "inherit"],
   });
   assert.ok(stdin !== null && stdout !== null);
@@ -309,7 +309,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
     }
   }
   for (const node of nodes) assert.equal(await node.ok("drift", "--format", "json"), "[]");
-  for (const place of places) await place.end();
+  for (const netns of places) await netns.end();
   await one.ok("rm", "-f", "w1");
   await two.ok("rm", "-f", "w2", "w3");
   await shell(lab, three, "podman rm -af -t 0");

@@ -11,7 +11,7 @@ const effect = (originalPort: number): DeleteFlowsEffect => ({
 });
 
 /** A flow deletion queue whose batches are completed manually by the test. */
-class HeldBatches {
+class ManualBatches {
   readonly started: (readonly DeleteFlowsEffect[])[] = [];
   readonly #resolvers: ((error?: Error) => void)[] = [];
   readonly queue = new FlowDeletionQueue((effects) => {
@@ -34,36 +34,36 @@ class HeldBatches {
 
 suite("FlowDeletionQueue", () => {
   test("combines requests that arrive while a batch is running into the next batch", async () => {
-    const held = new HeldBatches();
-    const first = held.queue.add([effect(1)]);
-    await held.untilStarted(1);
-    const later = [held.queue.add([effect(2), effect(3)]), held.queue.add([effect(4)])];
-    held.end();
+    const batches = new ManualBatches();
+    const first = batches.queue.add([effect(1)]);
+    await batches.untilStarted(1);
+    const later = [batches.queue.add([effect(2), effect(3)]), batches.queue.add([effect(4)])];
+    batches.end();
     assert.deepEqual(await first, [undefined]);
-    await held.untilStarted(2);
-    held.end();
+    await batches.untilStarted(2);
+    batches.end();
     assert.deepEqual(await Promise.all(later), [[undefined, undefined], [undefined]]);
     assert.deepEqual(
-      held.started.map((effects) => effects.map(({ originalPort }) => originalPort)),
+      batches.started.map((effects) => effects.map(({ originalPort }) => originalPort)),
       [[1], [2, 3, 4]],
     );
   });
 
   test("a failed batch rejects only its own requests", async () => {
-    const held = new HeldBatches();
-    const failing = assert.rejects(held.queue.add([effect(1)]), /no socket/);
-    await held.untilStarted(1);
-    const next = held.queue.add([effect(2)]);
-    held.end(new Error("no socket"));
+    const batches = new ManualBatches();
+    const failing = assert.rejects(batches.queue.add([effect(1)]), /no socket/);
+    await batches.untilStarted(1);
+    const next = batches.queue.add([effect(2)]);
+    batches.end(new Error("no socket"));
     await failing;
-    await held.untilStarted(2);
-    held.end();
+    await batches.untilStarted(2);
+    batches.end();
     assert.deepEqual(await next, [undefined]);
   });
 
   test("an empty request does not start a batch", async () => {
-    const held = new HeldBatches();
-    assert.deepEqual(await held.queue.add([]), []);
-    assert.equal(held.started.length, 0);
+    const batches = new ManualBatches();
+    assert.deepEqual(await batches.queue.add([]), []);
+    assert.equal(batches.started.length, 0);
   });
 });

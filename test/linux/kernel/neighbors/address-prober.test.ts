@@ -46,7 +46,7 @@ interface Fixture {
 }
 
 /** Connects a host that has no addresses to a machine that owns {@link v4} and {@link v6}. */
-async function onWire(work: (fixture: Fixture) => Promise<void>): Promise<void> {
+async function withLink(work: (fixture: Fixture) => Promise<void>): Promise<void> {
   await withNetns(["host", "machine"], async ({ host, machine }) => {
     const end = ["peer", "name", "w0", "address", machineMac, "netns", machine.path];
     host.exec("ip", "link", "add", "w0", "address", hostMac, "type", "veth", ...end);
@@ -71,7 +71,7 @@ const packetSockets = (host: TestNetns) =>
     .split("\n").length - 1;
 
 /** Probes until every address is reported as in use. Replies can be late under load. */
-async function untilHeld(fixture: Fixture, addresses: AddressProbe["addresses"]) {
+async function untilInUse(fixture: Fixture, addresses: AddressProbe["addresses"]) {
   for (;;) {
     const held = await fixture.probe({
       addresses,
@@ -82,8 +82,8 @@ async function untilHeld(fixture: Fixture, addresses: AddressProbe["addresses"])
 }
 
 test("finds the owners of IPv4 and IPv6 addresses from a link that has no address", async () => {
-  await onWire(async (fixture) => {
-    const held = await untilHeld(fixture, [v4, v6]);
+  await withLink(async (fixture) => {
+    const held = await untilInUse(fixture, [v4, v6]);
     assert.deepEqual(
       [...held].sort((a, b) => (a.address < b.address ? -1 : 1)),
       [
@@ -96,14 +96,14 @@ test("finds the owners of IPv4 and IPv6 addresses from a link that has no addres
 });
 
 test("ignores address claims from the MACs listed in `ours`", async () => {
-  await onWire(async (fixture) => {
-    await untilHeld(fixture, [v4, v6]);
+  await withLink(async (fixture) => {
+    await untilInUse(fixture, [v4, v6]);
     assert.deepEqual(await fixture.probe({ addresses: [v4, v6], ours: [machineMac] }), []);
   });
 });
 
 test("sends three evenly spaced probes per address", async () => {
-  await onWire(async ({ machine, probe }) => {
+  await withLink(async ({ machine, probe }) => {
     const raw = RawLink.open(machine.path, "w0");
     try {
       raw.drain();
@@ -147,7 +147,7 @@ async function whileSending(
 }
 
 test("if two hosts probe at the same time, the one with the lower MAC address wins", async () => {
-  await onWire(async (fixture) => {
+  await withLink(async (fixture) => {
     const probes = (mac: MacAddress) => () => [probeFrame(mac, free4), probeFrame(mac, free6)];
     assert.deepEqual(await whileSending(fixture, probes(machineMac)), []);
     assert.deepEqual(
@@ -164,7 +164,7 @@ test("if two hosts probe at the same time, the one with the lower MAC address wi
 });
 
 test("treats any untagged ARP packet from the probed address as a conflict", async () => {
-  await onWire(async (fixture) => {
+  await withLink(async (fixture) => {
     const hop = { from: machineMac, to: broadcastMac };
     const request = { operation: "request", sender: free4, target: "192.0.2.200" } as const;
     assert.deepEqual(await whileSending(fixture, () => [arp({ ...hop, vlan: 10 }, request)]), []);
@@ -176,7 +176,7 @@ test("treats any untagged ARP packet from the probed address as a conflict", asy
 });
 
 test("fifty concurrent probes share two sockets and get separate results", async () => {
-  await onWire(async ({ host, machine }) => {
+  await withLink(async ({ host, machine }) => {
     const addresses = Array.from({ length: 50 }, (_, i) => parseAddress(`192.0.2.${100 + i}`));
     for (const [i, one] of addresses.entries())
       if (i % 2 === 0) machine.exec("ip", "address", "add", `${one}/24`, "dev", "w0");
@@ -204,7 +204,7 @@ test("fifty concurrent probes share two sockets and get separate results", async
 
 for (const count of [61, 200, 2000]) {
   test(`probes ${count} addresses concurrently with a small optmem_max and keeps the results separate`, async () => {
-    await onWire(async (fixture) => {
+    await withLink(async (fixture) => {
       const { host, machine } = fixture;
       const limit = "/proc/sys/net/core/optmem_max"; // per namespace since Linux 6.8
       host.run(() => {
@@ -258,7 +258,7 @@ test("falls back to a fixed-size socket filter for more than 60 addresses", () =
 });
 
 test("guard() answers other hosts' probes for its addresses and reports conflicts", async () => {
-  await onWire(async ({ host, machine }) => {
+  await withLink(async ({ host, machine }) => {
     const lower = new AddressProber(host.fd, systemClock); // hostMac is lower than machineMac
     const link = linkOf(host.path, "w0");
     const targets = { addresses: [free4, free6], ours: [] };
@@ -298,7 +298,7 @@ test("guard() answers other hosts' probes for its addresses and reports conflict
 });
 
 test("guard() reports no conflicts after its link is deleted", async () => {
-  await onWire(async ({ host }) => {
+  await withLink(async ({ host }) => {
     const prober = new AddressProber(host.fd, systemClock);
     const targets = { addresses: [free4], ours: [] };
     const guard = prober.guard(linkOf(host.path, "w0"), targets);
@@ -310,7 +310,7 @@ test("guard() reports no conflicts after its link is deleted", async () => {
 });
 
 test("aborting a probe stops it immediately and leaks no socket, multicast group or link flag", async () => {
-  await onWire(async ({ host, probe }) => {
+  await withLink(async ({ host, probe }) => {
     const group = "3333ff000077"; // solicited-node group of free6
     const groups = () => host.run(() => readFileSync("/proc/thread-self/net/dev_mcast", "utf8"));
     const controller = new AbortController();
@@ -330,7 +330,7 @@ test("aborting a probe stops it immediately and leaks no socket, multicast group
 });
 
 test("a probe completes without error if its link goes down or is deleted", async () => {
-  await onWire(async ({ host, probe }) => {
+  await withLink(async ({ host, probe }) => {
     const down = instantClock(() => host.exec("ip", "link", "set", "w0", "down"));
     assert.deepEqual(await probe({ addresses: [free4, free6] }, down), []);
     host.exec("ip", "link", "set", "w0", "up");
@@ -347,7 +347,7 @@ test("a probe completes without error if its link goes down or is deleted", asyn
 });
 
 test("detects a reply during a flood of unrelated frames", async () => {
-  await onWire(async (fixture) => {
+  await withLink(async (fixture) => {
     const hop = { from: machineMac, to: broadcastMac };
     const other = arp(hop, { operation: "request", sender: "198.51.100.1", target: "198.51.100.2" });
     const own = arp(hop, { operation: "reply", sender: free4, target: "192.0.2.200" });
@@ -358,7 +358,7 @@ test("detects a reply during a flood of unrelated frames", async () => {
 });
 
 test("probing works on a macvlan parent link", async () => {
-  await onWire(async (fixture) => {
+  await withLink(async (fixture) => {
     const { host } = fixture;
     for (const [name, mode] of [
       ["mv0", "bridge"],
@@ -367,7 +367,7 @@ test("probing works on a macvlan parent link", async () => {
       host.exec("ip", "link", "add", "link", "w0", "name", name, "type", "macvlan", "mode", mode);
       host.exec("ip", "link", "set", name, "up");
     }
-    assert.equal((await untilHeld(fixture, [v4, v6])).length, 2);
+    assert.equal((await untilInUse(fixture, [v4, v6])).length, 2);
     assert.deepEqual(await fixture.probe({ addresses: [free4, free6] }), []);
   });
 });

@@ -156,8 +156,8 @@ test("requestAsync() calls on different sockets run concurrently", async () => {
 test("a requestAsync() call that fails to encode does not block the next one", async () => {
   await withNetns(1, async ([ns]) => {
     const socket = ns.netlink();
-    const torn: NetlinkRequest = { ...bridge("x"), body: () => assert.fail("torn") };
-    const first = socket.requestAsync([torn]);
+    const broken: NetlinkRequest = { ...bridge("x"), body: () => assert.fail("torn") };
+    const first = socket.requestAsync([broken]);
     const second = socket.requestAsync([bridge("a")]);
     await assert.rejects(first, /torn/);
     assert.deepEqual(await second, [undefined]);

@@ -1,69 +1,69 @@
 import { type Controller, endpointOption } from "../../../../src/network/cnm/index.ts";
 import { type InvalidCase, longName } from "./invalid-case.ts";
 
-const there = (controller: Controller) => controller.network("there");
+const network = (controller: Controller) => controller.network("there");
 const box = (controller: Controller) => controller.sandbox("c1");
 
 export const invalidEndpoints: readonly InvalidCase[] = [
   [
     "an empty endpoint name",
-    (c) => there(c).createEndpoint(""),
+    (c) => network(c).createEndpoint(""),
     "INVALID_NAME",
     /^invalid endpoint name: name is empty$/,
   ],
-  ["a 300-byte name", (c) => there(c).createEndpoint(longName), "INVALID_NAME", /characters, got 300/],
+  ["a 300-byte name", (c) => network(c).createEndpoint(longName), "INVALID_NAME", /characters, got 300/],
   [
     "an alias with a space",
-    (c) => there(c).createEndpoint("e", { aliases: ["a b"] }),
+    (c) => network(c).createEndpoint("e", { aliases: ["a b"] }),
     "INVALID_NAME",
     /^invalid alias name "a b"/,
   ],
   [
     "a duplicate endpoint name",
-    (c) => there(c).createEndpoint("e1"),
+    (c) => network(c).createEndpoint("e1"),
     "ENDPOINT_EXISTS",
     /^endpoint with name e1 already exists in network there$/,
   ],
   [
     "an address in use",
-    (c) => there(c).createEndpoint("e", { ipv4Address: "10.200.0.2" }),
+    (c) => network(c).createEndpoint("e", { ipv4Address: "10.200.0.2" }),
     "ADDRESS_IN_USE",
     /^Address already in use: 10\.200\.0\.2 belongs to \S+ \S+$/,
   ],
   [
     "the gateway's address",
-    (c) => there(c).createEndpoint("e", { ipv4Address: "10.200.0.1" }),
+    (c) => network(c).createEndpoint("e", { ipv4Address: "10.200.0.1" }),
     "ADDRESS_IN_USE",
     /^Address already in use: 10\.200\.0\.1 is the network's gateway$/,
   ],
   [
     "an address outside the subnet",
-    (c) => there(c).createEndpoint("e", { ipv4Address: "10.99.0.1" }),
+    (c) => network(c).createEndpoint("e", { ipv4Address: "10.99.0.1" }),
     "INVALID_IPAM_CONFIG",
     /^invalid address 10\.99\.0\.1: It does not belong to any of this network's subnets$/,
   ],
   [
     "a malformed address",
-    (c) => there(c).createEndpoint("e", { ipv4Address: "10.200.0.300" }),
+    (c) => network(c).createEndpoint("e", { ipv4Address: "10.200.0.300" }),
     "INVALID_ADDRESS",
     /"10\.200\.0\.300"/,
   ],
   [
     "an IPv6 address without IPv6",
-    (c) => there(c).createEndpoint("e", { ipv6Address: "fd00::5" }),
+    (c) => network(c).createEndpoint("e", { ipv6Address: "fd00::5" }),
     "INVALID_IPAM_CONFIG",
     /^invalid address fd00::5: IPv6 is not enabled on network there$/,
   ],
   [
     "an unknown option",
-    (c) => there(c).createEndpoint("e", { options: { "com.example": "1" } }),
+    (c) => network(c).createEndpoint("e", { options: { "com.example": "1" } }),
     "UNKNOWN_OPTION",
     /^unknown endpoint option "com\.example" for driver bridge\. Valid options: com\.docker\.network\.endpoint\.ifname, /,
   ],
   ...["", "a/b", "sixteen-bytes-xx"].map(
     (name): InvalidCase => [
       `an interface called ${JSON.stringify(name)} by option`,
-      (c) => there(c).createEndpoint("e", { options: { [endpointOption.ifname]: name } }),
+      (c) => network(c).createEndpoint("e", { options: { [endpointOption.ifname]: name } }),
       "INVALID_NAME",
       /^invalid interface name/,
     ],
@@ -85,7 +85,7 @@ export const invalidEndpoints: readonly InvalidCase[] = [
   ].map(
     (text): InvalidCase => [
       `the sysctl ${text}`,
-      (c) => there(c).createEndpoint("e", { options: { [endpointOption.sysctls]: text } }),
+      (c) => network(c).createEndpoint("e", { options: { [endpointOption.sysctls]: text } }),
       "INVALID_OPTION",
       /^unrecognized network interface sysctl '.*'; represent 'net\.X\.Y\.ethN\.Z=V' as 'net\.X\.Y\.IFNAME\.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'$/,
     ],
@@ -93,7 +93,7 @@ export const invalidEndpoints: readonly InvalidCase[] = [
   [
     "an empty sysctl value",
     (c) =>
-      there(c).createEndpoint("e", {
+      network(c).createEndpoint("e", {
         options: { [endpointOption.sysctls]: "net.ipv4.conf.IFNAME.log_martians=" },
       }),
     "INVALID_OPTION",
@@ -102,26 +102,26 @@ export const invalidEndpoints: readonly InvalidCase[] = [
   ...["10.0.0.1", "fd00::1", "nonsense"].map(
     (address): InvalidCase => [
       `the link-local address ${address}`,
-      (c) => there(c).createEndpoint("e", { linkLocalAddresses: [address] }),
+      (c) => network(c).createEndpoint("e", { linkLocalAddresses: [address] }),
       "INVALID_OPTION",
       /^invalid link local IP address ".*": must be in 169\.254\.0\.0\/16 or fe80::\/64$/,
     ],
   ),
   [
     "an IPv6 link-local address without IPv6",
-    (c) => there(c).createEndpoint("e", { linkLocalAddresses: ["fe80::9"] }),
+    (c) => network(c).createEndpoint("e", { linkLocalAddresses: ["fe80::9"] }),
     "INVALID_OPTION",
     /^invalid link local IP address "fe80::9": IPv6 is not enabled on network there$/,
   ],
   [
     "a link-local address twice",
-    (c) => there(c).createEndpoint("e", { linkLocalAddresses: ["169.254.0.9", "169.254.0.9"] }),
+    (c) => network(c).createEndpoint("e", { linkLocalAddresses: ["169.254.0.9", "169.254.0.9"] }),
     "ADDRESS_IN_USE",
     /^Address already in use$/,
   ],
   [
     "a multicast MAC address",
-    (c) => there(c).createEndpoint("e", { macAddress: "01:00:00:00:00:01" }),
+    (c) => network(c).createEndpoint("e", { macAddress: "01:00:00:00:00:01" }),
     "INVALID_MAC",
     /multicast/,
   ],
@@ -133,19 +133,19 @@ export const invalidEndpoints: readonly InvalidCase[] = [
   ],
   [
     "joining twice",
-    (c) => there(c).endpoint("e1").join(c.sandbox("c2")),
+    (c) => network(c).endpoint("e1").join(c.sandbox("c2")),
     "ENDPOINT_JOINED",
     /^another container is attached to the same network endpoint e1$/,
   ],
   [
     "joining a network twice",
-    (c) => there(c).endpoint("e2").join(box(c)),
+    (c) => network(c).endpoint("e2").join(box(c)),
     "ENDPOINT_JOINED",
     /^container c1 is already attached to network there$/,
   ],
   [
     "connecting to a network twice",
-    (c) => box(c).connect(there(c), { name: "e9" }),
+    (c) => box(c).connect(network(c), { name: "e9" }),
     "ENDPOINT_JOINED",
     /already attached/,
   ],
@@ -178,33 +178,33 @@ export const invalidEndpoints: readonly InvalidCase[] = [
   [
     "joining a nonexistent sandbox",
     (c) =>
-      there(c)
+      network(c)
         .endpoint("e2")
-        .join({ id: there(c).id }),
+        .join({ id: network(c).id }),
     "SANDBOX_NOT_FOUND",
     /not found$/,
   ],
   [
     "leaving before joining",
-    (c) => there(c).endpoint("e2").leave(),
+    (c) => network(c).endpoint("e2").leave(),
     "ENDPOINT_NOT_JOINED",
     /is not connected to a sandbox$/,
   ],
   [
     "deleting a joined endpoint",
-    (c) => there(c).endpoint("e1").delete(),
+    (c) => network(c).endpoint("e1").delete(),
     "ENDPOINT_JOINED",
     /has active containers \(c1\)$/,
   ],
   [
     "a nonexistent endpoint",
-    async (c) => there(c).endpoint("e7"),
+    async (c) => network(c).endpoint("e7"),
     "ENDPOINT_NOT_FOUND",
     /^endpoint e7 not found in network there$/,
   ],
   [
     "deleting a network with endpoints",
-    (c) => there(c).delete(),
+    (c) => network(c).delete(),
     "NETWORK_HAS_ENDPOINTS",
     /^network there has active endpoints \(name:"e1" id:"[0-9a-f]{12}", name:"e2" id:"[0-9a-f]{12}"\)$/,
   ],

@@ -57,7 +57,7 @@ const expectedErrors: readonly ErrorCode[] = [
 ];
 
 /** Runs the action until the plugin hangs, then kills and restarts the controller. */
-async function dieAt(
+async function crashAt(
   world: World,
   plugin: FakePluginDriver,
   verb: PluginMethod,
@@ -103,7 +103,7 @@ for (const [what, { both, verbs, run: action }] of Object.entries(actions)) {
     test(`recovers from a crash in the plugin's ${verb} when the default gateway ${what} (in memory)`, async () => {
       const setup = { inWorld: inMemory, part: "kernel", setUp: setUp(both) } as const;
       const { found: expected } = await round(setup, action);
-      const { found } = await round(setup, (world, _fault, plugin) => dieAt(world, plugin, verb, action));
+      const { found } = await round(setup, (world, _fault, plugin) => crashAt(world, plugin, verb, action));
       assert.deepEqual(found, expected);
     });
   }

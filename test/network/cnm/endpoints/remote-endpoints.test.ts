@@ -36,7 +36,7 @@ function update(
 }
 
 /** Returns the host's VXLAN FDB entries and its DNS records (as `NAME: ADDRESS`). */
-async function known(world: World) {
+async function remoteState(world: World) {
   const found = await world.bare.kernel.read({ namespaces: [hostNetns], lookUp: [] });
   const tunnels = found.flatMap(({ object }) =>
     object.kind === "fdb" && object.destination !== undefined ? [`${object.mac} ${object.destination}`] : [],
@@ -57,14 +57,14 @@ onBoth(
       ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
     });
     await controller.updateRemotes([update(network.id, 5, 2, "web"), update(network.id, 6, 3, "db")]);
-    assert.deepEqual(await known(world), { tunnels: [], names: [] });
+    assert.deepEqual(await remoteState(world), { tunnels: [], names: [] });
 
     const endpoints = [{ network, ipv4Address: "10.7.0.9" }];
     const box = await controller.createSandbox("box", { endpoints });
     const web = "02:42:0a:07:00:05 192.0.2.2";
     const db = "02:42:0a:07:00:06 192.0.2.3";
     const all = { tunnels: [web, db], names: ["box: 10.7.0.9", "db: 10.7.0.6", "web: 10.7.0.5"] };
-    assert.deepEqual(await known(world), all);
+    assert.deepEqual(await remoteState(world), all);
 
     // An unresponsive host's endpoint may still be alive, so keep its FDB entry.
     const unresponsive = controller
@@ -74,28 +74,28 @@ onBoth(
     await controller.updateRemotes(
       unresponsive.map((one) => ({ kind: "endpoint", endpoint: { ...one, silent: true } })),
     );
-    assert.deepEqual(await known(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
+    assert.deepEqual(await remoteState(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
 
     const again = await world.restart();
-    assert.deepEqual(await known(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
+    assert.deepEqual(await remoteState(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
 
     // The address is reused on another host before the old endpoint's removal arrives.
     await again.updateRemotes([update(network.id, 5, 3, "new")]);
     await again.updateRemotes([{ kind: "end", id: id(5 + 16 * 2) }]);
-    assert.deepEqual(await known(world), {
+    assert.deepEqual(await remoteState(world), {
       tunnels: ["02:42:0a:07:00:05 192.0.2.3", db],
       names: ["box: 10.7.0.9", "new: 10.7.0.5"],
     });
 
     const other = await again.createSandbox("other", { endpoints: [{ network, ipv4Address: "10.7.0.5" }] });
-    assert.deepEqual(await known(world), { tunnels: [db], names: ["box: 10.7.0.9", "other: 10.7.0.5"] });
+    assert.deepEqual(await remoteState(world), { tunnels: [db], names: ["box: 10.7.0.9", "other: 10.7.0.5"] });
     await again.updateRemotes([update(network.id, 5, 3, "new")]);
-    assert.deepEqual((await known(world)).tunnels, [db], "a local endpoint owns the address");
+    assert.deepEqual((await remoteState(world)).tunnels, [db], "a local endpoint owns the address");
 
     await again.sandbox(box.id).delete();
     await other.delete();
     await world.settle();
-    assert.deepEqual(await known(world), { tunnels: [], names: [] });
+    assert.deepEqual(await remoteState(world), { tunnels: [], names: [] });
   },
   { overlay: overlayFacts() },
 );
@@ -120,7 +120,7 @@ for (const [what, fields] of Object.entries(badFields))
           update(network, 7, 2, "db"),
         ]);
         const assertIntact = async () => {
-          const { tunnels, names } = await known(world);
+          const { tunnels, names } = await remoteState(world);
           assert.ok(names.includes("web: 10.7.0.5") && names.includes("db: 10.7.0.7"), names.join());
           assert.equal(tunnels.filter((tunnel) => tunnel.endsWith(" 192.0.2.2")).length, 2);
         };

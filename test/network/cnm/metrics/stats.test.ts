@@ -36,7 +36,7 @@ onBoth("stats() reports operation, failure and object counts", async (world) => 
     ["endpoint create", 1, 0],
     ["endpoint delete", 1, 0],
     ["drift", 1, 0],
-    ["twin", 1, 0],
+    ["dry run", 1, 0],
   ]);
   assert.deepEqual(ports, { published: 2, lost: 0 });
   const repairs = { repairs: 0, repairedObjects: 0 };

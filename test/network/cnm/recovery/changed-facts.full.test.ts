@@ -217,7 +217,7 @@ function assertUnchanged(world: World, name: string): void {
 }
 
 /** Replaces weft's VLAN link with an administrator-created link of the same name. */
-function takeOver({ hand }: World, id: number): void {
+function replaceVlan({ hand }: World, id: number): void {
   hand.deleteLink("eth0.10");
   hand.addVlan("eth0.10", "eth0", id);
   hand.addAddress("eth0.10", "192.0.2.5/24");
@@ -233,7 +233,7 @@ async function removeAll(world: World): Promise<void> {
 test("adopts an administrator's replacement VLAN link without modifying it", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
-    await world.kill(() => takeOver(world, 10));
+    await world.kill(() => replaceVlan(world, 10));
     assert.deepEqual(world.events, []);
     assert.deepEqual(await world.controller.drift(), []);
     assert.deepEqual(await mtus(world), { one: 1500, two: 1500 });
@@ -250,7 +250,7 @@ test("detects an administrator's replacement VLAN link at runtime", () =>
   withFakeHost(
     async (world) => {
       await onVlan(world);
-      takeOver(world, 10);
+      replaceVlan(world, 10);
       await reportLinkChange(world, "eth0.10");
       assert.deepEqual(await mtus(world), { one: 1500, two: 1500 });
       assert.deepEqual(await world.controller.drift(), []);
@@ -263,7 +263,7 @@ test("detects an administrator's replacement VLAN link at runtime", () =>
 test("reports an error while weft's VLAN link is replaced by one with the wrong VLAN ID", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
-    await world.kill(() => takeOver(world, 20));
+    await world.kill(() => replaceVlan(world, 20));
     const failed = world.events.splice(0);
     assert.deepEqual(
       failed.map((event) => (event.event === "restore-failed" ? event.what : event.event)),
@@ -283,7 +283,7 @@ test("reports an error while weft's VLAN link is replaced by one with the wrong 
     world.hand.deleteLink("eth0.10");
     assert.deepEqual(await world.controller.repair(), []);
     assert.deepEqual(await mtus(world), { "eth0.10": 1500, one: 1500, two: 1500 });
-    await world.kill(() => takeOver(world, 20));
+    await world.kill(() => replaceVlan(world, 20));
     world.events.splice(0);
     await removeAll(world);
     assertUnchanged(world, "eth0.10");

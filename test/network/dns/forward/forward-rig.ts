@@ -34,16 +34,16 @@ export class ForwardRig {
   }
 
   /** Forwards a query on behalf of a sandbox and returns the raw response. */
-  async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", who: Id = sandbox) {
-    return this.forwarder.upstreamsOf(who)?.({ query: toQuery(query), transport });
+  async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", sandboxId: Id = sandbox) {
+    return this.forwarder.upstreamsOf(sandboxId)?.({ query: toQuery(query), transport });
   }
 
   /** Forwards a query on behalf of a sandbox and returns the decoded response. */
   async ask(
     query: Uint8Array = queryFor("www.example.org"),
     transport: "udp" | "tcp" = "udp",
-    who: Id = sandbox,
+    sandboxId: Id = sandbox,
   ) {
-    return decodeResponse(await this.raw(query, transport, who));
+    return decodeResponse(await this.raw(query, transport, sandboxId));
   }
 }

@@ -11,7 +11,7 @@ function upstreams(count: number): readonly Upstream[] {
     .map((server) => new Upstream(server));
 }
 
-function failing(upstream: Upstream, times: number): void {
+function recordFailures(upstream: Upstream, times: number): void {
   for (let i = 0; i < times; i++) upstream.recordFailure();
 }
 
@@ -19,9 +19,9 @@ test("marks an upstream suspect after three consecutive failures", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   for (const markAlive of [() => upstream.recordAnswer(0, 10, true), () => upstream.markAlive(0)]) {
-    failing(upstream, 2);
+    recordFailures(upstream, 2);
     markAlive();
-    failing(upstream, 2);
+    recordFailures(upstream, 2);
     assert.equal(upstream.isSuspect, false);
     upstream.recordFailure();
     assert.deepEqual([upstream.isSuspect, upstream.isDown], [true, false]);
@@ -33,7 +33,7 @@ test("marks an upstream suspect after three consecutive failures", () => {
 test("marks an upstream down only after a failed probe, and up after any response", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
-  failing(upstream, 100);
+  recordFailures(upstream, 100);
   assert.equal(upstream.status.state, "up");
   assert.equal(upstream.recordProbeFailure(10, 1510), true);
   assert.deepEqual([upstream.status.state, upstream.isSuspect], ["down", false]);
@@ -69,7 +69,7 @@ test("doubles the retry delay after each failed probe, up to one minute", () => 
     let delay = 0;
     while (!upstream.isDueForRetry(now + delay)) delay += 100;
     delays.push(delay);
-    failing(upstream, 5); // failed lookups do not count
+    recordFailures(upstream, 5); // failed lookups do not count
     upstream.recordTimeout(now);
     now += delay;
     assert.equal(upstream.recordProbeFailure(now, now), false, "already down");
@@ -80,7 +80,7 @@ test("doubles the retry delay after each failed probe, up to one minute", () => 
 test("queries healthy upstreams before those marked down", () => {
   const [a, b, c] = upstreams(3);
   assert.ok(a && b && c);
-  failing(c, 3); // suspect, but not down
+  recordFailures(c, 3); // suspect, but not down
   a.recordProbeFailure(0, 0);
   assert.deepEqual(queryOrder([a, b, c]), [b, c, a]);
   c.recordProbeFailure(0, 0);

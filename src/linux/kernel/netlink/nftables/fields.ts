@@ -126,7 +126,7 @@ export function fieldsOf(dumped: DumpedType): readonly FieldType[] {
     const single = fieldFromId(dumped.id, dumped.length, dumped.order ?? "network");
     return [single ?? { raw: dumped.length }];
   }
-  const fields = ids.map((id, i) => dumped.integers?.[i] ?? sized(id));
+  const fields = ids.map((id, i) => dumped.integers?.[i] ?? fixedSizeType(id));
   const known = fields.filter((field) => field !== undefined);
   const fits = known.length === fields.length && lengthOfFields(known) === dumped.length;
   return fits ? known : [{ raw: dumped.length }];
@@ -139,7 +139,7 @@ function splitId(id: number): readonly number[] {
 }
 
 /** Looks up a fixed-size data type by ID. Returns undefined for integers, which vary in size. */
-function sized(id: number): FieldType | undefined {
+function fixedSizeType(id: number): FieldType | undefined {
   for (const size of [1, 2, 4, 6, 16]) {
     const field = fieldFromId(id, size, "network");
     if (typeof field === "string") return field;

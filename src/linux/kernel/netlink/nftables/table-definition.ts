@@ -101,7 +101,7 @@ function definitionOf(socket: NetlinkSocket, { family, table, flags, comment }: 
     return [
       chain,
       {
-        rules: own.map((rule) => define(socket, rule, anonymous)),
+        rules: own.map((rule) => toRuleDefinition(socket, rule, anonymous)),
         ...compact({ hook, comment: chainComment }),
       },
     ];
@@ -114,13 +114,13 @@ function definitionOf(socket: NetlinkSocket, { family, table, flags, comment }: 
   };
 }
 
-function define(socket: NetlinkSocket, rule: Rule, anonymous: ReadonlyMap<string, NftSet>): RuleDefinition {
-  const steps = rule.expressions.map((one) => step(socket, one, anonymous));
+function toRuleDefinition(socket: NetlinkSocket, rule: Rule, anonymous: ReadonlyMap<string, NftSet>): RuleDefinition {
+  const steps = rule.expressions.map((one) => toRuleStep(socket, one, anonymous));
   return { steps, ...compact({ comment: rule.comment }) };
 }
 
 /** Normalizes an expression read from the kernel: strips counter values and inlines anonymous sets. */
-function step(
+function toRuleStep(
   socket: NetlinkSocket,
   expression: Expression,
   anonymous: ReadonlyMap<string, NftSet>,
@@ -154,10 +154,10 @@ export function rebuildTable(socket: NetlinkSocket, definition: TableDefinition)
   if (!chains.some(({ chain }) => definition.chains[chain]?.kept))
     return [...deleteTable(name), ...createTable(definition)];
   const sets = listSets(socket, name);
-  return inPlace(name, definition, chains, new Map(sets.map((one) => [one.set, one])));
+  return rebuildInPlace(name, definition, chains, new Map(sets.map((one) => [one.set, one])));
 }
 
-function inPlace(
+function rebuildInPlace(
   name: TableName,
   definition: TableDefinition,
   chains: readonly Chain[],

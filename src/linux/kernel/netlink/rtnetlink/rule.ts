@@ -61,7 +61,7 @@ export const ruleAttributes = attributes({
 const suppressNothing = 0xffffffff;
 
 /** A policy routing rule, which selects a routing table for matching packets. */
-export interface Rule {
+export interface RoutingRule {
   readonly family: Family;
   /** The kernel evaluates rules in ascending order of priority. */
   readonly priority?: number | undefined;
@@ -96,7 +96,7 @@ export interface Rule {
 }
 
 /** Decodes RTM_NEWRULE or RTM_DELRULE for IPv4 and IPv6; returns undefined for other messages. */
-export function decodeRule(message: NetlinkMessage): Rule | undefined {
+export function decodeRule(message: NetlinkMessage): RoutingRule | undefined {
   if (message.type !== RTM_NEWRULE && message.type !== RTM_DELRULE) return undefined;
   const header = fibRuleHeader.read(message.payload);
   const family = familyFromNumber(header.family);
@@ -108,7 +108,7 @@ function ruleFrom(
   header: Value<typeof fibRuleHeader>,
   family: Family,
   found: Attributes<typeof ruleAttributes>,
-): Rule {
+): RoutingRule {
   const { from, to, table, suppressPrefixLength: suppress, ...rest } = found;
   const prefix = (address: IpAddress | undefined, length: number) =>
     address === undefined && length === 0
@@ -155,7 +155,7 @@ export interface RuleFilter {
 }
 
 /** Returns the rules in the socket's namespace, ordered by family and priority. Throws KernelError. */
-export function listRules(socket: NetlinkSocket, filter: RuleFilter = {}): Rule[] {
+export function listRules(socket: NetlinkSocket, filter: RuleFilter = {}): RoutingRule[] {
   const request = ruleDump(filter.family);
   return dumpFiltered(socket, {
     narrow: request,

@@ -61,7 +61,7 @@ test("the prefilter rejects truncated and empty messages", () => {
     sourcePort: 1,
     destinationPort: 2,
   };
-  const mayBe = flowPrefilter({ addresses: [flow.source], ports: [2] });
-  assert.ok(mayBe(payloadOf({ original: flow, reply: flow })));
-  for (const payload of [Buffer.alloc(0), Buffer.alloc(4), Buffer.alloc(32)]) assert.ok(!mayBe(payload));
+  const accepts = flowPrefilter({ addresses: [flow.source], ports: [2] });
+  assert.ok(accepts(payloadOf({ original: flow, reply: flow })));
+  for (const payload of [Buffer.alloc(0), Buffer.alloc(4), Buffer.alloc(32)]) assert.ok(!accepts(payload));
 });

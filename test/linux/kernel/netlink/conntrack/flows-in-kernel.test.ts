@@ -86,10 +86,10 @@ test("deleteFlows() deletes only the given flows, and ignores missing ones", () 
   withNetns(1, ([host]) => {
     insertFlows(host);
     const socket = host.netlink(NETLINK_NETFILTER);
-    const doomed = listFlows(socket, { reply: { source: address("10.0.0.2") } });
-    assert.equal(deleteFlows(socket, doomed.slice(0, 1)), 1);
-    assert.equal(deleteFlows(socket, doomed), 2);
-    assert.equal(deleteFlows(socket, doomed), 0);
+    const targets = listFlows(socket, { reply: { source: address("10.0.0.2") } });
+    assert.equal(deleteFlows(socket, targets.slice(0, 1)), 1);
+    assert.equal(deleteFlows(socket, targets), 2);
+    assert.equal(deleteFlows(socket, targets), 0);
     const left = listFlows(socket)
       .map(({ reply }) => reply.source)
       .sort();

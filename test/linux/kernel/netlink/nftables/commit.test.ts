@@ -199,8 +199,8 @@ for (const { what, changes, errno, object } of failures) {
     inNamespace((socket) => {
       commit(socket, setup);
       const before = readTable(socket, table);
-      const innocent = addSet({ ...table, set: "innocent" }, { key: ["mark"] });
-      assert.throws(() => commit(socket, [...innocent, ...changes()]), failsWith(errno, object));
+      const validChange = addSet({ ...table, set: "innocent" }, { key: ["mark"] });
+      assert.throws(() => commit(socket, [...validChange, ...changes()]), failsWith(errno, object));
       assert.deepEqual(readTable(socket, table), before);
     }));
 }

@@ -228,7 +228,7 @@ test("FDB entries are added, replaced, appended, listed by link, and deleted", a
 
 test("adds policy routing rules, lists them by protocol and deletes them", async () => {
   await withLinks((socket) => {
-    const rules: readonly rt.Rule[] = [
+    const rules: readonly rt.RoutingRule[] = [
       { family: 4, priority: 100, from: parsePrefix("10.1.0.0/24"), table: 1000, protocol: weftProtocol },
       {
         family: 6,

@@ -16,7 +16,7 @@ import {
   RT_TABLE_MAIN,
   RTM_DELRULE,
   RTM_NEWRULE,
-  type Rule,
+  type RoutingRule,
   replaceFdbEntry,
   replaceNeighbor,
   ruleAttributes,
@@ -61,7 +61,7 @@ export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
   return { ...replaceFdbEntry(entry), flags: NLM_F_CREATE | NLM_F_APPEND };
 }
 
-function ruleRequest(call: string, type: number, flags: number, rule: Rule): NetlinkRequest {
+function ruleRequest(call: string, type: number, flags: number, rule: RoutingRule): NetlinkRequest {
   const isCreate = type === RTM_NEWRULE;
   const { family, action, table, from, to, tos, flags: ruleFlags, ...rest } = rule;
   const isLookup = action === undefined || action === "lookup";
@@ -92,11 +92,11 @@ function ruleRequest(call: string, type: number, flags: number, rule: Rule): Net
 }
 
 /** Builds an RTM_NEWRULE request. Fails with EEXIST if an identical rule exists. */
-export function addRule(rule: Rule): NetlinkRequest {
+export function addRule(rule: RoutingRule): NetlinkRequest {
   return ruleRequest("RTM_NEWRULE", RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, rule);
 }
 
 /** Builds an RTM_DELRULE request for the first rule matching the given fields (ENOENT if none). */
-export function deleteRule(rule: Rule): NetlinkRequest {
+export function deleteRule(rule: RoutingRule): NetlinkRequest {
   return ruleRequest("RTM_DELRULE", RTM_DELRULE, 0, rule);
 }

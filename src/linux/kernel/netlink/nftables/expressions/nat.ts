@@ -51,7 +51,7 @@ export interface Masquerade {
 }
 
 /** Returns the register holding the end of a range, or undefined if the range is a single value. */
-function end(from: Register | undefined, to: Register | undefined): Register | undefined {
+function rangeEnd(from: Register | undefined, to: Register | undefined): Register | undefined {
   return to === from ? undefined : to;
 }
 
@@ -78,9 +78,9 @@ export const natCodec = expressionCodec(
     family: required(wire.family, "NFTA_NAT_FAMILY"),
     ...compact({
       address: wire.address,
-      addressEnd: end(wire.address, wire.addressEnd),
+      addressEnd: rangeEnd(wire.address, wire.addressEnd),
       port: wire.port,
-      portEnd: end(wire.port, wire.portEnd),
+      portEnd: rangeEnd(wire.port, wire.portEnd),
       flags: nonEmpty(wire.flags),
     }),
   }),
@@ -93,6 +93,6 @@ export const masqueradeCodec = expressionCodec(
   (e: Masquerade) => e,
   (wire): Masquerade => ({
     kind: "masquerade",
-    ...compact({ port: wire.port, portEnd: end(wire.port, wire.portEnd), flags: nonEmpty(wire.flags) }),
+    ...compact({ port: wire.port, portEnd: rangeEnd(wire.port, wire.portEnd), flags: nonEmpty(wire.flags) }),
   }),
 );

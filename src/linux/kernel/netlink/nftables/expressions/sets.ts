@@ -7,7 +7,7 @@ import { exactly, expressionCodec, type Register, register, required } from "../
  * Matches if a register's value is in a set. For a map, the mapped data is loaded into the `into` register.
  * For a verdict map, `into` is "verdict" and the mapped verdict is applied.
  */
-export interface Lookup {
+export interface SetLookup {
   readonly kind: "lookup";
   readonly set: string;
   readonly from: Register;
@@ -30,14 +30,14 @@ export const lookupCodec = expressionCodec(
     setId: attribute(4, u32be),
     flags: attribute(5, u32be),
   }),
-  (e: Lookup) => ({
+  (e: SetLookup) => ({
     sreg: e.from,
     dreg: e.into,
     set: e.set,
     setId: e.setId,
     flags: e.inverted ? NFT_LOOKUP_F_INV : undefined,
   }),
-  (wire): Lookup => {
+  (wire): SetLookup => {
     const inverted = wire.flags === NFT_LOOKUP_F_INV ? (true as const) : undefined;
     return {
       kind: "lookup",

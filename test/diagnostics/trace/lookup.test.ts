@@ -14,19 +14,19 @@ import { RealServer } from "../../network/dns/forward/real-server.ts";
 import { aRecords, type ResponseParts, responseTo } from "../../network/dns/forward/upstream-samples.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 
-const four = (name: string, ...data: readonly string[]) => ({ answers: aRecords(name, 1, ...data) });
-const six = (name: string): ResponseParts => ({ answers: [{ type: "AAAA", name, data: "fd00::1" }] });
+const ipv4 = (name: string, ...data: readonly string[]) => ({ answers: aRecords(name, 1, ...data) });
+const ipv6 = (name: string): ResponseParts => ({ answers: [{ type: "AAAA", name, data: "fd00::1" }] });
 
 /** DNS responses by query type and name. Other names get NXDOMAIN, except `mute`, which times out. */
 const zone: Readonly<Record<string, ResponseParts>> = {
-  "A db": four("db", "10.0.0.1", "10.0.0.2"),
-  "A db.shop": four("db.shop", "10.0.0.3"),
-  "A db.shop.shop": four("db.shop.shop", "10.0.0.4"),
-  "A both": four("both", "10.0.0.5"),
-  "AAAA both": six("both"),
-  "AAAA six": six("six"),
+  "A db": ipv4("db", "10.0.0.1", "10.0.0.2"),
+  "A db.shop": ipv4("db.shop", "10.0.0.3"),
+  "A db.shop.shop": ipv4("db.shop.shop", "10.0.0.4"),
+  "A both": ipv4("both", "10.0.0.5"),
+  "AAAA both": ipv6("both"),
+  "AAAA six": ipv6("six"),
   "A alias": { answers: [{ type: "CNAME", name: "alias", data: "db" }, ...aRecords("db", 1, "10.0.0.1")] },
-  "A many": { ...four("many", "10.0.0.6"), flags: flag.TC },
+  "A many": { ...ipv4("many", "10.0.0.6"), flags: flag.TC },
   "A cut": { flags: flag.TC },
   "A broken": { rcode: rcode.SERVFAIL },
 };
@@ -34,7 +34,7 @@ const zone: Readonly<Record<string, ResponseParts>> = {
 function answer(query: Buffer): readonly Buffer[] {
   const { type, name } = decode(query).questions?.[0] ?? assert.fail();
   const response = responseTo(query, zone[`${type} ${name}`] ?? { rcode: rcode.NXDOMAIN });
-  const stray = responseTo(query, four(name, "10.6.6.6")).fill(~(query[0] ?? 0) & 0xff, 0, 1);
+  const stray = responseTo(query, ipv4(name, "10.6.6.6")).fill(~(query[0] ?? 0) & 0xff, 0, 1);
   return name === "mute" ? [] : [stray, response];
 }
 
@@ -77,7 +77,7 @@ test("resolves names the same way as a process in the container", () =>
       RealServer.open(netns, "127.0.0.11", answer),
       RealServer.open(netns, "127.0.0.54", (query) => responseTo(query, { rcode: rcode.REFUSED })),
     ]);
-    const dir = mkdtempSync(join(tmpdir(), "weft-look-up-"));
+    const dir = mkdtempSync(join(tmpdir(), "weft-lookup-"));
     writeFileSync(join(dir, "hosts"), hosts);
     try {
       for (const [args, expected, conf = plain] of [

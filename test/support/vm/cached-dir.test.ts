@@ -18,7 +18,7 @@ const put = (text: string) => (empty: string) => writeFileSync(path.join(empty, 
 const read = (dir: string) => readFileSync(path.join(dir, "file"), "utf8");
 
 test("populates the cache directory once and reuses it", () => {
-  inTemporaryDir((_folder, cached) => {
+  inTemporaryDir((_dir, cached) => {
     assert.equal(read(cachedDir(cached, put("first"))), "first");
     const fail = () => assert.fail("expected a cache hit");
     assert.equal(read(cachedDir(cached, fail)), "first");
@@ -27,7 +27,7 @@ test("populates the cache directory once and reuses it", () => {
 });
 
 test("cleans up a partial cache entry and retries from scratch", () => {
-  inTemporaryDir((_folder, cached) => {
+  inTemporaryDir((_dir, cached) => {
     const half = (empty: string) => {
       put("half")(empty);
       throw new Error("cut off");
@@ -39,7 +39,7 @@ test("cleans up a partial cache entry and retries from scratch", () => {
 });
 
 test("removes partial entries left by dead processes but not by live ones", () => {
-  inTemporaryDir((_folder, cached) => {
+  inTemporaryDir((_dir, cached) => {
     const [dead, living] = [`${cached}.999999999`, `${cached}.${process.ppid}`];
     for (const unfinished of [dead, living]) mkdirSync(unfinished, { recursive: true });
     cachedDir(cached, put("whole"));
@@ -48,7 +48,7 @@ test("removes partial entries left by dead processes but not by live ones", () =
 });
 
 test("uses the first completed entry when two processes populate the cache concurrently", () => {
-  inTemporaryDir((_folder, cached) => {
+  inTemporaryDir((_dir, cached) => {
     const slow = (empty: string) => {
       put("slow")(empty);
       // Simulate another process finishing first.
