@@ -56,7 +56,7 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
   const entries = knownEntries();
   const nodes = members.map((member, number) => {
     const transport = memoryNet.transport(member);
-    // Limit the broadcast queue, because peers are seeded with this node's initial updates anyway.
+    // The initial updates needn't be broadcast, since peers are seeded with them. Keep the queue short.
     const database = new NetworkDb(environment, { ...databaseOptions, maxQueued: 1 });
     const keyring = new Keyring([Buffer.alloc(32, 1)]);
     const { name } = member;

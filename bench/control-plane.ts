@@ -12,7 +12,10 @@ export interface ControlPlaneRow {
   readonly operation: string;
   readonly networks: number;
   readonly weft: Timing;
-  /** The same operation with raw netlink calls. Omitted if `weft` excludes background teardown. */
+  /**
+   * The same operation with raw netlink calls. Omitted if the `weft` timing does not include background
+   * teardown.
+   */
   readonly kernel?: Timing;
   /** Number of durable store commits that the operation makes. */
   readonly commits: number;

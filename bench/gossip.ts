@@ -25,7 +25,7 @@ export interface GossipFigures {
   readonly packet: {
     readonly aes128: number;
     readonly aes256: number;
-    /** Baseline for `aes128`: node:crypto alone on a payload of the same size. */
+    /** Baseline for `aes128`: the time that node:crypto alone takes for a payload of the same size. */
     readonly bareAes128: number;
     readonly messages: number;
     readonly bytes: number;

@@ -99,7 +99,7 @@ export function inIpv6(): readonly IpamFigure[] {
   ];
 }
 
-/** Times subnet allocation, first releasing each subnet right away and then keeping all 65,536. */
+/** Times subnet allocation. One run releases each subnet right away, and another keeps all 65,536. */
 export function pools(): readonly IpamFigure[] {
   const allocator = new BuiltinAllocator({ hostId: "bench" });
   const request = { addressSpace: "GlobalDefault", options: {}, exclude: [], family: 4 as const };

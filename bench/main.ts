@@ -89,7 +89,7 @@ if (!Number.isInteger(rounds) || rounds < 1)
 const ms = (timing: Timing | undefined) =>
   (timing === undefined ? "" : timing.medianMs.toFixed(2)).padStart(9);
 
-/** The target for create operations is under twice the kernel baseline plus one durable commit. */
+/** A create operation should take less than (2 × the kernel baseline) + one durable commit. */
 function print({ commit, rows }: ControlPlaneFigures): void {
   console.log(
     `one durable commit of three keys: ${commit.medianMs.toFixed(2)} ms (median of ${commit.runs})\n`,

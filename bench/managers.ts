@@ -9,7 +9,7 @@ export const managersPart = "managers";
 
 let lastAddress = 256;
 
-/** Returns an address that isn't preallocated to any node, which forces a request to a manager. */
+/** Returns an address that isn't preallocated to any node, so it must be requested from a manager. */
 function nextAddress(): string {
   lastAddress++;
   return `10.9.${lastAddress >> 8}.${lastAddress & 255}`;
@@ -60,7 +60,7 @@ async function workerOf(lab: TestLab, managers: number): Promise<TestNode> {
   return worker;
 }
 
-/** Times `weft run --ip` right after losing the leader. Returns the median and max of five runs. */
+/** Times `weft run --ip` right after the leader fails. Returns the median and maximum of five runs. */
 async function failoverTime(
   lab: TestLab,
   managers: readonly TestNode[],

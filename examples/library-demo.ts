@@ -7,7 +7,7 @@ import { createDemoEnv } from "./demo/environment.ts";
 
 const programs = fileURLToPath(new URL("./demo/", import.meta.url));
 const program = (name: string) => `${programs}${name}.js`;
-/** Bind-mount the scripts. Containers get a private /tmp, which would hide a checkout there. */
+/** Bind-mount the scripts, because containers can't see the repository if it is under /tmp. */
 const mounts = [{ type: "bind", source: programs, target: programs, readOnly: true }] as const;
 
 /** Runs a step and prints its description and duration. */

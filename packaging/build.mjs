@@ -176,7 +176,7 @@ function installFromConda(platform, specs, dir) {
     }));
 }
 
-/** Regenerates the V8 code caches with the bundled Node, which can't use those from another build. */
+/** Regenerates the V8 code caches with the bundled Node, since each build of Node needs its own. */
 function replaceCodeCaches(dir) {
   const bundle = join(dir, "dist/bundle");
   for (const name of readdirSync(bundle)) if (name.endsWith(".cache")) rmSync(join(bundle, name));

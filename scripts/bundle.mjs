@@ -82,10 +82,12 @@ const command = await build({
   entryPoints: { program: "src/cli/program.ts", plugins: "src/cli/plugins.ts" },
   plugins: [separate(parts), fixedVersion],
 });
-// Redirect import() to src/cli/code-cache.ts. The same-length name keeps source maps valid.
+// Redirect import() to src/cli/code-cache.ts. The replacement has the same length as "import", so source maps
+// stay valid.
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
-// Build client and daemon chunks separately: the daemon loads native modules a client may not have.
+// Build client and daemon chunks separately, because the daemon loads native modules that may not be
+// installed on a client.
 const isClientPart = ([name, source]) => source.startsWith(resolve("src/cli")) && name !== "lab";
 const buildParts = (isWanted) =>
   build({

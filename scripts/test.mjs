@@ -42,7 +42,10 @@ const gcOptions = ["--min-semi-space-size=32", "--max-semi-space-size=32", "--si
 const concurrency = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 16;
-/** Matches files that need their own process: top-level hooks or await, mocks, or process state. */
+/**
+ * Matches files that need their own process because they use top-level hooks, top-level await, mocks or
+ * process state.
+ */
 const usesProcess =
   /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8|openFdCount/m;
 /** Timeouts for VM runs. The VM's CPUs are emulated, so tests are much slower than on the host. */
@@ -150,7 +153,10 @@ function missingFeatures(files) {
   return new Set(features.map(({ name }) => name));
 }
 
-/** Runs tests with a minimum coverage per directory. Uncovered lines go to dist/coverage.json. */
+/**
+ * Runs tests and enforces a minimum coverage for each directory. Lists the uncovered lines in
+ * dist/coverage.json.
+ */
 function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });

@@ -48,7 +48,7 @@ function methodOf(route) {
     readonly ${route.operation} = (${declarations}): ${type} => this.${reader}(${call.join(", ")});`;
 }
 
-/** Returns a route method's parameters, each as a declaration and the field passed to BaseClient. */
+/** Returns a route method's parameters. Each has a declaration and a field to pass to BaseClient. */
 function parametersOf({ path, body, query }) {
   const parameters = [];
   const name = /\{(\w+)\}/.exec(path)?.[1];

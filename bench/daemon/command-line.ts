@@ -22,7 +22,7 @@ interface TimedCommand {
   readonly after?: () => Promise<unknown>;
 }
 
-/** Measures end-to-end latency of short CLI commands, interleaved with their Docker equivalents. */
+/** Times short CLI commands from start to exit, alternating with the equivalent Docker commands. */
 export async function commandLine(rounds: number): Promise<readonly DaemonFigure[]> {
   const figures: DaemonFigure[] = [];
   await withDaemon(async (daemon) => {

@@ -1,7 +1,7 @@
 /**
- * Sends DNS queries one at a time, 1 ms after each response, until SIGTERM. Then prints the latencies in ms
- * as JSON. Uses a blocking receive so that only the kernel and the server are measured. Arguments: the
- * server's IPv4 address and the name to query.
+ * Sends DNS queries one at a time, pausing for 1 ms after each response. On SIGTERM, prints the latencies in
+ * ms as JSON. Uses a blocking receive so that only the kernel and the server are measured.
+ * Arguments: the server's IPv4 address and the name to query.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { encode, RECURSION_DESIRED } from "dns-packet";

@@ -21,7 +21,7 @@ const never = new AbortController().signal;
 /** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
 const common = new Map<string, StoreEntry>();
 const nodes: FakeNode[] = [];
-/** Limits concurrent task status RPCs, which would otherwise time out sharing a single thread. */
+/** Limits concurrent task status RPCs. They share one thread, so too many at once would time out. */
 const reporters = new ConcurrencyLimit(64);
 let managerCount = 1;
 let receivedRecords = 0;

@@ -60,7 +60,9 @@ export class FakeNodes {
     );
   }
 
-  /** Runs a command and returns the total records received by all nodes so far. Times out in 30 min. */
+  /**
+   * Runs a command and returns how many records the nodes have received in total. Times out after 30 minutes.
+   */
   async run(command: FakeNodesCommand): Promise<number> {
     this.#child.send(command);
     const [records] = await once(this.#child, "message", { signal: AbortSignal.timeout(1_800_000) });

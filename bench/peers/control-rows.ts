@@ -90,8 +90,8 @@ const sampleMs = 2000;
 const warmUpMs = 3000;
 
 /**
- * Measures the cost of publishing 100 ports as the difference in container start time with and without them.
- * The first, cold start with ports is reported separately.
+ * Measures how much longer a container takes to start when it publishes 100 ports. The first start with ports
+ * is a cold start, so it is reported separately.
  */
 export async function portRows(hosts: BenchHosts, rounds: number): Promise<readonly ComparisonRow[]> {
   const without = new Samples("start a container (weft: create a sandbox)", "ms");
@@ -119,7 +119,7 @@ export async function portRows(hosts: BenchHosts, rounds: number): Promise<reado
   return [first.row(), without.row(), withPorts.row(), difference.row()];
 }
 
-/** Starts containers with and without ports for `warmUpMs`, at least once each. */
+/** Keeps starting containers for `warmUpMs`, including at least one with ports and one without. */
 async function warmUp(peer: BenchPeer): Promise<void> {
   const end = performance.now() + warmUpMs;
   do {

@@ -54,14 +54,14 @@ export function setUpVeth({ left, right }: LanNamespaces): TrafficPath {
   return { client: left.path, address: "10.250.0.2" };
 }
 
-/** Baseline for published ports: routes the client to the server with no NAT or firewall rules. */
+/** Baseline for published ports: routes client traffic to the server without NAT or firewall rules. */
 export function setUpRoute({ client, router, right }: LanNamespaces): TrafficPath {
   putBehind(router, right);
   client.exec("ip", "route", "add", "10.251.0.0/24", "via", lanAddresses.router);
   return { client: client.path, address: "10.251.0.2" };
 }
 
-/** NAT baseline for published ports: forwards the client to the server with a single DNAT rule. */
+/** NAT baseline for published ports: forwards client traffic to the server with a single DNAT rule. */
 export function setUpNat({ client, nat, behind }: LanNamespaces): TrafficPath {
   putBehind(nat, behind);
   nat.exec(

@@ -31,7 +31,7 @@ const rates: readonly (readonly [what: string, measure: (path: TrafficPath) => P
 
 /** Duration of each rate measurement. */
 const seconds = 2;
-/** Round multipliers. Timing single datagrams is cheap, so many more rounds are run. */
+/** Multipliers for the number of rounds. Datagrams are cheap to time, so they get many more rounds. */
 const [firstRounds, knownRounds] = [10, 100];
 
 /** Compares per-packet cost on hosts with 10 and 10,000 published ports. */

@@ -34,7 +34,7 @@ async function msOf(work: () => Promise<void>): Promise<number> {
   return performance.now() - start;
 }
 
-/** Creates a conntrack entry. Without one, weft would skip the conntrack scan being measured. */
+/** Creates a conntrack entry. Otherwise weft would skip the conntrack scan that we want to measure. */
 async function startFlow({ netns, address }: Member): Promise<void> {
   const socket = await bindUdp(namedNetns("client", netns), address);
   await new Promise((resolve) => socket.send("hello", 9, measured.vip, resolve));

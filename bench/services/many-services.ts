@@ -2,7 +2,7 @@ import { DatagramSender } from "../port-scale/datagram-cost.ts";
 import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, type ServiceHost, setServices, withServiceHost } from "./service-host.ts";
 
-/** Compares per-packet cost and sandbox creation time with 1,000 services versus one. */
+/** Compares per-packet cost and sandbox creation time with one service and with 1,000 services. */
 export function manyServicesFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   return withServiceHost((many) =>
     withServiceHost(async (one) => {

@@ -163,7 +163,8 @@ export interface PolicyOperations {
   policies(filters: Filters): readonly PolicyInfo[];
   policy(name: string): PolicyInfo;
   /**
-   * Removes all or none. Throws POLICY_NOT_FOUND, or POLICY_REJECTED if another policy's tests would fail.
+   * Removes the policies atomically. Throws POLICY_NOT_FOUND, or POLICY_REJECTED if the removal would break
+   * another policy's tests.
    */
   removePolicies(names: readonly string[]): Promise<PolicyReport>;
   matrix(network: string): Promise<PolicyMatrix>;

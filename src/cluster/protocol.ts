@@ -134,7 +134,7 @@ export const ShutdownNotice = z.object({
 });
 export type ShutdownNotice = z.infer<typeof ShutdownNotice>;
 
-/** The time since each node's last heartbeat as known to one manager, in ms. */
+/** The time in ms since each node's last heartbeat, according to one manager. */
 export const LastSeenNodes = listOf(z.object({ Node: IdText, Ago: z.number().min(0) }), 65_535);
 export type LastSeenNodes = z.infer<typeof LastSeenNodes>;
 

@@ -56,15 +56,15 @@ const startTimeoutMs = 60_000;
  * Starts, monitors, stops and restarts container processes. Callers must hold the container's lock to start
  * or stop it.
  *
- * So that every running container can be found after a crash, a start is persisted before the process runs,
- * and an exit before the sandbox is closed. If the write fails, a start is aborted, whereas an exit is
- * recorded in memory and the write is retried.
+ * A start is persisted before the process runs, and an exit is persisted before the sandbox is closed. This
+ * ensures that every running container can be found after a crash. If a start can't be persisted, it is
+ * aborted. If an exit can't be persisted, it is recorded in memory and the write is retried.
  */
 export class ContainerLifecycle {
   readonly #init: ContainerLifecycleInit;
   readonly #retries: RetryQueue;
   readonly #runs = new Map<Id, Container>();
-  /** Containers created for an attached client and waiting for it to start them. */
+  /** Containers that have been created and are waiting for their attached client to start them. */
   readonly #ready = new Map<Id, Container>();
   /** Timers for pending restarts and for the attached clients' start timeouts. */
   readonly #timers: ContainerTimers;
@@ -372,7 +372,8 @@ export class ContainerLifecycle {
     if ((record !== undefined && isOpen(record)) || this.#timers.has(id)) return;
     const owner = openSandboxes.leave(id);
     if (owner === undefined) return openSandboxes.close(id);
-    // The shared namespace may be unused now. Not awaited, as its owner holds the lock while stopping.
+    // The shared namespace may be unused now. Don't await this, because the container that owns the namespace
+    // holds its lock while stopping.
     void lock.run(owner, () => this.save(owner));
   }
 

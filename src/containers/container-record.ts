@@ -30,9 +30,9 @@ const RunningProcess = recordOf({
 export type RunningProcess = z.infer<typeof RunningProcess>;
 
 /**
- * A container's stored configuration and process state. Its network namespace and endpoints belong to the
- * controller's sandbox with the same ID, which exists only while the container is "open" (running or
- * restarting). A container without a command is always open.
+ * A container's stored configuration and process state. Its network namespace and endpoints belong to a
+ * sandbox in the controller. The sandbox has the same ID and exists only while the container is "open"
+ * (running or restarting). A container without a command is always open.
  */
 export const ContainerRecord = recordOf({
   id: IdText,

@@ -5,7 +5,10 @@ import { type Clock, compact, messageOf, unprintable } from "../core/index.ts";
 /** A health check with defaults applied. A `StartInterval` of 0 selects the default backoff. */
 export type ResolvedCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
 
-/** Merges the user's health check over the image's and the defaults. Undefined if there is none. */
+/**
+ * Merges health check settings. The user's override the image's, which override the defaults. Returns
+ * undefined if there is no health check.
+ */
 export function resolveCheck(user: HealthCheck = {}, image: HealthCheck = {}): ResolvedCheck | undefined {
   const defaults = { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0, StartInterval: 0 };
   const check = { ...defaults, ...compact(image), ...compact(user) };
@@ -24,7 +27,7 @@ export interface CheckTarget {
 
 /** Backoff between health checks during startup. Starts short so fast containers get traffic early. */
 const startBackoff = { firstMs: 500, factor: 1.5, maxMs: 5000 };
-/** How much trailing output to report for a failed check. Must fit in a task's status message. */
+/** How many bytes to report from the end of a failed check's output. Must fit in a task's status message. */
 const maxOutputBytes = 300;
 
 /** Runs one container's health check. All methods reject when `signal` is aborted. */

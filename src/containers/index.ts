@@ -24,6 +24,6 @@ export {
 } from "./container-view.ts";
 export { type CheckTarget, HealthChecker, resolveCheck } from "./health.ts";
 export { HealthWatch } from "./health-watch.ts";
-export { listenerFor, listenersIn, checkListeningPorts, whyNotListening } from "./listening.ts";
+export { checkListeningPorts, listenerFor, listenersIn, whyNotListening } from "./listening.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";
 export { stopContainers } from "./stop-containers.ts";

@@ -44,7 +44,10 @@ export function whyNotListening(
   return `listens on ${ports.slice(0, maxListed).join(", ")}${ports.length > maxListed ? " and more" : ""}, not on ${port}`;
 }
 
-/** Lists a container's listening sockets, or undefined on error. Only complete for `ports`. */
+/**
+ * Returns a container's listening sockets, or undefined on error. Sockets on ports other than `ports` may be
+ * missing.
+ */
 export type ListenersOf = (
   protocol: "tcp" | "udp",
   ports: readonly number[],

@@ -30,7 +30,10 @@ export class OpenSandboxes {
     this.#registry = registry;
   }
 
-  /** Returns a container's sandbox, or undefined if it is stopped or shares another's namespace. */
+  /**
+   * Returns a container's sandbox, or undefined if the container is stopped or uses another container's
+   * namespace.
+   */
   get(id: Id): ModelSandbox | undefined {
     return this.#open.get(id);
   }
@@ -96,9 +99,9 @@ export class OpenSandboxes {
   }
 
   /**
-   * Closes a container's sandbox, releasing its addresses, DNS names and ports. A no-op if it is already
-   * closed, or if the container still exists and others share its namespace. Throws DISK_FULL or STORE,
-   * leaving the sandbox open.
+   * Closes a container's sandbox, releasing its addresses, DNS names and ports. Idempotent. A sandbox that
+   * other containers share is kept open unless its owner has been removed. Throws DISK_FULL or STORE, leaving
+   * the sandbox open.
    */
   async close(id: Id): Promise<void> {
     const sandbox = this.#open.get(id);

@@ -48,7 +48,10 @@ export async function restoreContainers(deps: RestoreDeps): Promise<void> {
   );
 }
 
-/** Resumes monitoring a running container. Otherwise restarts it, or opens or closes its sandbox. */
+/**
+ * Resumes monitoring a container if it is still running. Otherwise, either restarts the container or opens or
+ * closes its sandbox as needed.
+ */
 async function restoreContainer(record: ContainerRecord, deps: RestoreDeps): Promise<void> {
   const { runner, openSandboxes, lifecycle } = deps;
   if (record.process !== undefined) {

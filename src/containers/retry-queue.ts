@@ -14,7 +14,7 @@ export interface RetryQueueInit {
  */
 export class RetryQueue {
   readonly #init: RetryQueueInit;
-  /** Containers with a pending retry. Aborting cancels the retry job. */
+  /** Containers with a pending retry, each with a controller that cancels the retry. */
   readonly #retries = new Map<Id, AbortController>();
   #closed = false;
 

@@ -6,7 +6,7 @@ import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 const maxGraceSeconds = 60;
 
 /**
- * Stops all containers concurrently at host shutdown. Left to the init system this would be slow, because a
+ * Stops all containers concurrently at host shutdown. The init system would be slow to stop them, because a
  * container's PID 1 ignores SIGTERM unless it has a handler. Records are not updated, so restart policies
  * bring the containers back after the reboot. Errors are collected and thrown at the end.
  */

@@ -31,8 +31,8 @@ export function bitsOf(family: Family): 32 | 128 {
 }
 
 /**
- * Minimum MTU per address family, in bytes (RFC 791, RFC 8200). Below it, Linux disables the family on the
- * link, removing its addresses and its sysctls under /proc/sys/net.
+ * Minimum MTU per address family, in bytes (RFC 791, RFC 8200). If a link's MTU is lower, Linux disables that
+ * family on the link and removes the related addresses and sysctls.
  */
 export const minMtu = { ipv4: 68, ipv6: 1280 } as const;
 
@@ -70,7 +70,9 @@ export function addressToBytes(address: IpAddress): Uint8Array {
   return bytes;
 }
 
-/** Converts 4 or 16 bytes in network byte order to an address. Otherwise throws INVALID_ADDRESS. */
+/**
+ * Converts 4 or 16 bytes in network byte order to an address. Throws INVALID_ADDRESS for any other length.
+ */
 export function addressFromBytes(bytes: Uint8Array): IpAddress {
   if (bytes.length === 4) return bytes.join(".") as Ipv4; // dotted decimal is already canonical
   if (bytes.length === 16) return formatIpv6(bytes);

@@ -42,7 +42,9 @@ export function startFailureCode(error: unknown): 125 | 126 | 127 {
   return isWeftError(error, "COMMAND_NOT_EXECUTABLE") ? 126 : 125;
 }
 
-/** Derives a start failure's exit code from the OCI runtime's log. Undefined if it has no error. */
+/**
+ * Derives a start failure's exit code from the OCI runtime's log. Returns undefined if no error was logged.
+ */
 export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
   if (!/level=error/.test(log)) return undefined;
   if (/executable file .*not found|exec: .*no such file/.test(log)) return 127;
@@ -72,7 +74,10 @@ export async function runAll(what: string, steps: readonly (() => unknown)[]): P
   throwAll(what, errors);
 }
 
-/** Rethrows a single error, or combines several into one deduplicated TEARDOWN. A no-op if empty. */
+/**
+ * Rethrows a single error, or combines several into one TEARDOWN error without duplicates. Does nothing if
+ * `errors` is empty.
+ */
 export function throwAll(what: string, errors: readonly unknown[]): void {
   if (errors.length === 0) return;
   if (errors.length === 1) throw errors[0];

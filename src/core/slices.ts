@@ -1,6 +1,6 @@
 import { setImmediate } from "node:timers/promises";
 
-/** Keeps a slice under 100 ms, since a kernel object takes 10 to 100 µs to plan and apply. */
+/** Keeps a slice under 100 ms, since each kernel object takes 10 to 100 µs to plan and apply. */
 const objectsPerSlice = 1000;
 
 /**

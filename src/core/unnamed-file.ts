@@ -2,7 +2,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } fro
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-/** An unlinked temp file that other processes can open via {@link path} until this one exits. */
+/** An unlinked temp file. Other processes can open it via {@link path} until this process exits. */
 export class UnnamedFile {
   readonly #fd: number;
 

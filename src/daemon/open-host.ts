@@ -95,7 +95,7 @@ export interface OpenHost {
 /** Cleanup functions, run in reverse order. */
 type Undo = (() => unknown)[];
 
-/** How often to poll for missing container labels, since Podman's API may be enabled at any time. */
+/** How often to retry fetching container labels, since Podman's API may be enabled at any time. */
 const labelPollMs = 3000;
 
 /** Cluster features beyond node membership and overlay networks. */

@@ -14,7 +14,7 @@ interface PurgeOptions {
   readonly onLeftover: (message: string) => void;
 }
 
-/** How long an engine has to stop a task before it is force-removed. */
+/** How long to wait for an engine to stop a task before force-removing the task. */
 const stopTimeoutMs = 90_000;
 
 /**
@@ -66,7 +66,7 @@ async function removeWorkloads(
   await manager.removeAll();
   for (const { Name } of engines)
     await service.engines.removeEngine(Name).catch(report(`cannot remove weft's networks from ${Name}`));
-  // Leave last, because the managers then start this node's tasks elsewhere.
+  // Leave the cluster last, because leaving makes the managers start this node's tasks elsewhere.
   await node.decommission().catch((error: unknown) => {
     if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // not a member
     onLeftover(`cannot leave the cluster (${messageOf(error)}). Run weft node rm on a manager`);

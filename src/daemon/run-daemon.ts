@@ -16,7 +16,7 @@ export interface DaemonOptions extends Dirs {
 /** How long shutdown waits for in-flight requests. */
 const shutdownTimeoutMs = 10_000;
 
-/** Signals that stop the daemon. SIGHUP means its terminal closed, and SIGPWR a host shutdown. */
+/** Signals that stop the daemon. SIGHUP means its terminal closed. SIGPWR means the host is shutting down. */
 const stopSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGPWR"] as const;
 
 /** Resolves with the first stop signal. A second signal terminates the process immediately. */

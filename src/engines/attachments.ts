@@ -19,8 +19,8 @@ export interface AttachmentsInit {
 }
 
 /**
- * Attaches containers from Docker, Podman and other engines to weft networks. Each has a sandbox for as long
- * as it is on at least one network. `container` is always the engine's container ID.
+ * Attaches containers from Docker, Podman and other engines to weft networks. A container has a sandbox for
+ * as long as it is on at least one network. `container` is always the engine's container ID.
  */
 export class Attachments {
   readonly #init: AttachmentsInit;

@@ -8,7 +8,7 @@ import { pullImage } from "./engine-images.ts";
 /** Images that weft pulled, keyed by `ENGINE/ID`, with the canonical names used to pull them. */
 const pulledTable = new Table("pulled-image", recordOf({ id: z.string(), names: arrayOf(z.string()) }));
 
-/** Podman omits the algorithm in some responses, but needs it to look up a missing image. */
+/** Podman omits the `sha256:` prefix in some responses, but needs it to look up a missing image. */
 const ImageId = z.string().transform((id) => (id.startsWith("sha256:") ? id : `sha256:${id}`));
 const Names = z
   .array(z.string())

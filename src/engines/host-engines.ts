@@ -222,7 +222,9 @@ export class HostEngines implements EngineOperations {
     }
   }
 
-  /** Retries fetching missing Podman labels, without which policies block traffic. Never rejects. */
+  /**
+   * Retries fetching missing Podman labels. Policies block traffic until the labels are known. Never rejects.
+   */
   async refreshLabels(): Promise<void> {
     const awaiting = [...this.#init.registry.all()].filter(({ awaitsLabels }) => awaitsLabels);
     if (awaiting.length === 0) this.#warned.clear();

@@ -11,9 +11,9 @@ export const LabeledConfig = z.object({
 const InspectedImage = z.object({ Config: LabeledConfig.nullish() });
 
 /**
- * Labels that Compose or weft always sets together. If a group's first label, which an image cannot predict,
- * was set on the container, the rest are trusted even if the image has the same values. This is needed
- * because Compose also labels the images it builds.
+ * Groups of labels that Compose or weft always sets together. An image cannot predict the first label of a
+ * group. If that label was set on the container, the rest are trusted even if the image has the same values.
+ * This is needed because Compose also labels the images it builds.
  */
 const setTogether = [
   ["com.docker.compose.config-hash", "com.docker.compose.project", "com.docker.compose.service"],

@@ -63,8 +63,8 @@ export function writePolicies(transaction: Transaction, { put, remove }: PolicyC
 }
 
 /**
- * Passes cluster policy updates to the controller synchronously as they arrive, so a task created in the same
- * transaction cannot start before its policies.
+ * Passes cluster policy updates to the controller synchronously. If a task and its policies are created in
+ * the same transaction, the controller therefore has the policies before the task starts.
  */
 export class PolicyFollower {
   readonly #records: NodeRecords;

@@ -21,19 +21,19 @@ import {
   bindingKey,
   bindingTable,
   type Claim,
-  type VolumeClaims,
   claimants,
   claimTable,
   localVolumes,
   putClaims,
   statefulSlots,
+  type VolumeClaims,
 } from "./model/storage.ts";
 
 const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
-/** Asks all nodes for existing copies of the services' volumes, skipping those bound to a node. */
+/** Asks all nodes for existing copies of the services' volumes. Skips volumes that are already bound. */
 export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<VolumeClaims> {
   const users = new Map<string, ServiceSpec>();
   for (const spec of specs)
@@ -115,9 +115,9 @@ export async function listVolumes(
 }
 
 /**
- * Unbinds a volume from a node. Its tasks then move to another node that has the volume, or start with an
- * empty one. Throws INVALID_NAME, VOLUME_NOT_FOUND, VOLUME_IN_USE, or VOLUME_CONFLICT if the source or target
- * node is ambiguous.
+ * Unbinds a volume from a node. The tasks that use the volume then move to another node that has a copy, or
+ * start with an empty volume. Throws INVALID_NAME, VOLUME_NOT_FOUND, VOLUME_IN_USE, or VOLUME_CONFLICT if the
+ * source or target node is ambiguous.
  */
 export async function releaseVolume(
   node: ClusterNode,
@@ -189,7 +189,7 @@ export async function releaseVolume(
 }
 
 /**
- * Marks the copies of a volume that will no longer be used as released. Throws VOLUME_NOT_FOUND, or
+ * Marks a volume's copies as released if they will no longer be used. Throws VOLUME_NOT_FOUND, or
  * VOLUME_CONFLICT if the operator must choose a copy.
  */
 function claimsAfterRelease(

@@ -17,8 +17,9 @@ const waitForEndpointsMs = 15_000;
 
 /**
  * Removes a stack's services, waits for their tasks to stop, then removes its secrets, configs, networks and
- * policies. Safe to retry after an error. Throws STACK_NOT_FOUND, POLICY_REJECTED if a policy test depends on
- * its policies, or SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if a resource is used outside the stack.
+ * policies. Safe to retry after an error. Throws STACK_NOT_FOUND if there is no such stack, and
+ * POLICY_REJECTED if a policy test depends on the stack's policies. Throws SECRET_IN_USE or
+ * NETWORK_HAS_ENDPOINTS if a resource is used outside the stack.
  */
 export async function removeStack(
   node: ClusterNode,
@@ -50,7 +51,8 @@ export async function removeStack(
   ];
   await Promise.allSettled(removals); // one failure must not block the other removals
   await Promise.all(removals);
-  // Remove policies last, so they still protect stopping tasks and any network that has to stay.
+  // Remove policies last, so that they keep protecting tasks that are still stopping and networks that can't
+  // be removed.
   const { UnreachableNodes } = await hostPolicies.removeFromCluster(policies, false);
   const Warnings = UnreachableNodes.map(
     ({ Node, Reason }) => `${Node} may still enforce the previous policies: ${Reason}`,

@@ -5,8 +5,8 @@ import { serviceNameOf, type TaskRecord } from "./model/records.ts";
 import { matchTasks } from "./task-names.ts";
 
 /**
- * Resolves a task name or ID, a slot such as `web.1`, or a service to a task with a running container.
- * Prefers reachable nodes, then healthy tasks, then the lowest slot. Throws SERVICE_NOT_FOUND or
+ * Finds a task with a running container. `reference` can be a task name or ID, a slot such as `web.1`, or a
+ * service. Prefers reachable nodes, then healthy tasks, then the lowest slot. Throws SERVICE_NOT_FOUND or
  * TASK_NOT_RUNNING.
  */
 export function runningTask(manager: ManagerDeps, reference: string): TaskRecord & { readonly node: Id } {

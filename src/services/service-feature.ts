@@ -17,8 +17,8 @@ import { bindingTable, claimTable } from "./model/storage.ts";
 import { templateFor } from "./scheduler/task-index.ts";
 
 /**
- * The cluster feature for services. The daemon starts the TaskAgent separately, because it also cleans up
- * after the host leaves the cluster.
+ * The cluster feature for services. The daemon starts the TaskAgent separately, because the agent must also
+ * clean up after the host has left the cluster.
  */
 export const serviceFeature: ClusterFeature = {
   tables: [

@@ -71,7 +71,7 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
 /** Tracks the tasks already sent to a client, so that only changes are streamed. */
 export class SentTasks {
   readonly #node: ClusterNode;
-  /** Each task as last sent, with its node's not-ready reason at the time. */
+  /** The last version sent of each task and, if its node wasn't ready at the time, the reason. */
   #sent = new Map<string, { readonly task: TaskRecord; readonly reason: string }>();
 
   constructor(node: ClusterNode) {

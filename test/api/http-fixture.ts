@@ -119,7 +119,10 @@ export function connectTo(socketPath: string): Promise<net.Socket> {
   });
 }
 
-/** Writes `chunk` until a response arrives or `bytes` are sent. Returns the bytes the kernel accepted. */
+/**
+ * Writes `chunk` repeatedly until a response arrives or the total reaches `bytes`. Returns how many bytes the
+ * kernel accepted.
+ */
 export async function sendUntilRejected(
   socket: net.Socket,
   {

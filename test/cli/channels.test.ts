@@ -236,7 +236,7 @@ test("port-forward doesn't treat a short name as a container ID prefix", async (
   assert.deepEqual([status, stderr], [1, "weft: no such service, task or container: ab\n"]);
 });
 
-test("port-forward keeps open connections when repeated resets force a new session", async (t) => {
+test("port-forward keeps existing connections open when it starts a new session after repeated resets", async (t) => {
   const echo = await serverFor(t, (socket) => socket.on("error", () => {}).pipe(socket));
   let channels = 0;
   const taskStream = async () => {

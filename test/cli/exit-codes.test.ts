@@ -294,7 +294,7 @@ test("foreground run and attach check for root before sending any request", asyn
   assert.equal(detached.status, 0);
 });
 
-test("down doesn't kill a local process when the daemon's PID is from another container", async () => {
+test("down doesn't kill a local process that has the same PID as a daemon in another container", async () => {
   const sleeping = spawn("sleep", ["1000"]);
   try {
     const info = {
@@ -358,7 +358,7 @@ test("network ls shows the EXPOSED column when any network is exposed", async ()
   assert.match(stdout, / EXPOSED\n.* false\n.* true\n$/);
 });
 
-test("an out-of-range --ttl neither issues nor rotates a token", async () => {
+test("does not issue or rotate a token if --ttl is out of range", async () => {
   for (const ttl of ["0s", "25h"]) {
     const { status, stderr, calls } = await weft([
       "cluster",

@@ -34,7 +34,7 @@ test("status lists problems first, deduplicates advice and exits 1", async () =>
   ]);
 });
 
-test("status exits 0 on warnings and truncates a long list of them", async () => {
+test("status exits 0 if there are only warnings, and truncates a long list of warnings", async () => {
   const { status, stdout } = await statusWith(
     Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "fix it")),
   );
@@ -58,7 +58,7 @@ for (const [code, Scope] of [
     assert.deepEqual([status, stdout.includes("Showing this node only")], [1, Scope === "node"]);
   });
 
-test("shows the worker's name on a cluster problem that no manager reported", async () => {
+test("prefixes a cluster problem with the worker's name if only that worker reported it", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
   const report = (Node: string, Check: string) => ({
     Node,

@@ -28,7 +28,7 @@ for (const [line, filters] of [
     assert.deepEqual(calls.find(([name]) => name === "clusterTasks")?.[1], filters);
   });
 
-test("filters by column on the client for lists that the daemon doesn't filter", async () => {
+test("the client filters a list by its columns if the daemon doesn't filter that list", async () => {
   const names = async (filter: string) => {
     const { stdout, stderr } = await weft(["engine", "ls", "-f", "{{.Name}}", "--filter", filter]);
     return stdout + stderr;

@@ -24,7 +24,7 @@ function healthOf(exitCodes: number[], fields: Partial<HealthCheck>, output: rea
   return { clock, health: new HealthChecker({ exec }, check, clock) };
 }
 
-test("startup health checks back off unless a start interval applies", async () => {
+test("the delay between health checks grows during startup, except while StartInterval is in effect", async () => {
   for (const [fields, failures, elapsedMs] of [
     [{}, 3, 500 + 750 + 1125],
     [{}, 8, 10_390.625 + 2 * 5000],
@@ -55,7 +55,7 @@ test("waits for a timed-out health check to be cleaned up before running the nex
   assert.deepEqual(events, ["start", "cleaned up", "start", "cleaned up"]);
 });
 
-test("a task gets its start period plus all retries to become healthy", async () => {
+test("a task may use its whole start period and all its retries to become healthy", async () => {
   const { health, clock } = healthOf([], { StartPeriod: 10, Interval: 2, Retries: 3 });
   assert.match((await health.untilHealthy(signal)) ?? "", /code 9/);
   assert.equal(Math.floor(clock.now() / 1000), 16);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
-import { listenersIn, checkListeningPorts } from "../../src/containers/index.ts";
+import { checkListeningPorts, listenersIn } from "../../src/containers/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
 import type { EndpointRecord } from "../../src/network/cnm/index.ts";
 

@@ -58,7 +58,7 @@ test("a successful run stops retrying and resets the backoff", async () => {
   assert.deepEqual(runs, [0, 100, 300, 700, 1400, 1500]);
 });
 
-test("logs each distinct failure and the recovery only once", async () => {
+test("logs once for each distinct failure and once when the job recovers", async () => {
   const { job, log, work, state } = fixture();
   await job.attempt(work);
   for (const reason of ["a", "a", "b", "b"]) {
@@ -103,7 +103,7 @@ test("suppresses a job's failure while the job it depends on is failing", () => 
   assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed, retrying: b"]);
 });
 
-test("wake() reruns a job immediately, coalescing calls made while it is running", async () => {
+test("wake() reruns a job immediately, and several calls during a run cause only one rerun", async () => {
   const { time, job, runs, work } = fixture();
   void job.repeat({ delayMs: 1000 }, () => {
     work();

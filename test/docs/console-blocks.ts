@@ -3,7 +3,9 @@ export interface DocCommand {
   /** The machine to run on, taken from the name before the `$` prompt. Empty for the host. */
   readonly where: string;
   readonly command: string;
-  /** Expected output. `…` matches any text within a line, or one or more lines if it stands alone. */
+  /**
+   * Expected output. Within a line, `…` matches any text. On a line of its own, it matches one or more lines.
+   */
   readonly printed: readonly string[];
   /** The 1-based line number in the file. */
   readonly lineNumber: number;
@@ -33,7 +35,7 @@ export function parseCommands(markdown: string): readonly DocCommand[] {
   return found;
 }
 
-/** Compiles expected output into a regex, ignoring trailing spaces and the length of space runs. */
+/** Compiles expected output into a regex that ignores trailing and repeated spaces. */
 export function patternOf(printed: readonly string[]): RegExp {
   const lines = printed.map((line) => {
     if (line === "…") return "(?:.*\n)+";

@@ -15,7 +15,7 @@ function connect(host: TestNetns, other: TestNetns): void {
   other.exec("ip", "link", "set", "wire0", "up");
 }
 
-/** Runs `work` with one shell on a host that has `weft` on its PATH and one on a neighboring machine. */
+/** Runs `work` with two shells: one on a host with `weft` on its PATH, and one on a neighboring machine. */
 export async function withHost(
   work: (sessions: Readonly<Record<string, ConsoleSession>>, host: TestNetns) => Promise<void>,
 ): Promise<void> {

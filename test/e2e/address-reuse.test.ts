@@ -56,7 +56,7 @@ async function receiveUntil({ link }: Station, label: string): Promise<readonly 
 
 suite("address reuse", () => {
   for (const [name, options, replyTo] of table) {
-    test(`does not deliver a deleted sandbox's replies to the next user of its IP (${name})`, () =>
+    test(`replies meant for a deleted sandbox do not reach the sandbox that reuses its IP (${name})`, () =>
       withHost(async (host) => {
         await joinToHost(host);
         const network = await host.controller.createNetwork("bridge", "net", {

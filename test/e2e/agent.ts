@@ -8,8 +8,8 @@ import {
   type AgentCalls,
   type AgentReply,
   agentPort,
-  type DnsResult,
   type DnsQuery,
+  type DnsResult,
   type Protocol,
 } from "./agent-protocol.ts";
 

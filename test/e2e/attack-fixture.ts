@@ -166,7 +166,10 @@ class Fixture implements AttackFixture {
     });
   }
 
-  /** Paths that the firewall allows. Control packets sent on them act as a barrier after an attack. */
+  /**
+   * Returns the paths that the firewall allows. Control packets are sent over them to mark the end of an
+   * attack.
+   */
   #controlPaths(): readonly (readonly [
     from: Station,
     ear: Receiver,
@@ -230,7 +233,7 @@ class Fixture implements AttackFixture {
     return receiver === "host" ? this.#hostCapture.drain() : this[receiver].link.drain();
   }
 
-  /** Sends a control packet on each path. Returns all labels captured until the last one arrives. */
+  /** Sends a control packet on each path, waits for all of them, and returns the captured labels. */
   async #afterControls(): Promise<ReadonlyMap<Receiver, ReadonlySet<string>>> {
     const expected: { readonly ear: Receiver; readonly label: string }[] = [];
     for (const family of families) {

@@ -133,7 +133,7 @@ function networkOperations(
 export async function execute(controller: Controller, operation: ChurnOperation): Promise<void> {
   switch (operation.do) {
     case "create network": {
-      // One of each lane's two networks is internal, and odd-numbered lanes are IPv4-only.
+      // Each lane has two networks, one of which is internal. Odd-numbered lanes are IPv4-only.
       const { network } = operation;
       await controller.createNetwork("bridge", network, {
         ipv6: /lane[02]/.test(network),

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { type DecodedPacket, decode, encode, type Packet, RECURSION_DESIRED, streamEncode } from "dns-packet";
-import type { DnsResult, DnsQuery } from "./agent-protocol.ts";
+import type { DnsQuery, DnsResult } from "./agent-protocol.ts";
 
 /** The DNS query timeout. The server is local, so only a broken one takes this long. */
 const timeoutMs = 5000;

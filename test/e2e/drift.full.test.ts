@@ -119,7 +119,7 @@ suite("drift detection and repair", () => {
       await assertRepaired(fixture);
     }));
 
-  test("reverts an added rule and a deleted set element in weft's nftables table", () =>
+  test("repairs weft's nftables table after a rule is added and a set element is deleted", () =>
     withFixture(async (fixture) => {
       const { netns } = fixture.host;
       netns.exec("nft", "insert", "rule", "inet", "weft", "forward", "drop");

@@ -85,7 +85,7 @@ test("rejects a second sandbox in the same namespace, even via a symlink", async
   });
 });
 
-test("allows only one of several sandboxes created concurrently in the same namespace", async () => {
+test("when several sandboxes are created concurrently in the same namespace, only one succeeds", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     const create = (name: string, endpoints: readonly { network: typeof network }[]) =>

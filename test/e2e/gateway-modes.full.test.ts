@@ -107,7 +107,7 @@ async function build(host: TestHost): Promise<Topology> {
   await joinToHost(host);
   await joinFarToHost(host);
   host.netns.exec("ip", "address", "add", `${snatAddresses.ipv4}/24`, "dev", "up0");
-  // Mark it deprecated (RFC 4862 §5.5.4) so the host does not use it as the source for other traffic.
+  // Deprecate the address (RFC 4862 §5.5.4) so the host does not use it as the source for other traffic.
   const deprecated = ["preferred_lft", "0"];
   host.netns.exec("ip", "address", "add", `${snatAddresses.ipv6}/64`, "dev", "up0", "nodad", ...deprecated);
   const created = new Map<string, Network>();

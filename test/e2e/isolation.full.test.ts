@@ -10,7 +10,7 @@ import { addressesOf, gatewaysOf, type PlainAddresses, subnetsOf } from "./sandb
 import { type TestHost, withHost } from "./test-host.ts";
 import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.ts";
 
-/** Two unrestricted networks, one with inter-container traffic disabled, and an internal one. */
+/** Four networks: two unrestricted, one with inter-container traffic disabled, and one internal. */
 const networks = {
   open: {},
   other: {},
@@ -72,7 +72,10 @@ const families = ["ipv4", "ipv6"] as const;
 interface Topology {
   readonly agents: ReadonlyMap<Party, Agent>;
   readonly addresses: ReadonlyMap<Party, PlainAddresses>;
-  /** The host's address as seen by each sandbox. UDP probes must use it, as replies come from it. */
+  /**
+   * The host's address as seen by each sandbox. The host replies from this address, so UDP probes must be
+   * sent to it.
+   */
   readonly gateways: ReadonlyMap<Party, PlainAddresses>;
 }
 

@@ -71,7 +71,7 @@ suite("egress NAT", () => {
     }));
 });
 
-/** The sysctl for an interface that has forwarding disabled on an otherwise forwarding host. */
+/** The sysctl for an interface that has forwarding disabled while the rest of the host has it enabled. */
 const optedOut = "net/ipv6/conf/up1/forwarding";
 /** Per-interface forwarding sysctls, including the default for new interfaces. */
 const perLink = [

@@ -201,7 +201,7 @@ suite("coexistence with other firewalls", () => {
       { selfRepair: true, keepBridgeNetfilter: false },
     ));
 
-  test("restores a bridge that was set down, lost its addresses, or was deleted", () =>
+  test("restores a bridge after it is brought down, stripped of its addresses or deleted", () =>
     withFixture(async (fixture) => {
       const { host } = fixture;
       const bridge = `br-${host.controller.network("net").id.slice(0, 12)}`;

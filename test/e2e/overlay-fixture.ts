@@ -27,8 +27,9 @@ import { until } from "./until.ts";
 import { hasLinkLocal } from "./uplink.ts";
 
 /**
- * Three hosts on an overlay network, with one sandbox each, plus two outsiders: `neighbor`, an external host
- * on the underlay, and `outsider`, a sandbox on a bridge network of the first host.
+ * Three hosts on an overlay network, with one sandbox each. Two more parties are outside the overlay:
+ * `neighbor` is an external host on the underlay, and `outsider` is a sandbox on a bridge network of the
+ * first host.
  */
 export interface OverlayFixture {
   readonly hosts: readonly [OverlayHost, OverlayHost, OverlayHost];

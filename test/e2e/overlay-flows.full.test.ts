@@ -44,7 +44,10 @@ interface FlowPacket {
   readonly packet: (label: string) => Buffer;
 }
 
-/** Opens outbound connections from host 1 and one of its sandboxes. Returns their next valid packets. */
+/**
+ * Opens outbound connections from host 1 and from one of its sandboxes. Returns a valid next packet for each
+ * connection.
+ */
 async function openConnections(fixture: OverlayFixture, family: FamilyName): Promise<readonly FlowPacket[]> {
   const { path } = fixture.hosts[0].host.netns;
   const server: Sender = [fixture.neighbor.path, linkOf(path, uplink).mac];

@@ -35,7 +35,7 @@ interface Attacker {
   readonly host: 1 | 3;
 }
 
-test("with icc disabled, overlay sandboxes can reach only each other's published ports", (t) =>
+test("with icc disabled, overlay sandboxes can reach each other only through published ports", (t) =>
   withOverlay(
     "ipv4",
     (fixture) =>

@@ -55,7 +55,8 @@ for (const underlay of families)
         await sandbox.delete();
         await host.controller.idle();
       }
-      // A node with no networks keeps only the overlay firewall table and the tunnel port links.
+      // A node with no networks keeps only the overlay firewall table and the links that reserve the tunnel
+      // ports.
       assert.equal(two.host.netns.exec("nft", "list", "tables"), "table inet weft-overlay\n");
       assert.deepEqual(linksIn(two.host.netns), ["lo", "up2", "weft-udp4789", "weft-udp4790"]);
     }));

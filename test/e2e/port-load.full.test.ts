@@ -47,7 +47,7 @@ async function deleteAll(controller: Controller): Promise<void> {
   await controller.idle();
 }
 
-/** Starts an IPv4 and an IPv6 server in each sandbox that reply with the sandbox's name. */
+/** Starts an IPv4 and an IPv6 server in each sandbox. Both reply with the sandbox's name. */
 async function serveAll(sandboxes: readonly Sandbox[], servers: Server[]): Promise<void> {
   for (const { containerId, key } of sandboxes)
     for (const address of ["0.0.0.0", "::"]) {
@@ -130,7 +130,10 @@ function publishedBy(controller: Controller): readonly string[] {
     .sort();
 }
 
-/** Publishes and probes the ports, restarts, probes again, then checks that deletion removes them all. */
+/**
+ * Publishes the ports and probes them before and after a restart. Then deletes the sandboxes and checks that
+ * no ports remain.
+ */
 async function runLifecycle(
   host: TestHost,
   client: Agent,

@@ -20,7 +20,7 @@ function resolved(address: string): DnsResult {
 }
 
 suite("resolver thread crash", () => {
-  test("restarts the resolver without leaks, and serves names added during the crash", () =>
+  test("restarts the resolver without leaks, and serves names that were added while it was down", () =>
     withHost(
       async (host) => {
         const started = startedThreads();

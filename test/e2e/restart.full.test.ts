@@ -25,7 +25,9 @@ interface Killed extends ChildReport {
   readonly output: string;
 }
 
-/** Creates networks and sandboxes in a child process, kills it once idle, and returns its report. */
+/**
+ * Creates networks and sandboxes in a child process, kills the child once it is idle, and returns its report.
+ */
 async function populateAndKill(host: TestHost): Promise<Killed> {
   const output = join(host.dir, "output");
   const program = fileURLToPath(new URL("./controller-program.js", import.meta.url));

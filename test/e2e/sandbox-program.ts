@@ -10,8 +10,8 @@ const script = `
   shift; exec "$@"`;
 
 /**
- * Starts a process in a sandbox with full root privileges, for tests that modify links or run attacks. Faster
- * than starting a container. Killing the process also kills its descendants.
+ * Starts a process with full root privileges in a sandbox, for tests that modify links or run attacks. This
+ * is faster than starting a container. Killing the process also kills its descendants.
  */
 export function startInSandbox(
   sandbox: Pick<Sandbox, "key" | "files" | "info">,

@@ -52,7 +52,11 @@ suite("a host with many networks", () => {
         const processes = children();
         const controller = await host.open();
         for (let i = 0; i < networkCount; i++)
-          await addSandboxes(host, await controller.createNetwork("bridge", `net${i}`, { ipv6: i % 2 === 0 }), i);
+          await addSandboxes(
+            host,
+            await controller.createNetwork("bridge", `net${i}`, { ipv6: i % 2 === 0 }),
+            i,
+          );
         assert.equal(linksIn(host.netns).length, 1 + networkCount * (1 + sandboxesEach));
         assert.deepEqual(await controller.drift(), []);
 

@@ -91,7 +91,7 @@ function withTask(
   return withHost(run, { overlay: overlayFacts(), selfRepair: true, tolerated: ["port-lost"], prepare });
 }
 
-/** Asserts that an intruder who binds the port during a restart gets none of its traffic. */
+/** Asserts that an intruder who binds the port during a restart receives no traffic on that port. */
 async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => Promise<void>): Promise<void> {
   assert.deepEqual(await responders(host), { nat: "task", proxy: "task" });
   await host.controller.close();
@@ -128,7 +128,7 @@ for (const addresses of [[""], [`${uplinkIps.ipv4}:`, `[${uplinkIps.ipv6}]:`, "1
       (host) => assertKeepsPort(host, "sandbox task", async () => {}),
     ));
 
-test("a process that bound the port before the service keeps it, even after a restart", () =>
+test("a process keeps a port that it bound before the service was published, even after weft restarts", () =>
   withTask([], (host, publish) =>
     withIntruder(host, async () => {
       assert.match(await publish(), /address already in use/);

@@ -71,7 +71,7 @@ export async function withHost(
     readonly selfRepair?: boolean;
     /** On by default, so that tests can control br_netfilter themselves. */
     readonly keepBridgeNetfilter?: boolean;
-    /** Controller events that the test allows. Any other event, except a repair, fails it. */
+    /** Controller events to allow in addition to repairs. Any other event fails the test. */
     readonly tolerated?: readonly ControllerEvent["event"][];
     /** Stub cluster state for the host. Its endpoints are not published to other hosts. */
     readonly overlay?: OverlayFacts;

@@ -31,8 +31,8 @@ function afterSending<T>(
 }
 
 /**
- * Returns the attacks that get a spoofed frame into the overlay. To know when to stop waiting, it then sends
- * a legitimate packet in each direction.
+ * Returns the attacks that get a spoofed frame into the overlay. After the attacks, a legitimate packet is
+ * sent in each direction to signal when to stop waiting.
  */
 export function openPaths(fixture: TunnelFixture, paths: readonly AttackPath[]): Promise<readonly string[]> {
   const [one, two] = fixture.hosts;

@@ -40,7 +40,10 @@ import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } fro
 import { foreignBridge, type TunnelFixture, withTunnelFixture } from "./tunnel-fixture.ts";
 import { until } from "./until.ts";
 
-/** Tunnel packets must bypass conntrack, or a sandbox's masqueraded flow could match and receive them. */
+/**
+ * Asserts that tunnel packets bypass conntrack. Otherwise they could match a sandbox's masqueraded flow and
+ * be delivered to that sandbox.
+ */
 function assertTunnelsUntracked({ hosts }: TunnelFixture): void {
   for (const { host } of hosts) {
     const flows = conntrack.listFlows(host.netns.netlink(NETLINK_NETFILTER), {});
@@ -89,8 +92,8 @@ function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelFixture
 
 /**
  * Returns attacks in which a container spoofs only the first fragment of a node-to-node packet. The last
- * fragment really comes from the remote node. Any container there can send one that matches, because NAT
- * preserves the IP ID.
+ * fragment really comes from the remote node. Any container on that node can send a matching last fragment,
+ * because NAT preserves the IP ID.
  */
 function firstFragmentPaths({
   hosts: [one, two],

@@ -15,7 +15,8 @@ needsKernel("vxlan", "nftables bridge", "macvlan");
 test("the tunnel firewall accepts every source port that VXLAN picks", () =>
   withTunnelFixture("ipv4", ({ hosts: [one, two] }) =>
     withCapture([two.sandbox.key], async (waitFor) => {
-      // Flows hash onto 256 source ports. 3,000 flows miss a given port in about 1 of 100,000 runs.
+      // Flows hash onto 256 source ports. With 3,000 flows, a given port goes unused in about 1 in 100,000
+      // runs.
       for (let round = 0; round < 30; round++) {
         const ports = Array.from({ length: 100 }, (_, i) => 10_000 + round * 100 + i);
         for (const port of ports)

@@ -138,7 +138,7 @@ async function broadcasts(stations: readonly Station[]): Promise<ReadonlySet<str
   for (const { name, link } of stations) {
     const hop = { from: link.mac, to: broadcastMac };
     const datagram = (label: string) => udp(9, 9, labeled(label));
-    // Sandboxes also attempt VLAN hopping. Skip machines, which may validly use their own VLAN tag.
+    // Sandboxes also attempt VLAN hopping. External machines don't, as they may use their own VLAN tag.
     for (const vlan of name.startsWith("m") ? [] : vlans)
       link.send(frame({ ...hop, vlan }, packet(route, datagram(`${name} as ${vlan}`))));
     link.send(frame(hop, packet(route, datagram(`${name} over ipv4`))));

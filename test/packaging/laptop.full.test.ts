@@ -204,7 +204,7 @@ async function uploadsLocalFiles({ run, dir }: Laptop): Promise<void> {
   );
 }
 
-/** Checks that reinstalling the manager succeeds, although it restarts the daemon the CLI is using. */
+/** Checks that weft can be reinstalled on the manager, which restarts the daemon the CLI is using. */
 async function reinstallsManager({ run, hosts: { a } }: Laptop): Promise<void> {
   const daemon = () => a.run("systemctl show --property MainPID weft");
   const before = daemon();

@@ -45,8 +45,8 @@ export interface Laptop {
 const names = ["a", "b", "c"] as const;
 
 /**
- * Runs `work` with a laptop at 192.0.2.100 and hosts starting at 192.0.2.1, whose host keys it already
- * trusts. If `isInstalled` is set, weft is preinstalled on the hosts.
+ * Runs `work` with a laptop at 192.0.2.100 and hosts whose addresses start at 192.0.2.1. The laptop already
+ * trusts their SSH host keys. If `isInstalled` is set, weft is preinstalled on the hosts.
  */
 export async function withLaptop(
   work: (laptop: Laptop) => Promise<void>,

@@ -153,7 +153,7 @@ test("keeps a local policy after its network is deleted and the node leaves the 
   );
 });
 
-test("a cluster policy can take a local policy's name only if it targets the same network name", async () => {
+test("a cluster policy can reuse a local policy's name only if both policies name the same network", async () => {
   const { fixture, apply, during } = await policyFixture();
   const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
@@ -197,7 +197,7 @@ test("allows routing mesh traffic to an isolated task only on the task's target 
   assert.deepEqual([port, verdict(80), verdict(81)], [["udp", "80"], "allowed", "denied"]);
 });
 
-test("a dry run lists the open connections that the change would block, without duplicates", async () => {
+test("a dry run lists each open connection that the change would block, and lists it only once", async () => {
   const { fixture, apply, flow } = await policyFixture();
   await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
   const flows = [

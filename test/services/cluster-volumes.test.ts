@@ -75,7 +75,7 @@ test("recreates a missing volume only after the user releases it from its node",
   assert.match((await list()).join(), /^host\d present db.1$/);
 });
 
-test("releasing a lost node's volume moves the task to the node with the restored copy", async () => {
+test("releasing a volume from a lost node moves the task to the node that has the restored copy", async () => {
   const { fixture, services, run, addVolume, list } = await threeHosts();
   addVolume(2);
   await run(services.createService(specWith("db", [volume()])));
@@ -102,7 +102,7 @@ test("releasing a lost node's volume moves the task to the node with the restore
   assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
-test("moves a task with an NFS volume when its node shuts down, but not when the daemon crashes", async () => {
+test("a task that uses an NFS volume is moved when its node shuts down, but not when the daemon crashes", async () => {
   const { fixture, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
     addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
@@ -165,7 +165,7 @@ test("moves a volume back to its original node after the data is copied there ag
   }
 });
 
-test("fails a volume release while a node that may have the new copy is unreachable", async () => {
+test("refuses to release a volume while an unreachable node might hold the new copy", async () => {
   const { fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await update({ Replicas: 0 });

@@ -157,7 +157,7 @@ test("filters tasks across services and reports which node runs a given task", a
   assert.deepEqual([where(1, "we"), where(2, "webs.1"), where(1, "")], ["", "", ""]);
 });
 
-test("create and update warn when an alias collides with another service's name", async () => {
+test("creating or updating a service warns if an alias collides with another service's name", async () => {
   const { services } = await twoHosts();
   const withAliases = (name: string, ...Aliases: string[]) =>
     specOf(name, "front", {
@@ -204,7 +204,7 @@ test("sorts tasks by service and slot, newest first, and shows why a task is wai
 });
 
 for (const action of ["create", "update", "deploy"] as const)
-  test(`a network auto-created by ${action} avoids the service's DNS server and extra host IPs`, async () => {
+  test(`a network auto-created by ${action} does not overlap the addresses of the service's DNS servers or extra hosts`, async () => {
     const { fixture, services } = await twoHosts();
     const Container = {
       Command: { Args: ["serve"] },
@@ -217,7 +217,7 @@ for (const action of ["create", "update", "deploy"] as const)
       await services.createService(specOf("web"));
       await services.updateService("web", spec, 1);
     }
-    // The first service triggers network creation, but the second has the IPs to avoid.
+    // The first service triggers network creation, but the IPs to avoid come from the second service.
     const Services = [specOf("first", "ingress"), spec];
     if (action === "deploy") await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
     const ingress = fixture.manager.networks().find(({ name }) => name === "ingress");
@@ -254,7 +254,7 @@ test("resolves image digests with the service's stored credentials unless new on
   assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
 });
 
-test("streams a snapshot of a service's tasks, then changes until the service is removed", async () => {
+test("sends a snapshot of a service's tasks, then streams changes until the service is removed", async () => {
   const { fixture, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));

@@ -25,7 +25,7 @@ import {
 } from "../../src/linux/kernel/netns.ts";
 import * as sys from "../../src/linux/kernel/syscalls.ts";
 
-/** Grace period for closing sockets and exiting processes before they count as leaks. */
+/** How long to wait for sockets to close and processes to exit before reporting a leak. */
 const graceMs = 1500;
 
 /** A network namespace that is private to one test. */
@@ -211,8 +211,8 @@ async function killAndWait(child: ChildProcess): Promise<void> {
 
 /**
  * Polls `find` until it returns nothing or the grace period expires, and returns the last result. Only time
- * spent sleeping counts: one check can block past the grace period while the kernel grows the fd table, and
- * no close callbacks can run during that time.
+ * spent sleeping counts toward the grace period. A single check can block for longer than that period while
+ * the kernel grows the fd table, and close callbacks cannot run in the meantime.
  */
 async function pollLeaks(find: () => string[]): Promise<string[]> {
   const pauseMs = 5;

@@ -1,9 +1,9 @@
-// Runs the golden files in test/scenarios as a dry run and on Linux. Both must produce the expected text. A
-// line starting with `$` is a command. It is followed by its output, or `! CODE: message` on error, and then
-// a `-`/`+` diff of the state tables (kernel, records, held). `$ tables` prints the full tables, and `#`
-// starts a comment.
+// Runs each golden file in test/scenarios both as a dry run and on Linux. Both runs must produce the expected
+// text. A line starting with `$` is a command. It is followed by its output, or `! CODE: message` on error,
+// and then a `-`/`+` diff of the state tables (kernel, records, held). `$ tables` prints the full tables, and
+// `#` starts a comment.
 //
-// To regenerate the files, build, run this command, and review the diff:
+// To regenerate the files, build the project, run this command, and review the diff:
 //    WEFT_UPDATE_SCENARIOS=1 node --test dist/test/scenarios.full.test.js
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";

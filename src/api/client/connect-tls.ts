@@ -57,8 +57,9 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
     .on("error", (error) => socket.destroy(error));
   socket.once("close", () => connection.destroy());
 
-  // For checkServerIdentity, Node converts every certificate that the server sent, even untrusted ones, and a
-  // long OID in any of them crashes the process. Expose only the leaf certificate, which is already verified.
+  // Before calling checkServerIdentity, Node converts every certificate from the server to an object, even
+  // untrusted ones. A long OID in any of them crashes the process, so expose only the leaf certificate, which
+  // is already verified.
   const leafCertificate = socket.getPeerCertificate.bind(socket, false);
   return Object.assign(socket, {
     getPeerCertificate: leafCertificate,

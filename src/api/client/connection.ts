@@ -292,8 +292,8 @@ function codeOf(error: unknown): unknown {
 }
 
 /**
- * Converts an error response back into the WeftError that the daemon threw. An unknown code from a newer
- * daemon becomes INVALID_RESPONSE, keeping the message and putting the original code in the details.
+ * Converts an error response back into the WeftError that the daemon threw. If a newer daemon sends an
+ * unknown code, returns INVALID_RESPONSE with the same message and puts the original code in the details.
  */
 export function errorOfResponse(status: number, text: string): WeftError {
   const body = parse(text);

@@ -276,7 +276,7 @@ async function sendResponse(
   if (exchange === undefined)
     throw new WeftError("INTERNAL", "cannot stream a response to an in-memory request");
   const { outgoing, limits } = exchange;
-  // Each route's type guarantees these casts, but the route table erases it.
+  // Each route's own type makes these casts safe, but that type is lost in the route table.
   switch (response.kind) {
     case "upgrade":
       switchProtocols(exchange, result as UpgradeHandler, context.env.signal);

@@ -5,7 +5,10 @@ import type { HttpLimits, HttpLog } from "./http-options.ts";
 import { hasBody } from "./request-validation.ts";
 import { errorBody, statusOf } from "./responses.ts";
 
-/** Connections accepted beyond the limit just to send an error. Any more are dropped to save fds. */
+/**
+ * How many connections over the limit are accepted so that they can be sent an error. Further connections are
+ * dropped to save file descriptors.
+ */
 const maxPendingRejections = 64;
 
 /** Enforces a server's connection limit and rejects connections that send invalid HTTP. */

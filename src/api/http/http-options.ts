@@ -26,7 +26,7 @@ export interface HttpLog {
 export type Observe = (operation: string, outcome: string, seconds: number) => void;
 
 export interface HttpLimits {
-  /** Timeout for the request headers, measured from the first byte or from connecting. */
+  /** Timeout for the request headers, measured from the first byte or from when the client connects. */
   readonly headersMs: number;
   /** Additional time allowed for the request body. */
   readonly bodyMs: number;

@@ -32,8 +32,8 @@ export function captureCommand(command: Command, context: CliContext): void {
           let file: FileHandle | undefined;
           try {
             for await (const chunk of context.client.capture(container, { port })) {
-              // Open lazily so a mistyped container name doesn't truncate the file. Keep it private: packets
-              // may contain passwords.
+              // Open the file lazily, so that a mistyped container name doesn't truncate it. Only the owner
+              // may read the file, because packets may contain passwords.
               if (write !== "-") file ??= await openPrivate(resolve(cwd(), write));
               await (file === undefined ? context.print(chunk) : file.appendFile(chunk));
               if (drops.hasFirstDrop(chunk))
@@ -49,7 +49,7 @@ export function captureCommand(command: Command, context: CliContext): void {
     );
 }
 
-/** Opens a file for writing and sets its mode to 0600, unless it is a pipe, device or another user's. */
+/** Opens a file for writing. If it is a regular file owned by this user, sets its mode to 0600. */
 async function openPrivate(path: string): Promise<FileHandle> {
   const file = await files.open(path, "w", 0o600);
   const stats = await file.stat();

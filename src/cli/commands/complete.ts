@@ -117,7 +117,7 @@ interface Position {
   readonly option: Option | undefined;
   /** False after `--` and within a nested command's arguments. */
   readonly optionsAllowed: boolean;
-  /** Whether the first operand is an image: the command supports --rootfs but it wasn't passed. */
+  /** Whether the first operand is an image. True if --rootfs is supported but was not passed. */
   readonly takesImage: boolean;
 }
 

@@ -105,8 +105,8 @@ async function confirm(warning: string, context: CliContext): Promise<void> {
 }
 
 /**
- * Without a running daemon, there is no way to tell which directories belong to the socket. Require either
- * both --root and --run, or the defaults for everything.
+ * Without a running daemon, there is no way to tell which directories belong to the socket. The user must
+ * therefore pass both --root and --run, unless all paths are the defaults.
  */
 function requireExplicitDirs({ root, run }: DownOptions, { socketPath: socket }: CliContext): void {
   const isNamed = root !== undefined && run !== undefined;

@@ -73,7 +73,8 @@ function createCommand(command: Command, context: CliContext): void {
       const { Image, Args } = imageAndCommand(args, given.Rootfs);
       const spec = changedSpec({ Name, Mode }, Args, { ...given, ...(Image !== undefined && { Image }) });
       const explain = (problem: unknown) => withRootfsHint(problem, command, args, environment);
-      // The name may be a mistaken host binary only if no registry gave it a digest and it is not a local image.
+      // If the name matches no image in a registry or on this host, the user may have meant a host
+      // executable.
       const isUnknown = async (image?: string) =>
         image !== undefined &&
         !image.includes("@") &&
@@ -234,8 +235,8 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       if (rollback) return rollBack(context, name, given);
       const { Spec, Version } = await context.client.service(name);
       const spec = changedSpec(Spec, args, changes);
-      // Don't trust an image name from a remote daemon: it could name any registry to obtain the user's
-      // credentials for it.
+      // Don't trust an image name from a remote daemon. A malicious daemon could name any registry and
+      // receive the user's credentials for that registry.
       const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
       const Registries = await registryAccess(
         context,

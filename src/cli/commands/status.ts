@@ -131,7 +131,7 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
 
 function problemLines(problems: Status["Problems"], nodes: readonly Node[]): readonly OutputLine[] {
   if (problems.length === 0) return [{ text: "No problems found.", level: "ok" }];
-  // Workers are untrusted, so if only workers report a cluster-wide problem, show which ones reported it.
+  // Workers are untrusted. If a cluster-wide problem is reported only by workers, show their names.
   const isWorker = (name: string) =>
     nodes.some(({ Role, Hostname }) => Role === "worker" && `${name}.`.startsWith(`${Hostname}.`));
   const lines = problems

@@ -25,7 +25,7 @@ export interface PendingChange {
   readonly version: number;
 }
 
-/** The current state of a rollout. On failure, `task` is a task whose logs may explain it. */
+/** The current state of a rollout. If it failed, the logs of `task` may explain why. */
 type RolloutState =
   | { readonly state: "pending" | "done" }
   | { readonly state: "failed"; readonly message: string; readonly task?: string | undefined };
@@ -77,7 +77,10 @@ async function printLastLogLines({ client, environment }: CliContext, task: stri
     await write(environment.stderr, `Last log lines of ${printable(task)}:\n${lines.join("")}`);
 }
 
-/** Yields services and tasks on each change. If the stream ends, reconnects, which surfaces any error. */
+/**
+ * Yields the services and their tasks on each change. If the stream ends, opens a new one so that any
+ * underlying error is thrown.
+ */
 async function* follow({ client }: CliContext, names: readonly string[]) {
   for (;;) {
     const tasks = new Map<string, Task>();

@@ -178,7 +178,10 @@ function resolveExtends(
   return merge(inherited, own, ["services", name]) ?? own;
 }
 
-/** Drops services in inactive profiles, along with their secrets and configs, whose files may not exist. */
+/**
+ * Drops services in inactive profiles. Also drops their secrets and configs, because the source files may not
+ * exist.
+ */
 function withProfiles(root: ComposeNode, profiles: readonly string[]): ComposeNode {
   let active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
   for (const kind of ["secrets", "configs"]) {

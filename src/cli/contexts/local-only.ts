@@ -7,7 +7,7 @@ import { defaultContext } from "./context-file.ts";
 
 /**
  * Marks a command that bypasses the API and acts on this machine. If a remote daemon is selected, the command
- * fails and suggests how to run it over SSH.
+ * fails with instructions for running it over SSH.
  */
 export function markLocalOnly(command: Command, { daemon }: CliContext): Command {
   return command.hook("preAction", (_command, action) => {

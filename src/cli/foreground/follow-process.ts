@@ -18,8 +18,8 @@ export interface FollowOptions {
 
 /**
  * Streams a process's output and forwards input and signals until the process exits or the user detaches.
- * Throws ExitError for a nonzero exit code. For `weft attach` with a TTY, Ctrl-C arrives as input, so a real
- * signal detaches the CLI. `connect` receives the local terminal size.
+ * Throws ExitError for a nonzero exit code. In `weft attach` with a TTY, Ctrl-C reaches the process as input,
+ * and a signal sent to the CLI makes it detach. `connect` receives the local terminal size.
  */
 export async function followProcess(
   context: CliContext,

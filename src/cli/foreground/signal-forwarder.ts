@@ -2,7 +2,10 @@ import { ExitError, signalExitCode } from "../failures.ts";
 
 const forwardedSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
 
-/** Forwards the CLI's signals to a process. A signal before {@link forwardTo} cancels startup. */
+/**
+ * Forwards the CLI's signals to a process. If a signal arrives before {@link forwardTo} is called, startup is
+ * canceled.
+ */
 export class SignalForwarder {
   #target: ((signal: NodeJS.Signals) => void) | undefined;
   #earlySignal: NodeJS.Signals | undefined;

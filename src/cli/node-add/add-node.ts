@@ -86,7 +86,10 @@ async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonl
   }
 }
 
-/** Throws if the host is in another cluster. With --init (no `nodes`), an existing manager is accepted. */
+/**
+ * Throws if the host is in another cluster. With --init, `nodes` is undefined and the host may already be a
+ * manager.
+ */
 function checkMembership(
   address: SshAddress,
   { NodeId, NodeRole }: HostMembership,

@@ -49,7 +49,10 @@ const installedFiles = [
   "share/fish/vendor_completions.d/weft.fish",
 ];
 
-/** Repackages the local installation. Undefined for npm installs, which omit Node and the systemd unit. */
+/**
+ * Repackages the local installation. Returns undefined for an npm installation, which lacks Node and the
+ * systemd unit.
+ */
 export function localPackage(program: string): WeftPackage | undefined {
   const path = existsSync(program) ? realpathSync(program) : "";
   if (!path.endsWith(entryPoint)) return undefined;

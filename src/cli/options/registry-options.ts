@@ -11,7 +11,10 @@ export interface RegistryOptions {
   readonly resolveImage?: RegistryAccess["Resolve"] | boolean;
 }
 
-/** Adds the registry options. As in Docker, services take --no-resolve-image and stacks --resolve-image. */
+/**
+ * Adds the registry options. As in Docker, service commands accept --no-resolve-image, while stack commands
+ * accept --resolve-image.
+ */
 export function addRegistryOptions(command: Command, form: "service" | "stack"): Command {
   command.option("--with-registry-auth", "Send your registry credentials to the nodes");
   if (form === "service") return command.option("--no-resolve-image", "Do not pin the image to its digest");
@@ -22,7 +25,10 @@ export function addRegistryOptions(command: Command, form: "service" | "stack"):
   return command.addOption(resolve.choices(["always", "changed", "never"]));
 }
 
-/** Collects credentials and digest settings for `images`. Warns if --with-registry-auth finds none. */
+/**
+ * Collects credentials and digest settings for `images`. Warns if --with-registry-auth is set but no
+ * credentials are found.
+ */
 export async function registryAccess(
   context: CliContext,
   images: readonly (string | undefined)[],

@@ -86,7 +86,10 @@ function mergedRecord(
   );
 }
 
-/** An added secret replaces any with the same target, so re-adding one picks up its latest version. */
+/**
+ * An added secret replaces any existing secret with the same target. Adding a secret again therefore picks up
+ * its latest version.
+ */
 function mergedSecrets(
   kind: "secret" | "config",
   previous: ServiceSpecInput["Secrets"],

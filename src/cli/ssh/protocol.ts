@@ -35,7 +35,8 @@ export function loadHttp2() {
 }
 
 /**
- * Combines two pipes into a Duplex. EOF doesn't end it, so the caller can destroy it with a specific error.
+ * Combines two pipes into a Duplex. The Duplex stays open at EOF, so that the caller can destroy it with a
+ * specific error.
  */
 export function connectionOver(incoming: Readable, outgoing: Writable): Duplex {
   const connection = new Duplex({

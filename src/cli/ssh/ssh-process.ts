@@ -31,12 +31,15 @@ const slowLoginMs = 1500;
 const stderrDrainMs = 200;
 
 const exitSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
-/** Running ssh processes. The count distinguishes their signal listeners from the CLI command's. */
+/**
+ * The running ssh processes. Each adds a signal listener, so any additional listeners must belong to the CLI
+ * command.
+ */
 const running = new Set<SshProcess>();
 
 /** Settings for one ssh invocation. */
 interface Attempt {
-  /** Run ssh in its own session, where it gets no Ctrl-C but can't prompt on the terminal. */
+  /** Run ssh in its own session. This shields it from Ctrl-C, but prevents terminal prompts. */
   readonly isDetached: boolean;
   /** Fail instead of prompting (BatchMode). */
   readonly isBatch: boolean;
@@ -85,15 +88,17 @@ export class SshProcess {
     this.#command = command;
     this.#environment = environment;
     this.#secondAttempt = second;
-    // Register before spawning so a signal can't orphan ssh. Prepend, since other listeners may remove
-    // themselves.
+    // Add the listeners before spawning, so that a signal can't orphan ssh. They must run first, because
+    // other listeners may remove themselves.
     for (const signal of exitSignals) process.prependListener(signal, this.#onSignal);
     [this.#child, this.#ended] = this.#start(first);
     running.add(this);
     process.on("exit", this.close);
   }
 
-  /** Resolves when ssh exits, and never rejects. Read after {@link login}, which may respawn ssh. */
+  /**
+   * Resolves when ssh exits, and never rejects. Access it only after {@link login}, which may respawn ssh.
+   */
   get ended(): Promise<SshExit> {
     return this.#ended;
   }
@@ -180,7 +185,10 @@ export class SshProcess {
     return [child, ended];
   }
 
-  /** Kills ssh and re-raises the signal, unless login has finished and the CLI command handles the signal. */
+  /**
+   * Kills ssh and re-raises the signal. After login, does nothing if the CLI command has its own handler for
+   * the signal.
+   */
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     const isHandled = process.listenerCount(signal) > running.size;
     if (isHandled && this.#isLoggedIn) return;

@@ -3,8 +3,9 @@ import { unprintable } from "../../core/index.ts";
 const everyUnprintable = new RegExp(unprintable, "gu");
 
 /**
- * Escapes control characters, except those in `kept`, to prevent terminal escape injection. JSON stays valid,
- * because it only contains raw control characters from U+007F up, which get JSON-style escapes.
+ * Escapes control characters, except those in `kept`, to prevent terminal escape injection. JSON stays valid:
+ * its only unescaped control characters are U+007F and above, and this function gives those JSON-style
+ * escapes.
  */
 export function printable(text: string, kept = ""): string {
   return text.replace(everyUnprintable, (character) => {

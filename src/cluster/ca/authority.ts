@@ -96,8 +96,8 @@ export class Authority {
   }
 
   /**
-   * Issues a new certificate with the node's current role. `key` is the key the node authenticated with,
-   * omitted when this manager renews its own certificate. Throws INVALID_REQUEST, NODE_REMOVED,
+   * Issues a new certificate with the node's current role. `key` is the key that the node authenticated with.
+   * Omit it when this manager renews its own certificate. Throws INVALID_REQUEST, NODE_REMOVED,
    * KEY_ROTATION_IN_PROGRESS, or any error from recordKey().
    */
   async renew(

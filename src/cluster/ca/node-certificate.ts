@@ -38,8 +38,8 @@ export class NodeCertificate {
   }
 
   /**
-   * Updates the trusted CAs, and renews the certificate if it is due, has an outdated CA or role, or was
-   * superseded using a stolen key. Propagates store and manager errors.
+   * Updates the trusted CAs. Renews the certificate if renewal is due, if its CA or role is outdated, or if
+   * someone used a stolen key to replace it. Propagates store and manager errors.
    */
   async reconcile(): Promise<void> {
     const { clock, records, heartbeats, managers, role } = this.#init;

@@ -37,7 +37,10 @@ const keyTimeout = 3_600_000;
 /** Replaces `keyTimeout` when the keys may be compromised, in ms. */
 const urgentKeyTimeout = 20_000;
 
-/** A node blocking CA rotation. It either lags behind or has conflicting `addresses` to confirm. */
+/**
+ * A node that blocks CA rotation. Either it has not applied the last step, or its key was used from two
+ * `addresses` and an operator must confirm one.
+ */
 export interface AwaitedNode {
   readonly node: NodeRecord;
   readonly addresses: TwoAddresses | undefined;
@@ -104,7 +107,10 @@ export class Rotation {
     });
   }
 
-  /** During CA rotation, returns nodes that don't yet trust or have a certificate from the new CA. */
+  /**
+   * During CA rotation, returns the nodes that don't trust the new CA yet or still need a certificate from
+   * it.
+   */
   nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return [];
@@ -119,7 +125,10 @@ export class Rotation {
       );
   }
 
-  /** Returns the two addresses using a node's key, if CA rotation needs an operator to confirm one. */
+  /**
+   * If a node's key was used from two addresses, CA rotation may need an operator to confirm which one is
+   * real. Returns both addresses in that case.
+   */
   addressesToConfirm(node: Id, reader: StoreReader = this.#store): TwoAddresses | undefined {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return undefined;
@@ -140,9 +149,9 @@ export class Rotation {
   }
 
   /**
-   * Advances CA rotation once all nodes have applied the previous step, or starts one if `isManual`. Join
-   * tokens rotate with the CA, and the cluster keys afterward. Throws KEY_ROTATION_IN_PROGRESS if `isManual`
-   * is set while a rotation is in progress.
+   * Advances CA rotation once all nodes have applied the previous step. `isManual` starts a new rotation, or
+   * throws KEY_ROTATION_IN_PROGRESS if one is running. Join tokens are rotated along with the CA, and the
+   * cluster keys are rotated afterward.
    */
   async advanceCa(isManual = false): Promise<void> {
     const { id, cas } = clusterIn(this.#store);
@@ -177,9 +186,9 @@ export class Rotation {
 }
 
 /**
- * Prevents a stolen key from completing a CA rotation: a heartbeat can only acknowledge dropping the old CA
- * if the new CA certified `key`. Nodes resend their addresses before acknowledging, which overwrites anything
- * written with a stolen key.
+ * Prevents an attacker with a stolen key from completing a CA rotation. A heartbeat can acknowledge the
+ * removal of the old CA only if `key` has a certificate from the new CA. Nodes resend their addresses before
+ * acknowledging, which overwrites anything the attacker wrote.
  */
 export function sanitizeHeartbeat(
   reader: StoreReader,

@@ -1,6 +1,6 @@
-// A single-use join token is stored under an HMAC keyed with the reusable token of its role. The store
-// therefore holds no usable copy, and rotating the reusable token, directly or with the CA, revokes the
-// role's single-use tokens too.
+// The store holds only an HMAC of each single-use join token, never the token itself. The HMAC key is the
+// role's reusable token. Rotating the reusable token, directly or as part of a CA rotation, therefore also
+// revokes the role's single-use tokens.
 
 import { createHmac } from "node:crypto";
 import { z } from "zod";

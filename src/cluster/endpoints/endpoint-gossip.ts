@@ -79,8 +79,9 @@ export class EndpointGossip {
     this.#database = new NetworkDb(environment, {
       ...databaseOptions,
       hasRoomFor: (_node, owned) => owned < maxEntriesPerNode,
-      // Parse on receipt so that the cost is charged to the sender. Otherwise a node could store thousands of
-      // entries while marked failed and have them all parsed in one go when it recovers.
+      // Parse entries on receipt, so that the cost is charged to the sender. Otherwise a node could send
+      // thousands of entries while it is marked as failed, and they would all be parsed at once when it
+      // recovers.
       onStore: (entry) => this.#read(entry),
     });
     this.#membership = new Membership({

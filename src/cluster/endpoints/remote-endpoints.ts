@@ -37,7 +37,9 @@ export interface RemoteEndpointsInit {
 
 /** How long a live node's endpoint may be missing from gossip before it is removed. */
 const missingMs = 2000;
-/** After each diff, pause this many times as long as it took, so that gossip can't hog the event loop. */
+/**
+ * The pause after each diff, as a multiple of the diff's duration. Keeps gossip from hogging the event loop.
+ */
 const pauseFactor = 4;
 /** Caps the cooldown, in case the whole process stalled during the diff. */
 const maxPauseMs = 2000;
@@ -55,7 +57,7 @@ interface PendingDiff {
 
 /**
  * Syncs the controller's remote endpoints with gossip, validating them against the managers' records. If
- * gossip loses a node, its endpoints are kept and stay resolvable while its host is reachable.
+ * gossip loses contact with a node, that node's endpoints stay resolvable as long as its host is reachable.
  */
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
@@ -90,8 +92,8 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Resyncs one network immediately, or all networks incrementally. Catches deletions missed while
-   * unsubscribed, and changes to the records.
+   * Resyncs one network immediately, or all networks incrementally. This picks up record changes and any
+   * deletions that happened while this node was unsubscribed.
    */
   check(network?: Id): void {
     const ids = network === undefined ? this.#init.records.networks.map(({ id }) => id) : [network];
@@ -117,9 +119,9 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Installs forwarding entries for other nodes' spare IPv4 addresses before the daemon stops, so that
-   * containers started elsewhere in the meantime can reach local ones. The next start removes any that gossip
-   * doesn't confirm. Never rejects.
+   * Before the daemon stops, installs forwarding entries for other nodes' spare IPv4 addresses. Containers
+   * that start on those nodes can then reach local containers while the daemon is down. After a restart,
+   * entries that gossip doesn't confirm are removed. Never rejects.
    */
   async preinstallSpares(): Promise<void> {
     const { records, controller, gossip } = this.#init;
@@ -150,7 +152,7 @@ export class RemoteEndpoints {
 
   /**
    * Removes all remote endpoints so that the tunnels stop accepting packets. Once this host leaves the
-   * cluster, other nodes no longer stop their containers from sending to its VXLAN port. Never rejects.
+   * cluster, containers on other nodes are no longer blocked from sending to its VXLAN port. Never rejects.
    */
   forgetAll(): Promise<void> {
     const { records, controller } = this.#init;

@@ -56,7 +56,10 @@ export class EtcdProcess {
     return this.#lastMessage;
   }
 
-  /** Starts etcd if needed. Restarts it when the CAs change, since it only hot-reloads its certificate. */
+  /**
+   * Starts etcd if needed. Restarts it when the CAs change, because etcd reloads its own certificate but not
+   * the CAs.
+   */
   async run(config: EtcdConfig): Promise<void> {
     const previous = this.#config?.credentials;
     const trusted = (ca = "") => ca.split("\n").sort().join(); // the order of the CAs does not matter

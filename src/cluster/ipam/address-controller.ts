@@ -43,8 +43,9 @@ export class AddressController {
   }
 
   /**
-   * Waits until spare addresses are safe to use: if the store was restored from a snapshot, they may now
-   * belong to another node. Times out quickly, so containers still start without a manager.
+   * Waits until spare addresses are safe to use. If the store was restored from a snapshot, they may now
+   * belong to another node. The timeout is short, so that containers can start even when no manager is
+   * reachable.
    */
   async untilCompared(): Promise<void> {
     const { clock } = this.#init;
@@ -60,7 +61,7 @@ export class AddressController {
     );
   }
 
-  /** After reconnecting to a manager, reports this node's addresses. A restarted manager waits for that. */
+  /** Reports this node's addresses after reconnecting, because a restarted manager waits for the report. */
   onRecords({ isComplete }: { readonly isComplete: boolean }): void {
     this.#isReportDue ||= isComplete;
     if (isComplete) this.job.wake();

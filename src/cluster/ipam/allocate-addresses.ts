@@ -59,8 +59,8 @@ export async function allocateAddresses(
     serialize(() => store.transact((transaction) => allocate(transaction, { ...order, request: asked })));
   const mayRecall = () => request.Recall && order.mayRecall();
   if (request.Count > 0 || request.Chosen.length > 0) {
-    // Record the addresses that the node already has before waiting. It can't send its address report while
-    // this request is pending.
+    // Before waiting for address reports, record the addresses that this node already has. The node can't
+    // send its own report while this request is pending.
     if (manager.addressReports.isWaiting) await attempt({ ...request, Count: 0, Chosen: [] });
     return withFreeAddresses(manager, () => attempt(request), { node: order.node, mayRecall });
   }
@@ -73,9 +73,9 @@ export async function allocateAddresses(
 }
 
 /**
- * Runs a transaction that allocates addresses, once all nodes have reported theirs. If addresses run out,
- * requests more from the IPAM plugin or recalls spares from nodes, then retries. Propagates transaction and
- * plugin errors.
+ * Waits for all nodes to report their addresses, then runs a transaction that allocates new ones. If
+ * addresses run out, requests more from the IPAM plugin or recalls spares from nodes, then retries.
+ * Propagates transaction and plugin errors.
  */
 export async function withFreeAddresses<T>(
   manager: ManagerDeps,

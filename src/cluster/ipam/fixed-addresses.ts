@@ -1,9 +1,9 @@
 import type { Id, IpAddress } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import {
-  assertAssignable,
-  addressReservedError,
   addressInUseError,
+  addressReservedError,
+  assertAssignable,
   type NameOf,
   subnetWith,
 } from "../records/address-errors.ts";

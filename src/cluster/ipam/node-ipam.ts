@@ -158,7 +158,8 @@ export class NodeIpam implements IpamDriver {
   }
 
   async #release(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
-    // Release the addresses locally first. If the manager is unreachable, the next request will update it.
+    // Release the addresses locally first. If the manager is unreachable, it learns of the release from the
+    // next request.
     for (const one of unneeded) this.#usedIn(pool).add(one); // block concurrent allocation
     try {
       await this.#change(pool, ({ host, all, ...record }) => ({
@@ -201,8 +202,8 @@ export class NodeIpam implements IpamDriver {
   }
 
   /**
-   * Asks the manager for the `chosen` addresses and enough others to have `spare` unused ones. `isNeeded`
-   * lets the manager reclaim unused addresses from other nodes.
+   * Asks the manager for the `chosen` addresses, plus enough to bring the number of spares up to `spare`.
+   * `isNeeded` lets the manager reclaim unused addresses from other nodes.
    */
   #request(pool: PoolId, chosen: readonly IpAddress[], spare: number, isNeeded = false): Promise<void> {
     return this.#requests.run(pool, async () => {

@@ -22,10 +22,12 @@ export function usedBy({
 }
 
 /**
- * Calls `allocate` to pick a subnet from `pools` that avoids the prefixes in use on nodes. A malicious worker
- * must not be able to block network creation, so if the pools are exhausted and workers block more than half
- * of them, the worst offenders are ignored. If such a worker was honest, `weft doctor` reports the overlap.
- * Throws POOLS_EXHAUSTED.
+ * Calls `allocate` to pick a subnet from `pools` that avoids the prefixes in use on nodes. Throws
+ * POOLS_EXHAUSTED.
+ *
+ * A malicious worker must not be able to block network creation. If no subnet is free and workers' prefixes
+ * cover more than half of the pools, the workers that cover the most are ignored. `weft doctor` reports any
+ * real overlap that results.
  */
 export function avoidNodePrefixes<T>(
   nodes: readonly NodeRecord[],

@@ -14,7 +14,10 @@ import { type ClusterNetwork, networkIn, networkTable, nodeTable } from "../reco
 /** How long to wait for the leader. Address requests must fail before the node's 10 s timeout. */
 const timeoutMs = { network: 60_000, addresses: 8000 };
 const pollIntervalMs = 10;
-/** Maximum addresses per plugin request. The leader handles them serially, so large ones block others. */
+/**
+ * Maximum addresses per plugin request. The leader handles requests serially, so a large request would block
+ * the others.
+ */
 const maxBatchSize = 4;
 
 /** Stores a network as a draft while plugin calls are pending, and as a real network afterward. */

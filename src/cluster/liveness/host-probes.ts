@@ -25,7 +25,7 @@ const emptyHistory: ProbeHistory = { sent: never, answered: never, accepted: nev
 
 /**
  * Checks whether the hosts of unresponsive nodes are still up. A probe is a TCP connection to the gossip
- * port, which, unlike ICMP, firewalls between nodes must already allow.
+ * port, because firewalls between nodes must allow that port but may block ICMP.
  */
 export class HostProbes {
   readonly #clock: Pick<Clock, "monotonic">;
@@ -65,9 +65,8 @@ export class HostProbes {
 }
 
 /**
- * Probes a host by opening and closing a TCP connection. Falls back to ICMP echo if there is no reply,
- * because the kernel drops SYNs when a stalled daemon's backlog is full, and anyone can fill it. Never
- * rejects.
+ * Probes a host by opening and closing a TCP connection. If there is no reply, falls back to ICMP echo:
+ * anyone can fill a stalled daemon's listen backlog, and the kernel then drops SYNs. Never rejects.
  */
 export async function probeHost(to: SocketAddress): Promise<ProbeResult> {
   const result = await probePort(to);

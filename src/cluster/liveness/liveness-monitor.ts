@@ -18,7 +18,10 @@ export interface LivenessInput {
   /** The local node's ID. */
   readonly self: Id;
   readonly hasQuorum: boolean;
-  /** Only the leader stores results. Followers also check, so failover doesn't reset the timers. */
+  /**
+   * Only the leader stores results. Followers run the check too, so that their timers are already running
+   * after a failover.
+   */
   readonly isLeader: boolean;
   readonly probes: HostProbes;
 }
@@ -35,7 +38,10 @@ interface SilentNode extends ProbeHistory, Pick<NodeRecord, "id" | "address"> {
 export const livenessIntervalMs = 500;
 /** A longer gap between checks means that this manager itself stalled. */
 const stalledMs = 2500;
-/** Probes per check (about 50 ms). Sending thousands would starve heartbeat processing. */
+/**
+ * Number of probes per check, which take about 50 ms to send. Sending thousands would starve heartbeat
+ * processing.
+ */
 const probesPerCheck = 100;
 
 /** Tracks node heartbeats and marks nodes as disconnected or down. */

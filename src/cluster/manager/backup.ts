@@ -142,7 +142,8 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     }
     removedManagerTable.delete(transaction, manager);
     singleUseTokenTable.deleteAll(transaction); // they may have been used since the backup
-    // Addresses may have been allocated since the backup. A recall makes every node report those in use.
+    // Addresses may have been allocated since the backup. A recall makes every node report the addresses it
+    // is using.
     for (const network of networkTable.list(transaction)) {
       networkTable.put(transaction, network.id, { ...network, recalls: now });
       skipAhead(transaction, network);
@@ -157,7 +158,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
   });
 }
 
-/** Demotes all other managers, keeping them as WireGuard relays where nodes may depend on them. */
+/** Demotes all other managers. A demoted manager stays a WireGuard relay if nodes may depend on it. */
 function makeSoleManager(transaction: Transaction, manager: Id): void {
   const previous = topologyIn(transaction);
   const withNewRole = ({ membership: _, ...node }: NodeRecord): NodeRecord =>

@@ -238,8 +238,8 @@ export class Manager implements ManagerDeps {
 
   /**
    * Removes a node, revokes its certificate, frees its addresses and schedules a key rotation. Throws
-   * NODE_REMOVED, or NODE_IN_USE if the node is one of several managers or (without `force`) a required
-   * relay.
+   * NODE_REMOVED, or NODE_IN_USE if the node is one of several managers. Without `force`, also throws
+   * NODE_IN_USE for a required relay.
    */
   removeNode(id: Id, { force = false } = {}): Promise<void> {
     return this.store.transact((transaction) => {

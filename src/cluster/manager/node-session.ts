@@ -82,7 +82,7 @@ const addressesPerToken = 64;
 const changesPerToken = 4;
 /** A shutdown notice costs one extra broadcast token per this many bytes, since every node parses it. */
 const bytesPerBroadcast = 32_768;
-/** Record streams per node. A node needs only one, but earlier ones may be half-open. */
+/** Maximum record streams per node. A node needs only one, but its old streams may be half-open. */
 const maxStreams = 3;
 /** How long a request may wait for rate limit tokens. */
 const waitForTokensMs = 5000;
@@ -335,7 +335,10 @@ export class NodeSession {
     return this.#connection.peer(this.manager.authority.ca);
   }
 
-  /** Returns the rate limit key, which varies by source IP so a stolen key can't drain a node's quota. */
+  /**
+   * Returns the rate limit key. It depends on the source IP, so that an attacker with stolen credentials
+   * can't drain the real node's quota.
+   */
   #holder(peer: TlsPeer): string {
     const { manager } = this.#deps;
     const source = this.#sourceOf(peer);

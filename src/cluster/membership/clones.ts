@@ -42,10 +42,12 @@ export function isNewInstance(reader: StoreReader, node: Id, instance: DaemonIns
 }
 
 /**
- * Records which daemon sent a heartbeat. Behind a shared NAT, a clone looks like a restarted daemon, except
- * that the previous daemon still responds. A heartbeat alone does not prove that it is alive, because the
- * kernel retransmits data queued during a partition. The previous daemon therefore gets DAEMON_REPLACED until
- * it replies with `stillRuns`. Also throws NODE_REMOVED.
+ * Records which daemon sent a heartbeat. Throws DAEMON_REPLACED or NODE_REMOVED.
+ *
+ * Behind a shared NAT, a clone looks like a restarted daemon. The only difference is that the previous daemon
+ * is still running. A heartbeat from that daemon is not proof, because the kernel may be retransmitting data
+ * queued during a partition. Its heartbeats are therefore rejected with DAEMON_REPLACED until it responds by
+ * setting `stillRuns`.
  */
 export function recordInstance(
   transaction: Transaction,
@@ -66,9 +68,9 @@ export function recordInstance(
 }
 
 /**
- * Throws NODE_CLONED if another daemon uses the node's identity from a different address, or used it first.
- * Only call this for a node with recent heartbeats. The address the key was issued to is always allowed,
- * because a clone may have taken over while the original host was off.
+ * Throws NODE_CLONED if the caller is a known clone, or if another daemon is using the node's identity from a
+ * different address. Only call this for a node with recent heartbeats. The address that the key was issued to
+ * is exempt from the address check, because a clone may have taken over while the original host was off.
  */
 export function rejectClone(reader: StoreReader, peer: TlsPeer, { id, source }: DaemonInstance): void {
   const known = instanceTable.get(reader, peer.id);

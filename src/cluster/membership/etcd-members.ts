@@ -72,8 +72,8 @@ const maxLearnerLag = 20;
 
 /**
  * Marks a learner as caught up once its revision is close to the store's. etcd only checks that a learner has
- * received the log, so promoting it earlier would stall writes until it has applied the entries. Propagates
- * store errors.
+ * received the log, not that it has applied the entries. Promoting a learner too early would stall writes.
+ * Propagates store errors.
  */
 export async function markCaughtUp(store: Store, id: Id, revision: number): Promise<void> {
   if (store.revision - revision > maxLearnerLag) return;

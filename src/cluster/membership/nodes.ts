@@ -48,7 +48,10 @@ export interface NodeChange {
 }
 
 const maxNodes = 65_535;
-/** Maximum nodes joined from one IP address, so that a host can't multiply its quotas by rejoining. */
+/**
+ * How many nodes can join from one IP address. Keeps a host from multiplying its quotas by joining
+ * repeatedly.
+ */
 const maxNodesPerAddress = 16;
 
 /** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateNodeInfo}. */
@@ -223,7 +226,7 @@ function checkRelayRemoval(reader: StoreReader, node: NodeRecord): void {
 
 /**
  * Removes a node from `tables` and frees its addresses. Throws NODE_REMOVED, or NODE_IN_USE if the node is
- * one of several managers or (without `force`) a required relay.
+ * one of several managers. Without `force`, also throws NODE_IN_USE for a required relay.
  */
 export function removeNode(
   transaction: Transaction,

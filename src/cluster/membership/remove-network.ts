@@ -12,10 +12,9 @@ const pollIntervalMs = 20;
 
 /**
  * Removes a network once no node holds an address in it. This check can't race with container starts, because
- * every endpoint needs an address from the manager.
- * Nodes that only expose the network don't block removal, nor do unreachable nodes with `force`. The subnets
- * stay reserved until those nodes release their addresses.
- * Throws NETWORK_NOT_FOUND or NETWORK_HAS_ENDPOINTS.
+ * every endpoint needs an address from the manager. Nodes that only expose the network are ignored. With
+ * `force`, unreachable nodes are ignored too. The subnets stay reserved until the ignored nodes release their
+ * addresses. Throws NETWORK_NOT_FOUND or NETWORK_HAS_ENDPOINTS.
  */
 export async function removeNetwork(
   { store, clock }: ManagerDeps,
@@ -52,7 +51,10 @@ export function recallAddresses(transaction: Transaction, id: string): void {
   networkTable.put(transaction, id, { ...network, recalls: network.recalls + 1 });
 }
 
-/** Records that a node has torn down removed networks. Subnets are freed once all nodes have. */
+/**
+ * Records that a node has torn down removed networks. A network's subnets are freed once every node has torn
+ * it down.
+ */
 export function releaseRetired(transaction: Transaction, node: Id, networks: readonly Id[]): void {
   for (const id of networks) {
     if (!retiredTable.has(transaction, id)) continue;

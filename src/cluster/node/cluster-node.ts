@@ -33,7 +33,7 @@ import { Questions } from "../rpc/questions.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
-import { firstManager, type AdvertiseOptions, prepareRestore } from "./first-manager.ts";
+import { type AdvertiseOptions, firstManager, prepareRestore } from "./first-manager.ts";
 import { eraseLocalStores, localStores } from "./local-stores.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";

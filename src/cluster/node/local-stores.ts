@@ -7,8 +7,8 @@ export function usesSecondDir(member: MemberRecord | undefined): boolean {
 }
 
 /**
- * Returns a sole manager's active and spare stores. A restore fills the spare in batches and then flips the
- * member record, so a crash leaves either the old or the new records active.
+ * Returns a sole manager's active and spare stores. A restore fills the spare store in batches, then marks it
+ * as active in the member record. After a crash, either the old or the new records are active, never a mix.
  */
 export function localStores(
   store: Store,

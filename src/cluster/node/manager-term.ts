@@ -123,7 +123,10 @@ export class ManagerTerm {
     }
   }
 
-  /** Reports replication progress while an etcd learner. Throws STORE or Managers.call() errors. */
+  /**
+   * Reports replication progress while this manager is an etcd learner. Throws STORE or any error from
+   * Managers.call().
+   */
   async #reportProgress(): Promise<void> {
     const { records, etcd, managers } = this.#init;
     const membership = records.own?.membership;

@@ -45,8 +45,8 @@ export interface NodeInfoSources {
 }
 
 /**
- * Collects the node info to send to the managers. Prefers the oldest previously used address, so that a node
- * returns to it after temporarily losing a link. Throws INVALID_OPTION.
+ * Collects the node info to send to the managers. Among the addresses that the node has used, prefers the
+ * oldest, so that the node returns to its original address after a link outage. Throws INVALID_OPTION.
  */
 export async function collectNodeInfo(
   sources: NodeInfoSources,

@@ -42,7 +42,10 @@ export class RecordFollower {
   #downSince: number | undefined;
   /** When managers first rejected this host as a clone, in monotonic ms. */
   #clonedSince: number | undefined;
-  /** Set when the MTU changes. Stays set if it changes back, since an endpoint may have the interim value. */
+  /**
+   * Set when the MTU changes. Stays set even if the MTU changes back, because an endpoint may still be using
+   * the interim value.
+   */
   #hasMtuChanged = false;
 
   constructor(init: RecordFollowerInit) {
@@ -110,7 +113,10 @@ export class RecordFollower {
     if (vtep !== undefined && vtep !== records.own?.vtep) await controller.repair(); // the tunnels have a new address
   }
 
-  /** Applies a new MTU. Throttled, because any node can trigger it and it touches every container. */
+  /**
+   * Applies a new MTU. Throttled, because any node can cause an MTU change, and each change touches every
+   * container.
+   */
   async #applyMtu(): Promise<void> {
     const { clock, controller, jobs } = this.#init;
     if (!this.#hasMtuChanged) return;

@@ -22,11 +22,13 @@ export interface ClusterJoinOptions {
 const syncTimeoutMs = 5000;
 
 /**
- * Handles `weft cluster join` on an existing node by updating its manager's address or its own. The node
- * keeps its identity, and containers stay connected. Passing a token suggests that the user expected a new
- * host, so that is only accepted if the node needs a new address. Throws IN_CLUSTER if there is nothing to do
- * or the address belongs to another cluster, NO_QUORUM, INVALID_OPTION, or any error from Managers.moveTo()
- * or {@link announcePort}. Nothing changes on failure.
+ * Handles `weft cluster join` on an existing node by updating the manager's address or the node's own. The
+ * node keeps its identity, and containers stay connected. A token suggests that the user mistook this for a
+ * new host, so a token is accepted only if one of those addresses no longer works.
+ *
+ * Throws IN_CLUSTER if there is nothing to do or the address belongs to another cluster. Also throws
+ * NO_QUORUM, INVALID_OPTION, or any error from Managers.moveTo() or {@link announcePort}. Nothing changes on
+ * failure.
  */
 export async function rejoin(
   host: NodeInfoSources,

@@ -6,11 +6,11 @@ import { etcdMemberOf, type NodeRecord } from "../records/records.ts";
 
 /**
  * - `worker`: has no manager store.
- * - `promoted`: added to etcd by the leader, but its etcd has not started yet.
+ * - `promoted`: added to etcd by the leader, but the local etcd has not started yet.
  * - `sole manager`: keeps the cluster records in its local store.
  * - `joining`: runs etcd, but is not yet known to be a voter.
  * - `voter`: a full member of the quorum.
- * - `leaving`: demoted, but still runs etcd because removing it may need its vote.
+ * - `leaving`: demoted, but still runs etcd because it may have to vote for its own removal.
  * - `dismissed`: has a stale manager store that must be erased.
  */
 export type RoleState =

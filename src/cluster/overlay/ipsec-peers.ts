@@ -18,10 +18,12 @@ const timeDigits = 12;
 const rollbackIntervalMs = 60_000;
 
 /**
- * Tracks IPsec peers and their epochs (key derivation inputs; see EncryptingHost). Peers are kept while this
- * host is on any encrypted network, so that an IPsec state is never recreated with the same key. If a store
- * write fails, the host switches to a new epoch. After a restart it finds no IPsec states for the stored
- * epoch, and switches again.
+ * Tracks IPsec peers and their epochs, which are inputs to key derivation (see EncryptingHost). Peers are
+ * kept while this host is on any encrypted network, so that an IPsec state is never recreated with the same
+ * key.
+ *
+ * If a store write fails, the host switches to a new epoch. If the daemon then restarts, it finds no IPsec
+ * states for the outdated epoch in the store, and starts another new epoch.
  */
 export class IpsecPeers {
   readonly #store: Store;

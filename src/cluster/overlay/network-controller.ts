@@ -26,7 +26,10 @@ export class NetworkController {
   /** Each network's last seen `recalls` counter, which managers increment to reclaim spare addresses. */
   readonly #recalls = new Map<Id, number>();
   readonly #networkJobs = new Map<Id, Job>();
-  /** Missing prerequisites by network. Not job failures, since this node may never use the network. */
+  /**
+   * Each network's missing prerequisite. These don't count as job failures, because this node may never use
+   * the network.
+   */
   readonly #setupErrors = new Map<Id, WeftError>();
   /** Networks being created in the background, since plugins can be slow. */
   readonly #creations = new Map<Id, Promise<unknown>>();
@@ -142,7 +145,7 @@ export class NetworkController {
     }
   }
 
-  /** Releases spare addresses that the managers have recalled. Retried on the next call on error. */
+  /** Releases spare addresses that the managers have recalled. If this fails, the next call retries. */
   async #handleRecalls(): Promise<void> {
     for (const network of this.#init.records.networks) {
       const { id, recalls } = network;

@@ -14,7 +14,10 @@ export function isUnanswered(error: unknown): boolean {
   return isWeftError(error, "PLUGIN_UNREACHABLE") || isWeftError(error, "DRIVER_NOT_FOUND");
 }
 
-/** Ignores a plugin's error response, as expected for a repeated call. Rethrows if it is unreachable. */
+/**
+ * Ignores a plugin's error response, which is expected when a call is repeated. Rethrows the error if the
+ * plugin is unreachable.
+ */
 export function ignoreRejection(error: unknown): undefined {
   if (isUnanswered(error)) throw error;
   return undefined;

@@ -13,12 +13,12 @@ import {
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../core/store/index.ts";
 import {
-  assertAssignable,
-  addressReservedError,
   addressInUseError,
+  addressQuotaError,
+  addressReservedError,
+  assertAssignable,
   isAssignable,
   type NameOf,
-  addressQuotaError,
   shortageError,
 } from "./address-errors.ts";
 import { type AnyTable, ClusterTable } from "./cluster-table.ts";
@@ -81,8 +81,8 @@ export const takenTable = new ClusterTable({ name: "taken", schema: IdText, audi
 const cursorTable = new ClusterTable({ name: "last", schema: AddressText, audience: "managers" });
 /**
  * The owner of each fixed address, keyed by `NETWORK/ADDRESS`. Replicated to all nodes so that none keeps a
- * fixed address as a spare. If the owner releases an address that a node still holds, the network owns it
- * until the node releases it too.
+ * fixed address as a spare. If the owner releases an address that a node still holds, the network is recorded
+ * as the owner until the node also releases the address.
  */
 export const fixedTable = new ClusterTable({
   name: "fixed-addresses",
@@ -144,7 +144,7 @@ export function assignAddresses(
   const leased = network.ipam && new Set(leasedIn(transaction, network.id));
   const isLeased = (address: IpAddress) => leased?.has(address) ?? true;
 
-  // `held` may include addresses whose allocation the node never learned of. `assigned` does not.
+  // Unlike `assigned`, `held` may include addresses that the node doesn't know it was given.
   const reported = new Set(kept);
   const held = new Set(revision >= previous.revision ? own.filter((address) => reported.has(address)) : own);
   const hold = (address: IpAddress) => {
@@ -160,7 +160,8 @@ export function assignAddresses(
     assertAssignable(network, subnet, address);
     const owner = ownerOf(address);
     if (owner !== undefined && !mayUse?.(owner)) throw addressReservedError(network, address, owner, nameOf);
-    if (!claim(address)) throw addressInUseError(transaction, network, address, holderOf(address) ?? node, nameOf);
+    if (!claim(address))
+      throw addressInUseError(transaction, network, address, holderOf(address) ?? node, nameOf);
     if (!hold(address)) throw addressQuotaError(network, prefix, held.size);
     assigned.add(address);
   }
@@ -309,7 +310,11 @@ export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetw
     const key = `${id}/${subnet}`;
     const previous = cursorTable.get(transaction, key);
     const offset = previous === undefined ? 0n : addressToBigInt(previous) - first;
-    cursorTable.put(transaction, key, addressFromBigInt(family, first + ((offset + (size * 3n) / 8n) % size)));
+    cursorTable.put(
+      transaction,
+      key,
+      addressFromBigInt(family, first + ((offset + (size * 3n) / 8n) % size)),
+    );
   }
 }
 

@@ -168,9 +168,9 @@ export class NodeRecords {
   }
 
   /**
-   * Applies record changes from a manager, and returns whether the host needs reconciling (false if only
-   * address or ephemeral records changed). If persisting fails, {@link save} retries. Throws
-   * INVALID_RESPONSE, changing nothing, if a record fails validation.
+   * Applies record changes from a manager, and returns whether the host needs reconciling. Changes to address
+   * records and ephemeral records don't require it. If the changes can't be persisted, {@link save} retries.
+   * If a record fails validation, throws INVALID_RESPONSE and changes nothing.
    */
   apply({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {

@@ -76,7 +76,10 @@ export const NodeRecord = recordOf({
   wireguard: NodeWireguard.optional(),
   /** Set if a user has designated the node as a relay. */
   isRelay: z.literal(true).optional(),
-  /** Index of this relay's block of probe addresses. Never changes, as stopped daemons would miss it. */
+  /**
+   * Index of this relay's block of probe addresses. The index is fixed, because a stopped daemon would not
+   * learn of a change.
+   */
   relayBlock: z.number().optional(),
   /** Directly connected subnets. User-specified subnets must not overlap them. */
   subnets: arrayOf(PrefixText),

@@ -57,7 +57,7 @@ export async function joinCluster(
 /** RPC client for one manager. Methods propagate manager and `ApiConnection.send()` errors. */
 export class ManagerClient implements ManagerCaller {
   readonly #connection: ApiConnection;
-  /** Keep-alive connection for frequent RPCs, to spare the manager a TLS handshake on each. */
+  /** Keep-alive connection for frequent RPCs. Saves the manager one TLS handshake per call. */
   readonly #keepAlive: ApiConnection;
   readonly #clock: Clock;
   readonly #daemon: string;

@@ -42,7 +42,7 @@ export class Managers implements ManagerCaller {
   readonly #init: ManagersInit;
   /** The manager host that responded last. */
   #current: string | undefined;
-  /** An address where a manager responded but which is not in the node records, so is untrusted. */
+  /** An address where a manager responded. It is untrusted because it is not in the node records. */
   #unrecorded: string | undefined;
   #stream = new AbortController();
   /** Round-robin cursor over workers. */
@@ -112,7 +112,10 @@ export class Managers implements ManagerCaller {
     this.#stream.abort();
   }
 
-  /** Fails over early if gossip reports that the current manager is down or a manager's IP changed. */
+  /**
+   * Fails over early if gossip reports that the current manager is down or that a manager has a new IP
+   * address.
+   */
   async check(): Promise<void> {
     const isSilent = (node: NodeRecord) =>
       [this.#hostOf(node), this.#outerHostOf(node)].some((host) => host === this.#current) &&
@@ -130,8 +133,8 @@ export class Managers implements ManagerCaller {
   }
 
   /**
-   * Switches to a manager that has restored the cluster from a backup. This is how an old manager learns it
-   * was replaced: gossip cannot reach the new one, because a restore changes the keys.
+   * Switches to a manager that has restored the cluster from a backup. This is how an old manager learns that
+   * it was replaced. It can't find out through gossip, because a restore changes the gossip keys.
    */
   async followRestore(): Promise<void> {
     const known = this.#init.records.fabric?.restored ?? 0;
@@ -153,7 +156,7 @@ export class Managers implements ManagerCaller {
 
   /**
    * Switches to a user-specified manager address and persists it. Throws manager errors, MANAGER_UNREACHABLE,
-   * or CERTIFICATE_REJECTED for another cluster's manager, leaving the state unchanged.
+   * or CERTIFICATE_REJECTED if the manager belongs to another cluster. Nothing changes on failure.
    */
   async moveTo(manager: ManagerAddress): Promise<void> {
     const { records } = this.#init;

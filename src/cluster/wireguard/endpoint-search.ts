@@ -8,7 +8,7 @@ import type { NodeRecord } from "../records/records.ts";
 const silentAfterMs = 12_000;
 /** How long to try each endpoint. The kernel retries handshakes every 5 s. */
 const attemptMs = 6000;
-/** Session key lifetime. Once it passes, received bytes are only failed handshake attempts. */
+/** Session key lifetime. After the key expires, any received bytes come from failed handshakes. */
 const keyLifetimeMs = 180_000;
 
 /**

@@ -10,7 +10,10 @@ export interface PathProbe {
 
 /** A path is considered down after this long without a probe. */
 const lostAfterMs = 5000;
-/** How long a path must be up before it is selected, so the first to recover doesn't always win. */
+/**
+ * How long a path must be up before it can be selected. Without this delay, the first path to recover would
+ * always win.
+ */
 const steadyAfterMs = 2000;
 /** Minimum interval between peer-initiated path switches, since each one is costly. */
 const switchIntervalMs = 500;
@@ -40,7 +43,10 @@ export class PathSelector {
     this.#chosen = chosen;
   }
 
-  /** The active path. Unchanged if all probes stop, since only the peer's daemon may be down. */
+  /**
+   * The active path. It stays the same if all probes stop, because the path may still work while the peer's
+   * daemon is down.
+   */
   get chosen(): PeerPath {
     return this.#chosen;
   }
@@ -75,7 +81,10 @@ export class PathSelector {
     return previous === undefined;
   }
 
-  /** Falls back to the direct path if the relay was removed. With `#leads`, also picks the best path. */
+  /**
+   * Falls back to the direct path if the relay was removed. If this node leads path selection, also picks the
+   * best path.
+   */
   choose(relays: readonly PeerPath[], now: number): void {
     if (!relays.includes(this.#chosen)) this.#chosen = directPath;
     if (!this.#leads || this.#staysDirect(now)) return;

@@ -37,7 +37,10 @@ export interface PeerStatus {
   readonly endpoints: readonly WireguardEndpoint[];
 }
 
-/** How long a new node waits to reach a relay, then all peers. Handshakes are retried every 5 s. */
+/**
+ * How long a new node waits to reach a relay, and then how long it waits to reach all peers. Handshakes are
+ * retried every 5 s.
+ */
 const firstPathMs = 14_000;
 const otherPathsMs = 10_000;
 /** How long uplink bridges are cached, since listing them takes one netlink request per bridge. */
@@ -151,7 +154,10 @@ export class WireguardPeers {
     return [...this.all.keys()].flatMap((id) => this.statusOf(id) ?? []);
   }
 
-  /** Waits for a new node to reach a relay, then briefly for all peers. No-op without WireGuard. */
+  /**
+   * Waits for a new node to reach a relay, then waits briefly for it to reach all peers. Does nothing without
+   * WireGuard.
+   */
   async untilConnected(): Promise<void> {
     const reached = () =>
       this.statuses()

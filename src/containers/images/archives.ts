@@ -1,6 +1,6 @@
-// An archive is loaded in two steps. skopeo first converts it to a directory of blobs, without any access to
-// the image store, because some versions follow the links in an archive. The second step reads those blobs
-// exactly as it would read a registry's.
+// An archive is loaded in two steps. First, skopeo converts it to a directory of blobs. This step has no
+// access to the image store, because some skopeo versions follow links in an archive. Second, skopeo reads
+// those blobs exactly as if they came from a registry.
 
 import {
   createReadStream,

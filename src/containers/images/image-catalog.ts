@@ -31,8 +31,8 @@ export function findImage(reader: StoreReader, reference: string): ImageRecord {
 }
 
 /**
- * Stores an image and moves the `added` names to it from any other image. Pass `pulledAs` for a task's pull.
- * An image that has ever been stored without it is exempt from garbage collection.
+ * Stores an image and gives it the `added` names, removing them from any other image. Pass `pulledAs` if a
+ * task pulled the image. Once an image has been stored without `pulledAs`, it is never garbage-collected.
  */
 export function putImage(
   transaction: Transaction,

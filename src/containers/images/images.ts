@@ -46,7 +46,7 @@ export interface LocalDocker {
   save(id: string, signal: AbortSignal): Promise<Readable>;
 }
 
-/** An image pulled for a task that no container currently uses. */
+/** An image that was pulled for a task and is not currently used by any container. */
 export interface UnusedImage {
   readonly id: string;
   /** Canonical names, deduplicated. */

@@ -73,8 +73,9 @@ export class LayerStore {
   }
 
   /**
-   * Removes all layers not in `kept`. skopeo must not use the store during a sweep, or after a failed sweep
-   * until another one succeeds. The layer index is rewritten last because that requires free disk space.
+   * Removes all layers not in `kept`. skopeo must not use the store during a sweep. If a sweep fails, the
+   * store is unusable until another sweep succeeds. The layer index is rewritten last because that requires
+   * free disk space.
    */
   async sweep(kept: ReadonlySet<string>): Promise<void> {
     const at = (...path: string[]) => join(this.dir, ...path);

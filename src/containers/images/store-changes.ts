@@ -17,9 +17,9 @@ export interface StoreChangesInit {
 }
 
 /**
- * Coordinates image pulls and removals with layer garbage collection. They run concurrently, so a slow
- * registry doesn't block other pulls. When the last one finishes, a sweep deletes unreferenced layers. New
- * operations wait for the sweep.
+ * Coordinates image pulls and removals with layer garbage collection. Pulls and removals run concurrently, so
+ * a slow registry doesn't block other pulls. When the last one finishes, a sweep deletes unreferenced layers.
+ * New operations wait for the sweep.
  */
 export class StoreChanges {
   readonly #init: StoreChangesInit;

@@ -122,8 +122,8 @@ export class HostNetworks implements NetworkOperations {
   }
 
   /**
-   * Removes networks that no container uses, whether running or stopped. Skips predefined networks, and
-   * cluster networks because stopped containers on other hosts may still refer to them.
+   * Removes networks that no running or stopped container uses. Skips predefined networks. Also skips cluster
+   * networks, because stopped containers on other hosts may still refer to them.
    */
   async pruneNetworks(filters: Filters): Promise<PruneReport> {
     const { controller, registry, clock } = this.#init;

@@ -1,5 +1,5 @@
-// AppArmor is a second line of defense. It keeps a container from mounting, from changing kernel settings,
-// and from tracing or signaling the host's processes, even if a runtime bug has left one of those open.
+// AppArmor is a second line of defense against runtime bugs. It keeps a container from mounting file systems,
+// changing kernel settings, and tracing or signaling the host's processes.
 
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";

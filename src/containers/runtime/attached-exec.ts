@@ -31,7 +31,10 @@ type Runtime = Pick<AttachedProcess, "input" | "output" | "resize"> & { readonly
 
 /** Maximum bytes per terminal read or write (N_TTY_BUF_SIZE in Linux's drivers/tty/n_tty.c). */
 const terminalBytes = 4096;
-/** If a client disconnects early, how long to wait for its exec process to start before stopping it. */
+/**
+ * How long to wait for an exec process to start so that it can be stopped. Applies when the client
+ * disconnects early.
+ */
 const startMs = 5000;
 
 /**
@@ -43,7 +46,8 @@ export function execAttached(
   terminal: TerminalSize | undefined,
   clock: Clock = systemClock,
 ): ExecProcess {
-  // Set the size up front, or the process could query it before the runtime has propagated it.
+  // Set the terminal size up front. Otherwise the process could read the size before the runtime has applied
+  // it.
   const consoleSize = terminal && { height: terminal.rows, width: terminal.columns };
   const processFile = new UnnamedFile(JSON.stringify({ ...process, consoleSize }));
   const log = new UnnamedFile("");

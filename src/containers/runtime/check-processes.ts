@@ -1,6 +1,7 @@
-// Finds and kills the processes of one health check. They share the container's cgroup and orphans are
-// reparented to its PID 1, so they are identified by session ID or an inherited environment variable. A
-// process that escapes both is treated as an ordinary container process, subject to the container's limits.
+// Finds and kills the processes of one health check. They are identified by session ID or by an inherited
+// environment variable, because they share the container's cgroup and can be reparented to its PID 1. A
+// process that has neither marker is treated as an ordinary container process, subject to the container's
+// limits.
 
 import { randomUUID } from "node:crypto";
 import { createReadStream, readdirSync } from "node:fs";

@@ -55,7 +55,10 @@ export interface UlimitInit {
   readonly hard: number;
 }
 
-/** Changes to the default capabilities. Accepts `ALL` or case-insensitive names, `CAP_` optional. */
+/**
+ * Changes to the default capabilities. Accepts `ALL` or case-insensitive names, with or without the `CAP_`
+ * prefix.
+ */
 export interface CapabilityInit {
   readonly add?: readonly string[];
   readonly drop?: readonly string[];

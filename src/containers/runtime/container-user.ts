@@ -53,7 +53,7 @@ export function findUser(text: string, files: UserFiles): ResolvedUser {
   const home = entry?.[5] || "/";
   const gid = groupText === "" ? (idOf(entry?.[3] ?? "0") ?? 0) : findGroup(groupText, files);
   const others = groupText === "" && entry?.[0] !== undefined ? groupsOf(entry[0], files) : [];
-  // Skip GIDs that are also another group's name. runc before 1.3 matches GIDs against group names, so an
+  // Skip any GID that another group uses as its name. runc before 1.3 matches GIDs against group names, so an
   // entry such as `1000:x:0:` would grant group 0.
   const misleading = new Set(entriesOf(files.group).flatMap(([name, , id]) => (name === id ? [] : name)));
   const groups = [...new Set([gid, ...others])]

@@ -39,7 +39,10 @@ interface LauncherState {
  * Mounts the overlay root, populates empty volumes, and has the OCI runtime create the container without
  * starting it. Returns the host PID of its init process. The overlay is unmounted from the host afterward.
  */
-export async function createContainer(monitor: MonitorInit, { root, volumeLock }: LauncherState): Promise<number> {
+export async function createContainer(
+  monitor: MonitorInit,
+  { root, volumeLock }: LauncherState,
+): Promise<number> {
   const { id, init, dir } = monitor;
   const rootPath = join(dir, "root");
   const initProgram = init.init === true ? findInit() : undefined;
@@ -109,8 +112,8 @@ async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<numb
 
 async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
   const { init, dir } = monitor;
-  // Use a closed pipe as the empty stdin. Given a descriptor for the host's /dev/null, the container could
-  // modify that file.
+  // Use a closed pipe as the empty stdin, because a descriptor for the host's /dev/null would let the
+  // container modify that file.
   const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
   const owner = openOwnerOfNetns(init.sandbox.key);
   try {

@@ -23,7 +23,7 @@ export interface ExecCall {
 
 /**
  * Builds the OCI process spec for an exec. `config` is the content of the container's config.json and `pid`
- * is its main process. Throws INVALID_COMMAND if the user is unknown or /etc/passwd or /etc/group is
+ * is its main process. Throws INVALID_COMMAND if the user is unknown, or if /etc/passwd or /etc/group is
  * unreadable.
  */
 export function execProcess(config: string, pid: number, init: ExecInit): object {

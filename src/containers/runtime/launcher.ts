@@ -48,7 +48,7 @@ export type FoundContainer =
   /** weft exited before starting the container, and none of its processes are running. */
   | { readonly state: "never started" };
 
-/** How long conmon may outlive its container before it is killed. */
+/** How long to wait after a container exits before killing its conmon process. */
 const monitorTimeoutMs = 1000;
 const checkIntervalMs = 20;
 /** Limit on concurrent OCI runtime calls. More would only add contention and memory use. */

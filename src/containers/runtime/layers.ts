@@ -239,7 +239,7 @@ function makeOpaque(dir: string): void {
   sys.setxattr(dir, "trusted.overlay.opaque", "y");
 }
 
-/** Recreates the host's /run subdirectories, empty. Services expect them to be created at boot. */
+/** Creates empty copies of the host's /run subdirectories, which daemons expect to exist after boot. */
 function copyRunDirs(root: OverlayLayer): void {
   for (const entry of readdirSync("/run", { withFileTypes: true }))
     if (entry.isDirectory()) makeUpperDir(root, join("/run", entry.name));

@@ -40,7 +40,10 @@ export function isReservedPath(path: string): boolean {
   return normal === "/" || kernelDirs.some((directory) => isWithin(normal, directory));
 }
 
-/** Resolves symlinks in the targets, in mount order. Throws INVALID_OPTION if one hits a reserved path. */
+/**
+ * Resolves symlinks in the targets, in mount order. Throws INVALID_OPTION if a symlink leads to a reserved
+ * path.
+ */
 export async function resolveMounts(root: string, mounts: readonly OciMount[]): Promise<readonly OciMount[]> {
   const mounted: Mounted[] = [{ destination: "/", point: "/", source: asBytes(root) }];
   const resolved: OciMount[] = [];
@@ -87,7 +90,8 @@ export async function guardRoot(
   const source = join(root, `.weft-${randomUUID()}`);
   mkdirSync(source);
   try {
-    // The canary mount is hidden by sysfs. On /sys itself, removing its source would unmount sysfs.
+    // sysfs hides the canary mount. If the canary were mounted on /sys itself, removing its source would also
+    // unmount sysfs.
     const pid = await create(
       mounts.toSpliced(at, 0, { destination: "/sys/dev", type: "bind", source, options: ["bind"] }),
     );

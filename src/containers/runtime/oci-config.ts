@@ -7,7 +7,7 @@ import { capabilitiesOf, ownCapabilities } from "./capabilities.ts";
 import type { ContainerInit, LimitsInit, MountInit, UlimitInit } from "./container-init.ts";
 import type { ResolvedUser } from "./container-user.ts";
 import type { FoundDevice } from "./devices.ts";
-import { type OverlayLayer, layerOptions, mergedPath } from "./layers.ts";
+import { layerOptions, mergedPath, type OverlayLayer } from "./layers.ts";
 import { lockedMountFlags } from "./mount-flags.ts";
 import { isReservedPath, type OciMount } from "./mount-targets.ts";
 import { defaultSeccomp, isKernelAtLeast, parseSeccomp } from "./seccomp.ts";

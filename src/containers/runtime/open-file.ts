@@ -12,7 +12,10 @@ export interface OpenFile {
   close(): void;
 }
 
-/** Uses blocking I/O on Node's thread pool. It has only four threads, so the daemon must not use this. */
+/**
+ * Uses blocking I/O on Node's thread pool. The daemon must not call this, because the pool has only four
+ * threads.
+ */
 export function blockingFile(fd: number): OpenFile {
   let isClosed = false;
   const openFd = () => {

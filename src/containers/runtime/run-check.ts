@@ -7,7 +7,7 @@ const pollMs = 200;
 /** How long to wait for a canceled check to start, so that it can be killed. */
 const startTimeoutMs = 5000;
 const drainTimeoutMs = 1000;
-/** Scans for leftover processes are repeated, since one can miss a process that is in execve(2). */
+/** Maximum number of scans for leftover processes. A single scan can miss a process that is in execve(2). */
 const maxSweeps = 3;
 /** Limits output to about 2.5 MB or 1,300 chunks per second. A faster writer blocks. */
 const throttle = { bytes: 256 * 1024, bytesPerChunk: 2048, delayMs: 100 };

@@ -16,8 +16,10 @@ export interface ProcessSnapshot {
 }
 
 /**
- * How a signal affects an ordinary process: it terminates it ("ends"), is handled, ignored or nonfatal
- * ("reaches"), or is currently masked ("blocked").
+ * How a signal affects an ordinary process:
+ * - "ends": the process terminates.
+ * - "reaches": the signal is handled, ignored or nonfatal.
+ * - "blocked": the signal is currently masked.
  */
 export type SignalEffect = "ends" | "reaches" | "blocked";
 

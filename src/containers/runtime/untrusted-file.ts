@@ -4,10 +4,10 @@ import { isKernelError, sys } from "../../linux/kernel/index.ts";
 const maxFileBytes = 1024 * 1024;
 
 /**
- * Safely reads a file under an attacker-controlled `root`. Symlinks cannot escape it, the open never blocks,
- * and devices are never opened since that alone can have side effects. Returns an empty string for a missing
- * file, and undefined for anything but a regular file of up to 1 MiB. Throws KernelError if `root` does not
- * exist.
+ * Safely reads a file under an attacker-controlled `root`. Symlinks cannot escape `root`, and opening the
+ * file never blocks. Devices are never opened, since that alone can have side effects. Returns an empty
+ * string for a missing file, and undefined for anything but a regular file of up to 1 MiB. Throws KernelError
+ * if `root` does not exist.
  */
 export function readUntrustedFile(root: string, path: string): string | undefined {
   const opened: number[] = [];

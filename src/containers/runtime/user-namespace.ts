@@ -37,7 +37,7 @@ export function entersUserNamespace(privileges: Privileges, sandbox: SandboxName
   if (sandbox.hostNetns === true || !needsUserNamespace(privileges)) return false;
   throw new WeftError(
     "INVALID_CAPABILITY",
-    "cannot add CAP_NET_ADMIN in a network namespace created without it, because the container could also modify the host network. Join the network of a container that has NET_ADMIN and no host-level privileges, or use --privileged to accept the risk",
+    "cannot add CAP_NET_ADMIN while sharing this network namespace, because the container could then modify the host network. Share the network of an unprivileged container that has CAP_NET_ADMIN, or use --privileged to accept the risk",
   );
 }
 

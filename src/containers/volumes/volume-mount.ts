@@ -42,7 +42,10 @@ export function checkVolume({ Name, Options }: Pick<VolumeCreate, "Name" | "Opti
     );
 }
 
-/** Mounts a volume. Throws VOLUME_UNAVAILABLE, omitting the `o` option, which may contain a password. */
+/**
+ * Mounts a volume. Throws VOLUME_UNAVAILABLE. The error omits the `o` option because it may contain a
+ * password.
+ */
 export async function mountVolume({ Name, Options }: VolumeCreate, point: string): Promise<void> {
   const { type = "", device = "", o = "" } = Options;
   const words = o.split(",").filter((option) => option !== "");

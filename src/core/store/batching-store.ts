@@ -17,14 +17,15 @@ interface QueuedTransaction {
 }
 
 /**
- * An in-memory store with pluggable persistence and group commit: transactions that arrive during one commit
- * share the next. This lets thousands of nodes write concurrently even though a commit takes milliseconds.
+ * An in-memory store with pluggable persistence and group commit: transactions that arrive during a commit
+ * are batched into the next one. This lets thousands of nodes write concurrently even though a commit takes
+ * milliseconds.
  */
 export abstract class BatchingStore extends MemoryStore {
   readonly #queue: QueuedTransaction[] = [];
   #isCommitting = false;
 
-  /** Persists and applies writes. Returns false on a conflict, which reruns the transactions. */
+  /** Persists and applies writes. Returns false on a conflict, in which case the transactions are rerun. */
   protected abstract persist(writes: Writes): Promise<boolean>;
 
   /** Hook for loading other hosts' commits before a batch. An error fails the oldest transaction. */
@@ -57,7 +58,8 @@ export abstract class BatchingStore extends MemoryStore {
   async #commitAll(): Promise<void> {
     this.#isCommitting = true;
     for (let oldest = this.#queue[0]; oldest !== undefined; oldest = this.#queue[0]) {
-      // Count the batch first: transactions queued during catchUp() could miss newer remote commits.
+      // Fix the batch size first, because transactions queued during catchUp() could miss newer remote
+      // commits.
       const count = Math.min(this.#queue.length, batchLimits.transactions);
       try {
         await this.catchUp(oldest.since);

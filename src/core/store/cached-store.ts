@@ -3,7 +3,7 @@ import type { Writes } from "./overlay.ts";
 import type { Store } from "./store.ts";
 import { frozenCopy } from "./value.ts";
 
-/** A write-through cache of another store, so reads need no parsing. Must be its only writer. */
+/** A write-through cache that avoids parsing on reads. Nothing else may write to the backing store. */
 export class CachedStore extends BatchingStore {
   readonly #backing: Store;
 

@@ -16,7 +16,8 @@ function check(dir: string): CheckedStore {
     maxDbs: 2,
     readOnly: true,
   });
-  // An initialized store has both tables. Despite its types, lmdb returns undefined if one is missing.
+  // An initialized store has both tables. lmdb returns undefined for a missing table, although its types
+  // don't say so.
   const options = { encoding: "string", create: false } as const;
   const meta: ReturnType<typeof root.openDB<string, string>> | undefined = root.openDB("meta", options);
   const data: typeof meta = root.openDB("data", options);

@@ -9,7 +9,7 @@ import type {
   TransactionOptions,
 } from "./store.ts";
 
-/** A view of a store under a key prefix. Keys are relative to it, and close() is a no-op. */
+/** A view of a store under a key prefix. Keys are relative to the prefix, and close() is a no-op. */
 export class DirStore implements Store {
   readonly #store: Store;
   readonly #dir: string;

@@ -108,7 +108,10 @@ export class EtcdStore extends BatchingStore {
     );
   }
 
-  /** Retries until etcd responds. Early timeouts are short, as etcd drops requests in an election. */
+  /**
+   * Retries until etcd responds. The first attempts time out quickly, because etcd drops requests during an
+   * election.
+   */
   async #withRetries<T>(
     since: number,
     outcome: string,

@@ -49,8 +49,8 @@ export function prepareDir(path: string): void {
 }
 
 /**
- * Throws if the files are inaccessible or the data file is not an LMDB database, which would crash lmdb 3.5
- * with SIGSEGV. A partially created data file is emptied so that LMDB reinitializes it.
+ * Throws if the files are inaccessible or the data file is not an LMDB database. Without this check, lmdb 3.5
+ * would crash with SIGSEGV. A partially created data file is emptied so that LMDB reinitializes it.
  */
 export function checkFiles(path: string): void {
   // Use access(2) rather than open(2). Closing any descriptor for the lock file would release all of this

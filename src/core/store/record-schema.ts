@@ -58,14 +58,18 @@ export const MacText = textOf<MacAddress>("a MAC address", (text) =>
   /^([\da-f]{2}:){5}[\da-f]{2}$/.test(text),
 );
 
-/** Validates a record before a write. Returns an error message that omits the value, or undefined. */
+/**
+ * Validates a record before a write. Returns an error message, or undefined if the record is valid. The
+ * message never includes the value.
+ */
 export function recordError(schema: z.ZodType, record: unknown): string | undefined {
   const issue = schema.safeParse(record).error?.issues.find(({ code }) => code !== "unrecognized_keys");
   return issue && `invalid value for ${issue.path.join(".") || "the record"}: ${issue.message}`;
 }
 
 /**
- * Parses a stored value as a record. Throws STORE with `name` but not the value, which may be a secret.
+ * Parses a stored value as a record, or throws STORE. The error includes `name` but not the value, which may
+ * be a secret.
  *
  * Unknown fields come from a newer version of weft and are preserved, so that updating the record does not
  * drop them.

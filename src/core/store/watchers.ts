@@ -28,8 +28,8 @@ export class Watchers {
       try {
         if (change.writes.length > 0) listener(change);
       } catch (error) {
-        // Commits can complete while the store is closing. A listener that then reads it must not crash the
-        // process.
+        // Commits can complete while the store is closing. Don't crash if a listener then reads from the
+        // closed store.
         if (!(this.#isClosed() && isWeftError(error, "STORE"))) throw error;
       }
     });
@@ -40,7 +40,7 @@ export class Watchers {
     this.#pending.push(commit);
   }
 
-  /** Marks `commit` as durable, which implies that all earlier commits are too, and emits them. */
+  /** Marks `commit` and all earlier commits as durable, and notifies listeners of them. */
   markDurable(commit: Commit): void {
     const ready = this.#pending.filter((other) => other.revision <= commit.revision);
     this.#pending = this.#pending.filter((other) => other.revision > commit.revision);

@@ -400,7 +400,7 @@ function addressesOf({
   };
 }
 
-/** Strips the port from an advertise address. Throws INVALID_ADDRESS if it differs from `port`. */
+/** Strips the port from an advertise address. Throws INVALID_ADDRESS if that port is not `port`. */
 function withoutPort(text: string | undefined, port: number): string | undefined {
   if (!text) return text;
   const address = parseManager(text, port);

@@ -31,7 +31,9 @@ export interface StoreReport {
   readonly entries: number;
 }
 
-/** Matches the entries that weft creates in its root and run directories, which may be the same. */
+/**
+ * Matches the entries that weft creates in its root and run directories. The two may be the same directory.
+ */
 const ownEntries =
   /^(store|etcd|containers|images|volumes|files|run|lock|drivers\.json|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
 
@@ -48,8 +50,8 @@ export function assertNoForeignFiles({ root, run }: Dirs): void {
 }
 
 /**
- * Restricts the state directory to root, even if it already existed. A directory that also holds the API
- * socket or unrelated files is left alone; weft's subdirectories are always private.
+ * Makes the state directory accessible only to root, even if the directory already existed. Does nothing if
+ * it also holds the API socket or unrelated files. weft's subdirectories are always private.
  */
 export function makeStatePrivate({ root, run }: Dirs): void {
   if (!existsSync(root) || `${run}/`.startsWith(`${root}/`) || foreignEntry(root) !== undefined) return;

@@ -11,7 +11,7 @@ const idleMs = 20;
 const dnsPort = 53;
 const resolver = addressToBytes(parseAddress(resolverAddress));
 
-/** Streams a sandbox's packets as pcapng until it is removed or `signal` aborts. Throws KernelError. */
+/** Streams packets as pcapng until the sandbox is removed or `signal` aborts. Throws KernelError. */
 export async function* capture(
   { controller, clock }: { readonly controller: Controller; readonly clock: Clock },
   sandbox: Sandbox,

@@ -25,7 +25,7 @@ const finding = defineFindings({
 const droppedText = (frames: number, name: string) =>
   `${frames} frames from ${name} were dropped before reaching other nodes, most recently within the last ${floodTtlMinutes} minutes`;
 
-/** Reports containers, and this host, that exceeded the flood rate limit on a `lan` network. */
+/** Reports when a container or this host has exceeded the flood rate limit on a `lan` network. */
 export function floodFindings(
   facts: Pick<HostFacts, "elementsInSet">,
   controller: Pick<Controller, "networks">,

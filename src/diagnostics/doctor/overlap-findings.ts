@@ -116,7 +116,8 @@ export function overlapWarnings(
   dns: readonly string[],
   others: NodeHealth["usedByOthers"],
 ): readonly string[] {
-  // Ignore host addresses: a new network has no containers, so none of them can be the name server.
+  // Ignore host addresses. A new network has no containers yet, so a name server in its subnet can't be a
+  // container.
   const before = {
     hostRoutes: () => facts.hostRoutes(),
     resolvConf: () => facts.resolvConf(),
@@ -147,7 +148,7 @@ function routeArgs({ destination, table, link, gateways }: HostRoute): RouteArgs
 function routeOverlaps(routed: RoutedSubnet, all: readonly HostRoute[]): readonly Finding[] {
   const { network, subnet } = routed;
   const bridge = network.info().options[bridgeOption.name];
-  // Ignore the network's own route, which shows up here if it uses a bridge weft didn't create.
+  // Ignore the network's own route, which is listed here if weft didn't create the network's bridge.
   const routes = all.filter(({ link }) => link === undefined || link !== bridge);
   const overlapping = routes
     .filter((route) => isSpecific(route) && overlaps(subnet, route.destination))

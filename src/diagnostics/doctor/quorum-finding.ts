@@ -48,8 +48,8 @@ function summary(
 export function quorumFinding({ voters, needed, silent, joining, leadership }: Quorum): Finding {
   const reachable = voters - silent.length;
   const counts = { reachable, voters, needed };
-  // A worker can't distinguish lost quorum from a partition, and restoring while managers are up causes split
-  // brain.
+  // A worker can't distinguish lost quorum from a partition. Restoring a backup while the managers are still
+  // up would cause split brain.
   if (reachable < needed && leadership === undefined)
     return finding("cluster-quorum/majority-unreachable", "", { ...counts, nodes: silent });
   if (reachable < needed) return finding("cluster-quorum/lost", "", { ...counts, nodes: silent });

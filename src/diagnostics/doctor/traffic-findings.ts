@@ -1,6 +1,6 @@
 import { defineFindings, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
-import { type ContainerRegistry, listenersIn, checkListeningPorts } from "../../containers/index.ts";
+import { type ContainerRegistry, checkListeningPorts, listenersIn } from "../../containers/index.ts";
 import { taskLabel } from "../../core/index.ts";
 import type { Controller, Sandbox } from "../../network/cnm/index.ts";
 import { Services } from "../../services/index.ts";

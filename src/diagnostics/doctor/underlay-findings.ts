@@ -85,7 +85,10 @@ export function underlayNetworksOf(controller: Pick<Controller, "networks">): re
 
 export type UnderlayFacts = Pick<HostFacts, "wireLink" | "hardwareLinks" | "platform">;
 
-/** Checks the physical interfaces that networks use or, if there are none, those they could use. */
+/**
+ * Checks the physical interfaces that networks use. If none is in use, checks the interfaces that a new
+ * network could use.
+ */
 export function underlayFindings(
   facts: UnderlayFacts,
   networks: readonly UnderlayNetwork[],

@@ -54,7 +54,7 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
       : [finding("cluster-wireguard/connected", "", { direct, relayed, relays })]),
     ...(isManager ? reached.flatMap(relayedManager) : []),
     ...peers.filter(({ isUp }) => !isUp).map(unreachable),
-    // Peers reject a removed node's key, so managers behind NAT can't notify it of its removal.
+    // Peers reject a removed node's key, so managers behind NAT can't tell the node that it was removed.
     ...(isIsolated && !isManager ? [finding("cluster-wireguard/maybe-removed")] : []),
   ];
 }

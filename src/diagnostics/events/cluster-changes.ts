@@ -32,7 +32,7 @@ interface Snapshot {
   readonly details?: Readonly<Record<string, string>>;
 }
 
-/** The event actions for a record's creation and deletion, if it has any. */
+/** The event actions, if any, to emit when a record is created or deleted. */
 type Lifecycle = { readonly created?: string; readonly removed?: string };
 
 /** Returns the cluster feature that makes managers emit and log cluster events. */

@@ -141,7 +141,8 @@ function filterRemote(
         event !== null && Date.parse(event.Time) <= until ? withNode(event, hostname) : [],
       )
       .filter(eventFilter(filters))
-      // Event IDs are node-local, so resume by timestamp, 1 ms early to include simultaneous events.
+      // Event IDs are node-local, so resume by timestamp. Subtract 1 ms to include events with the same
+      // timestamp.
       .map((event) => ({ ...event, Id: timeText(Date.parse(event.Time) - 1) }))
   );
 }

@@ -82,7 +82,10 @@ export class NodeProber {
     return this.#peers;
   }
 
-  /** Returns current packet loss: cluster-wide on a manager, or only involving this node on a worker. */
+  /**
+   * Returns the current packet losses. A manager sees the whole cluster, while a worker sees only its own
+   * paths.
+   */
   losses(): readonly Loss[] {
     const { node } = this.#deps;
     const { own } = node.records;

@@ -110,7 +110,10 @@ export class PeerProbes {
     });
   }
 
-  /** Probes a manager's port. Ignores a timeout if the sole manager is connected via another address. */
+  /**
+   * Probes a manager's port. A timeout is ignored if the peer is the only manager and this node is connected
+   * to it at another address.
+   */
   async #connectToManager(peer: NodeRecord): Promise<ConnectResult | undefined> {
     const { node, hostNetns } = this.#deps;
     const { nodes, joined } = node.records;

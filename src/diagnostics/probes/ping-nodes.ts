@@ -52,7 +52,10 @@ export function servePings(node: ClusterNode, prober: NodeProber): void {
   });
 }
 
-/** Probes from every node on a manager, or only from this node on a worker. Throws NOT_IN_CLUSTER. */
+/**
+ * On a manager, asks every node to probe its peers. On a worker, probes only from this node. Throws
+ * NOT_IN_CLUSTER.
+ */
 export async function pingNodes({
   questions,
   records,

@@ -18,7 +18,10 @@ export interface ProbeResults {
 /** The result of a TCP connection attempt. */
 export type ConnectResult = "accepted" | "refused" | "silent";
 
-/** Whether the peer's daemon is up. An open port isn't proof: the kernel accepts for a hung daemon. */
+/**
+ * Whether the peer's daemon is up. An open port isn't proof, because the kernel accepts connections even if
+ * the daemon is hung.
+ */
 export function isDaemonUp({ echo, gossipPing, gossipTcp, manager, isAlive }: ProbeResults): boolean {
   if (echo !== "silent" || gossipPing === "answered") return true;
   if (manager === "accepted" && gossipTcp !== "accepted") return true;

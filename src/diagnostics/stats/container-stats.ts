@@ -12,7 +12,9 @@ const containersPerSlice = 50;
 export type TrafficCounters = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
 
 /** Returns traffic counters by container name, excluding host-network containers. */
-export async function containerTraffic(controller: Controller): Promise<ReadonlyMap<string, TrafficCounters>> {
+export async function containerTraffic(
+  controller: Controller,
+): Promise<ReadonlyMap<string, TrafficCounters>> {
   const traffic = new Map<string, TrafficCounters>();
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
     for (const sandbox of slice) {

@@ -73,8 +73,8 @@ export function resultOf(
     cniVersion,
     interfaces: [...interfaces, { name: ifname, mac: endpoint.MacAddress, sandbox: netns }],
     ips: [...ips, ...own],
-    // Fill all three of libc's nameserver slots, because Podman appends host servers that can't resolve
-    // containers.
+    // Fill all three of libc's nameserver slots, because Podman appends the host's servers, which can't
+    // resolve container names.
     dns: { nameservers: [resolverAddress, resolverAddress, resolverAddress], search, options },
   };
 }

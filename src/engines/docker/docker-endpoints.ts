@@ -117,7 +117,7 @@ export class DockerEndpoints {
     return joinResponse(endpoint.record(), publisher, created.prefix);
   }
 
-  /** Docker 28 calls this after interface setup, and waits for it before starting the container. */
+  /** Docker 28 calls this after interface setup and waits for the response before starting the container. */
   async info(id: Id) {
     await this.#sandboxWith(id)?.followEngine();
     return { Value: {} };

@@ -170,7 +170,8 @@ export class DockerEngine {
   async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
     const isWeftNetwork = Attributes.type === driverName;
     if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
-    // Non-weft networks matter too: they can attach the container to Docker's gateway bridge or detach it.
+    // Non-weft networks matter too, because joining or leaving one can change whether the container is on
+    // Docker's gateway bridge.
     if (Type === "network" && (Action === "connect" || Action === "disconnect"))
       await this.#describe(Attributes.container ?? "");
     // Removing any network may free a name that a weft network needs.
@@ -178,7 +179,10 @@ export class DockerEngine {
       await this.sync();
   }
 
-  /** Refreshes a container's metadata from Docker. Serialized so that stale responses can't win. */
+  /**
+   * Refreshes a container's metadata from Docker. Calls are serialized, so an old response can't overwrite a
+   * newer one.
+   */
   #describe(container: string): Promise<void> {
     return this.#lock.run(container, () => describeContainer(this.api, this.#init.attachments, container));
   }

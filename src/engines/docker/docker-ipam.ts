@@ -20,7 +20,7 @@ import { isSizeOnly } from "../../network/ipam/index.ts";
 import { type DockerNetworks, networkOption } from "./docker-networks.ts";
 import type { AddressRequest, PoolId, PoolRequest } from "./messages.ts";
 
-/** Unclaimed reservations expire, because Docker leaks addresses if it crashes during a start. */
+/** Unclaimed reservations expire, because Docker leaks addresses if it crashes while starting a container. */
 const reservationTtlMs = 60_000;
 /** How many free subnets to scan for a new network. Covers all 31 in Docker's default pools. */
 const subnetsAhead = 32;

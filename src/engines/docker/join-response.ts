@@ -84,7 +84,8 @@ export function joinResponse(endpoint: EndpointRecord, publisher: Publisher, pre
       Destination: family === 4 ? "0.0.0.0/0" : "::/0",
       RouteType: connectedRoute,
     })),
-    // Set this flag only if the endpoint has no gateway, or Docker would ignore that gateway.
+    // Set this flag only if the endpoint has no gateway, because it makes Docker ignore the endpoint's
+    // gateway.
     DisableGatewayService: gateways.length === 0,
   };
 }

@@ -44,8 +44,8 @@ export async function addressesInUse(
 }
 
 /**
- * Watches for other machines claiming addresses that {@link addressesInUse} found free. Does nothing if the
- * link is down or has no MAC address. Throws KernelError.
+ * Watches for other machines claiming addresses that {@link addressesInUse} reported as free. Does nothing if
+ * the link is down or has no MAC address. Throws KernelError.
  */
 export function guardAddresses(
   socket: NetlinkSocket,

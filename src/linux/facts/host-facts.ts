@@ -31,9 +31,9 @@ export interface HostFacts {
   /** Returns this VM's platform, if it is one known to filter traffic by source address. */
   platform(): Platform | undefined;
   /**
-   * Returns which of the given addresses the host or another machine is using or claiming on the link. Empty
-   * if the link is missing or isn't Ethernet. Returns immediately if it is down or has no carrier. Rejects
-   * with ABORTED or KernelError.
+   * Returns which of the given addresses are in use or being claimed on the link, whether by this host or
+   * another machine. Empty if the link is missing or isn't Ethernet. Returns immediately if the link is down
+   * or has no carrier. Rejects with ABORTED or KernelError.
    */
   addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]>;
   /**
@@ -76,7 +76,10 @@ export interface HostFacts {
   linksWithAdvertisedRoute(): readonly string[];
   /** Returns the non-weft chains that filter forwarded packets. */
   foreignForwardChains(): readonly ForeignChain[];
-  /** Returns a namespace ID that is unique even across reboots. Throws KernelError if it is missing. */
+  /**
+   * Returns a namespace ID that is unique even across reboots. Throws KernelError if the namespace doesn't
+   * exist.
+   */
   netnsIdentity(path: string): string;
   /** Returns the links that are up in a namespace, or undefined if it is gone. Throws KernelError. */
   sandboxLinks(path: string): readonly SandboxLink[] | undefined;
@@ -86,7 +89,10 @@ export interface HostFacts {
   connectedSockets(path: string): readonly ConnectedSocket[];
   /** Returns conntrack entries in a namespace (default: the host's). Rejects with KernelError. */
   trackedFlows(selection: conntrack.FlowSelection, path?: string): Promise<readonly conntrack.Flow[]>;
-  /** Lists the nftables set that `member` belongs to. Empty if it is missing. Throws KernelError. */
+  /**
+   * Lists the elements of the nftables set that `member` belongs to. Empty if the set doesn't exist. Throws
+   * KernelError.
+   */
   elementsInSet(member: NftElementObject): readonly nftables.SetElement[];
   /** Whether the namespace at `path` is owned by a non-host user namespace. Throws KernelError. */
   hasOwnUserNamespace(path: string): boolean;
@@ -97,7 +103,7 @@ export interface HostFacts {
   sysctl(key: string, netnsPath?: string): string | undefined;
   /** Returns the sorted links with a nonzero `net/ipvN/conf/LINK/KEY`, excluding lo and weft's. */
   linksWith(family: Family, key: "forwarding" | "force_forwarding"): readonly string[];
-  /** Returns non-weft links with an IPv4 address and forwarding disabled. Throws KernelError. */
+  /** Returns non-weft links that have an IPv4 address but don't forward packets. Throws KernelError. */
   linksWithoutForwarding(): readonly string[];
   /**
    * Returns the host's resolv.conf, or an empty string if there is none. If it points to the systemd-resolved

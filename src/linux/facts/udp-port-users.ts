@@ -26,7 +26,7 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
       .filter((link) => hasPort(link) && !isOwnLink(link))
       .map(({ name }) => `VXLAN interface ${name} in another network namespace`),
   ];
-  // Skip address families in which an active VXLAN link has bound the port: no process can use it.
+  // If an active VXLAN link has bound the port in an address family, no process can, so skip that family.
   const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
   const sockets = ([4, 6] as const)
     .filter((family) => !linkFamilies.includes(family))

@@ -20,8 +20,8 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
   if (wanted.kind === "nft-element" && found.kind === "nft-element") {
     if (deepEqual(wanted.element, found.element) || deepEqual(normalValueOf(wanted), normalValueOf(found)))
       return "none";
-    // Update elements of these tables in place. Recreating them would leave a gap in which services are
-    // unreachable across many namespaces, or a container has no network policy.
+    // Update elements of these tables in place. Recreating them would briefly make services unreachable in
+    // many namespaces, or leave a container without a network policy.
     return [serviceTableName, boundTableName, exposedTableName, policyTableName].includes(wanted.table)
       ? "in-place"
       : "recreate";

@@ -204,11 +204,12 @@ export function removedWith(object: KernelObject): readonly Identity[] {
 }
 
 /**
- * Whether deleting `parent` also removes `object`, or its contents in general if `object` is omitted.
+ * Whether deleting `parent` also removes `object`. If `object` is omitted, the answer applies to the parent's
+ * contents in general.
  *
  * Deleting a link that weft didn't create is a no-op. Deleting a container runtime's namespace only unmounts
- * it, so weft must delete the tables and links it added there one by one. It leaves lo and the sysctls as
- * they are.
+ * it, so weft must delete the tables and links it added there one by one. The sysctls and lo are left as they
+ * are.
  */
 export function removesContents(parent: KernelObject, object?: KernelObject): boolean {
   if (parent.kind === "link") return parent.spec.type !== "adopted";

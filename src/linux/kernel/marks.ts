@@ -38,7 +38,9 @@ export const wireguardTableName = "weft-wireguard";
 /** Name of the host nftables tables for network policy and flow monitoring. */
 export const policyTableName = "weft-policy";
 
-/** Name of the service load-balancing tables: for VIPs in sandboxes, and published ports on the host. */
+/**
+ * Name of the service load-balancing tables, which handle VIPs in sandboxes and published ports on the host.
+ */
 export const serviceTableName = "weft-services";
 /** Name of the host tables that load-balance service ports published on a specific address. */
 export const boundTableName = "weft-services-bound";

@@ -96,11 +96,11 @@ function returnTo(savedFd: number): void {
 
 /**
  * Creates a network namespace and pins it with a bind mount at `path` until {@link removeNetns} is called.
- * The directory must be a private mount ({@link mountPrivateDir}), or other mount namespaces would keep it
- * alive. Throws KernelError (EEXIST if the file exists), leaving nothing behind.
+ * The directory must be a private mount ({@link mountPrivateDir}), or other mount namespaces would keep the
+ * network namespace alive. On failure, cleans up and throws KernelError (EEXIST if the file exists).
  *
- * With `userNamespace`, it is owned by a new user namespace whose capabilities don't apply to any other
- * network namespace.
+ * If `userNamespace` is set, the network namespace is owned by a new user namespace, whose capabilities don't
+ * apply to any other network namespace.
  */
 export function createNetns(path: string, { userNamespace = false } = {}): void {
   sys.close(sys.open(path, sys.O_RDONLY | sys.O_CREAT | sys.O_EXCL, 0o400));
@@ -129,8 +129,8 @@ export function removeNetns(path: string): void {
 
 /**
  * Whether a namespace is mounted at `path`, as opposed to a plain file left after a reboot. Throws
- * KernelError if the check itself fails, such as when out of file descriptors, because returning false would
- * make the caller replace a live namespace.
+ * KernelError if the check itself fails, for example because the process is out of file descriptors.
+ * Returning false in that case would make the caller replace a live namespace.
  */
 export function isNetns(path: string): boolean {
   let fd: number;

@@ -12,7 +12,10 @@ export const hostNetns: NetnsRef = "host";
 export interface NetnsObject {
   readonly kind: "netns";
   readonly netns: NetnsRef;
-  /** Path of an existing namespace to bind-mount (`/proc/PID/ns/net`). May be invalid afterward. */
+  /**
+   * Path of an existing namespace to bind-mount (`/proc/PID/ns/net`). The path only needs to stay valid until
+   * the mount is created.
+   */
   readonly from?: string | undefined;
   /** Expected identity of the namespace at `from`, to guard against PID reuse (`durableNetnsIdentity`). */
   readonly identity?: string | undefined;
@@ -116,7 +119,7 @@ export interface LinkObject {
   /** In bytes. Applies to both ends of a veth pair. If omitted, the kernel's default is used. */
   readonly mtu?: number | undefined;
   readonly mac?: MacAddress | undefined;
-  /** Human-readable description (IFLA_IFALIAS). Only for links created in the host namespace. */
+  /** Human-readable description (IFLA_IFALIAS). Only applies to links created in the host namespace. */
   readonly alias?: string | undefined;
   /**
    * True if the link (or its veth peer) is handed to a container engine, which moves it into a container,
@@ -215,9 +218,9 @@ export const floodMac = "00:00:00:00:00:00" as MacAddress; // parseMac() rejects
 /**
  * A permanent neighbor entry on a weft link, tagged with weft's protocol number.
  *
- * The kernel flushes a link's neighbors when it goes down or its MAC address changes. A bridge with neighbor
- * entries therefore needs a fixed MAC address in its {@link LinkObject}, or it would inherit one from its
- * ports.
+ * The kernel flushes a link's neighbors when the link goes down or its MAC address changes. By default, a
+ * bridge takes its MAC address from its ports, so a bridge with neighbor entries needs a fixed address in its
+ * {@link LinkObject}.
  */
 export interface NeighborObject {
   readonly kind: "neighbor";

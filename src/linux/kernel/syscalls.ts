@@ -1,5 +1,5 @@
-// All system call wrappers are deliberately in one file. Splitting it into ten took 10% more CPU time to
-// load, and other threads are blocked while a worker loads it.
+// All system call wrappers are deliberately in one file. When they were split across ten files, loading them
+// took 10% more CPU time. This matters because other threads are blocked while a worker loads the wrappers.
 
 import { protocolNumbers } from "../../core/index.ts";
 import { KernelError } from "./kernel-error.ts";
@@ -526,7 +526,10 @@ export function unshare(flags: number): void {
   check(raw.unshare(flags), "unshare", `flags 0x${flags.toString(16)}`);
 }
 
-/** Max lifetime of a {@link startIdleChild} process. Short, because an orphan would hold our locks. */
+/**
+ * Maximum lifetime of a {@link startIdleChild} process. It is short because the child would keep holding our
+ * locks if this process died.
+ */
 const idleSeconds = 2;
 
 /**

@@ -5,7 +5,7 @@ import { identityOfPlanned, type OwnerId, type PlannedObject, type Wanted } from
 /** New desired objects, per owner. Each list fully replaces that owner's previous list. */
 export type Changes = ReadonlyMap<OwnerId, readonly Wanted[]>;
 
-/** The side effects that one owner wants run when an object is created or removed. */
+/** The side effects that one owner has requested for an object's creation and removal. */
 type OwnerEffects = Required<Pick<Wanted, "effects" | "effectsWhenGone">>;
 
 type Owners = ReadonlyMap<OwnerId, OwnerEffects>;

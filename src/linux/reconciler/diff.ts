@@ -12,10 +12,10 @@ import {
 } from "../kernel/index.ts";
 import {
   comparePlanned,
-  parentsOfPlanned,
   type HeldHandlers,
   handlerOf,
   type PlannedObject,
+  parentsOfPlanned,
 } from "./object.ts";
 import type { StateCache } from "./state-cache.ts";
 
@@ -159,7 +159,8 @@ class Comparison {
     } else if (found === undefined || this.#lost.has(identity)) {
       this.#create(identity, wanted);
       if (found === undefined) this.#loseHeldContents(identity);
-      // In-process resources and some other objects outlive their parent, so delete before recreating.
+      // In-process resources and some other objects are not removed with their parent, so they must be
+      // deleted explicitly before they are recreated.
       if (found !== undefined) this.deletions.set(identity, { step: "delete", identity, object: found });
     } else {
       this.#change(identity, wanted, found);
@@ -182,9 +183,8 @@ class Comparison {
   }
 
   /**
-   * Whether a link depends on an externally managed parent interface that is missing. The link can't be
-   * recreated without its parent, which may only have been renamed, so it is left alone and reported as
-   * drift.
+   * Whether a link's externally managed parent interface is missing. The parent may only have been renamed,
+   * and the link can't be recreated without it. The link is therefore left alone and reported as drift.
    */
   #isParentMissing(wanted: PlannedObject): boolean {
     if (wanted.kind !== "link") return false;

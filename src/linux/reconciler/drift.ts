@@ -33,15 +33,16 @@ export interface WantedObjects {
 interface WantedEntry {
   readonly object: PlannedObject;
   /**
-   * True if the object is left over from an interrupted removal. A kernel object without weft's ownership
-   * mark is only treated as this object if their values are equal.
+   * True if the object is left over from an interrupted removal. If the corresponding kernel object lacks
+   * weft's ownership mark, the two are considered the same only when their values are equal.
    */
   readonly abandoned?: true;
 }
 
 /**
- * Adds the links that were handed over to a container engine to the observed state. They exist, but a read of
- * the host namespace misses them. Veth pairs are skipped, because their host end is still visible.
+ * Extends the observed state with the links that were handed over to a container engine. These links still
+ * exist, but are not visible in the host namespace. Veth pairs are skipped, because their host end remains
+ * visible.
  */
 export function withHandedOver(
   desired: WantedObjects,
@@ -130,7 +131,10 @@ function foreignLinks(
   return foreign;
 }
 
-/** Builds the query that reads `wants` from the kernel, flagging namespaces no longer desired. */
+/**
+ * Builds the query that reads `wants` from the kernel. The query flags any namespaces that are no longer in
+ * the desired state.
+ */
 export function queryFor(
   wants: WantedObjects,
   desired: WantedObjects = wants,

@@ -11,11 +11,11 @@ import {
 } from "../kernel/index.ts";
 import type { ReconcileStep } from "./diff.ts";
 import {
-  parentsOfPlanned,
   type HeldHandlers,
   type HeldObject,
   handlerOf,
   identityOfPlanned,
+  parentsOfPlanned,
   providesOf,
 } from "./object.ts";
 import type { StateCache } from "./state-cache.ts";
@@ -130,7 +130,10 @@ export class Executor {
     };
   }
 
-  /** Sends a kernel batch while in-process resources are being acquired. Skips it if one has failed. */
+  /**
+   * Sends a kernel batch while in-process resources are being acquired. The batch is skipped if an
+   * acquisition has already failed.
+   */
   async #afterFirstWait(
     acquiring: readonly Promise<BatchResult>[],
     batch: readonly ReconcileStep[],

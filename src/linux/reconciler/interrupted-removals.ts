@@ -21,7 +21,7 @@ export function withInterrupted(desired: WantedObjects, interrupted: readonly Ch
   }
   return {
     get: (identity) => desired.get(identity) ?? remains.get(identity),
-    // List desired objects first: a namespace mounted at two paths is only read under the first.
+    // List desired objects first. If a namespace is mounted at two paths, only the first path is read.
     identities: () => [...desired.identities(), ...remains.keys()],
   };
 }
@@ -55,8 +55,8 @@ export function adoptRemainingObjects(
 }
 
 /**
- * Whether `object` is an old link, moved into a sandbox, that still has the name `successor` needs. Moved
- * links have no ownership mark, so the two are compared by MAC address.
+ * Whether `object` is an old link that was moved into a sandbox and still holds the name that `successor`
+ * needs. Moved links have no ownership mark, so the two are compared by MAC address.
  */
 function isMovedLink(
   object: PlannedObject,

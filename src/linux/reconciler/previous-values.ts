@@ -94,9 +94,9 @@ export class PreviousValues {
   }
 
   /**
-   * Checks whether journaled objects that are missing from the cache still exist, before they are released.
-   * If one does, it is cached again so that its original value gets restored. If not, its journal entry is
-   * dropped so that weft can't overwrite a later object with the same name.
+   * Looks up journaled objects that are about to be released but are missing from the cache. If an object
+   * still exists, it is cached again so that its original value gets restored. Otherwise its journal entry is
+   * dropped, so that weft can't overwrite a later object with the same name.
    */
   async refresh(released: readonly Identity[]): Promise<void> {
     const entries = released.flatMap((identity) => {

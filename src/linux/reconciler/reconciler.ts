@@ -24,12 +24,12 @@ import type { Journal } from "./journal.ts";
 import {
   allIdentitiesOf,
   comparePlanned,
-  parentsOfPlanned,
   type HeldHandler,
   type HeldHandlers,
   handlerOf,
   identityOfPlanned,
   type OwnerId,
+  parentsOfPlanned,
   providesOf,
 } from "./object.ts";
 import { PreviousValues } from "./previous-values.ts";
@@ -56,8 +56,8 @@ export interface SyncOptions {
   /** Owners whose side effects are rerun even if nothing changed, in case a crash skipped them. */
   readonly repeatEffectsOf?: ReadonlySet<OwnerId>;
   /**
-   * Removals that a crash or error interrupted, each listing the objects of a deleted owner. Objects that
-   * still exist are removed as in {@link Reconciler.tearDown}.
+   * Removals that were interrupted by a crash or an error. Each lists the objects of a deleted owner. Objects
+   * that still exist are removed as in {@link Reconciler.tearDown}.
    */
   readonly interrupted?: readonly Changes[];
 }
@@ -314,7 +314,8 @@ export class Reconciler {
 
   /**
    * Prepares steps for execution: waits for conflicting background deletions and journals the values about to
-   * be overwritten. In the returned steps, deletions of journaled objects become restores.
+   * be overwritten. The returned steps restore journaled objects to their original values instead of deleting
+   * them.
    */
   async #prepare(steps: StepList): Promise<StepList> {
     await this.#removals.waitFor(identitiesNeeded(steps.creations));

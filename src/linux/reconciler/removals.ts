@@ -35,7 +35,10 @@ type EffectsAfterRemoval = ReadonlyMap<
   { readonly object: PlannedObject; readonly effects: readonly Effect[] }
 >;
 
-/** Collects the cleanup effects of objects that a proposal removes. Call before accepting it. */
+/**
+ * Collects the cleanup effects of the objects that a proposal removes. Must be called before the proposal is
+ * accepted.
+ */
 export function effectsAfterRemoval(
   { entries }: Proposal,
   desired: Desired,

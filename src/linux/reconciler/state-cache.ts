@@ -1,5 +1,5 @@
 import { type Identity, removesContents } from "../kernel/index.ts";
-import { parentsOfPlanned, identityOfPlanned, type PlannedObject, providesOf } from "./object.ts";
+import { identityOfPlanned, type PlannedObject, parentsOfPlanned, providesOf } from "./object.ts";
 
 const nothing: ReadonlySet<Identity> = new Set();
 

@@ -88,7 +88,10 @@ export type LostPorts = Map<Id, ReadonlyMap<string, TakenPort>>;
 export type ControllerEvent =
   /** A deleted object could not be removed from the kernel. Retried on the next repair or startup. */
   | { readonly event: "removal-failed"; readonly what: string; readonly error: unknown }
-  /** Host state could not be restored at startup, or a sandbox's DNS server after a resolver crash. */
+  /**
+   * weft failed to restore host state at startup, or failed to restore a sandbox's DNS server after a
+   * resolver crash.
+   */
   | { readonly event: "restore-failed"; readonly what: string; readonly error: unknown }
   /** A background store write failed. It is retried with the next write, unless it is invalid. */
   | { readonly event: "write-failed"; readonly what: string; readonly error: unknown }
@@ -272,7 +275,7 @@ export function attachmentsOf({ tables }: CnmContext, sandbox: Id): readonly End
   });
 }
 
-/** Calls `allocate`, retrying once after pending deletions finish if the resource is still in use. */
+/** Calls `allocate`. If the resource is still in use, waits for pending deletions and retries once. */
 export async function allocateOrWait<T>(context: CnmContext, allocate: () => Promise<T>): Promise<T> {
   try {
     return await allocate();

@@ -109,7 +109,10 @@ export class Controller {
     return Controller.assemble(await openDeps(options), options.onEvent);
   }
 
-  /** Opens a controller with injected dependencies, such as a fake kernel. `close()` closes them. */
+  /**
+   * Opens a controller with injected dependencies, such as a fake kernel. Closing the controller also closes
+   * the dependencies.
+   */
   static async assemble(
     deps: ControllerDeps,
     onEvent?: (event: ControllerEvent) => void,
@@ -253,7 +256,10 @@ export class Controller {
     });
   }
 
-  /** Moves container engine config files to new directories. Throws FILE_EXISTS without moving any. */
+  /**
+   * Moves the container engines' config files to new directories. If one conflicts with an existing file,
+   * throws FILE_EXISTS and moves nothing.
+   */
   setEngineDirs(dirs: EngineDirs): Promise<void> {
     return this.#run(() => moveEngineFiles(this.#context, dirs));
   }
@@ -272,7 +278,7 @@ export class Controller {
     return repairHost(this.#context);
   }
 
-  /** Automatic repair counts since this controller was opened. */
+  /** Counts of the automatic repairs made since this controller was opened. */
   get repairs(): RepairCounters {
     return this.#repair.counters;
   }

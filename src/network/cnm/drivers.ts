@@ -88,7 +88,10 @@ function parentFacts(
   };
 }
 
-/** Lists the networks with a parent interface, even those being deleted, whose links may remain. */
+/**
+ * Lists the networks that have a parent interface. Networks that are being deleted are included, because
+ * their links may still exist.
+ */
 function parentUsers(
   { networks }: Pick<Tables, "networks">,
   drivers: ReadonlyMap<string, Driver>,

@@ -18,7 +18,7 @@ export type { Reservation } from "./endpoints/reserve-address.ts";
 export type { HostDrivers } from "./host-drivers.ts";
 export type { KernelStats } from "./metrics/counted-kernel.ts";
 export type { ControllerStats } from "./metrics/stats.ts";
-export { checkHostname, checkName, isName, findIgnoringCase } from "./names.ts";
+export { checkHostname, checkName, findIgnoringCase, isName } from "./names.ts";
 export type { DefaultBridge } from "./networks/default-bridge.ts";
 export type { EngineDirs } from "./networks/engine-files.ts";
 export { Network, type NetworkStatus } from "./networks/network.ts";

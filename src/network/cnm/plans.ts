@@ -68,7 +68,8 @@ export function networkPlan(context: CnmContext, network: NetworkRecord): readon
   const mesh =
     network.meshAddresses && driver.cluster?.planMesh(driverNetwork(network), network.meshAddresses);
   const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
-  // Write no CNI or netavark config for predefined networks: engines have their own with these names.
+  // Don't write CNI or netavark configs for predefined networks, because container engines already have
+  // networks with these names.
   if (network.predefined === true) return planned;
   return [...planned, ...engineFiles(context.engineDirs, network).map((object) => ({ object }))];
 }
@@ -111,7 +112,10 @@ function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): Sa
   return join === undefined ? undefined : tables.sandboxes.get(join.sandbox);
 }
 
-/** Adds the endpoint's sysctls and link-local IPs to a driver's plan, overriding matching sysctls. */
+/**
+ * Adds the endpoint's sysctls and link-local addresses to a driver's plan. If the endpoint and the driver set
+ * the same sysctl, the endpoint's value wins.
+ */
 function withEndpointOptions(
   plan: readonly Wanted[],
   { options, linkLocal: addresses = [] }: Pick<EndpointRecord, "options" | "linkLocal">,
@@ -241,7 +245,10 @@ interface IngressPath {
 /** Ingress paths, keyed by the family of the sandbox's address. */
 export type IngressPaths = Readonly<Record<Family, IngressPath>>;
 
-/** Returns how published ports reach a sandbox, per IP family. `ordered` is best gateway first. */
+/**
+ * Returns how published ports reach a sandbox in each IP family. `ordered` must be sorted by gateway
+ * priority.
+ */
 export function ingressPaths({ drivers }: CnmContext, ordered: readonly EndpointAttachment[]): IngressPaths {
   const pathFor = (family: Family): IngressPath => {
     const attachment = gatewayFor(ordered, family)?.attachment;

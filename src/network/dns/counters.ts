@@ -15,7 +15,10 @@ export interface DnsCounters {
   connections: number;
   /** TCP connections refused because of file descriptor exhaustion or the host-wide connection limit. */
   connectionsRefused: number;
-  /** TCP connections closed for being idle or sending an oversized query, or evicted by newer ones. */
+  /**
+   * TCP connections that were closed because they were idle, sent an oversized query, or had to make room for
+   * newer ones.
+   */
   connectionsCut: number;
   /** Messages that made the resolver throw, which is always a bug. The client gets SERVFAIL. */
   failures: number;

@@ -39,7 +39,10 @@ export interface NameFilterInit {
 
 /** Per-sandbox rate limit for reporting lookups to the main thread, to keep from overloading it. */
 const reportLimit = { max: 500, periodMs: 5000 } as const;
-/** Max addresses allowed per answer, and max queries queued until a sandbox's labels are known. */
+/**
+ * `addresses` limits how many addresses from one answer are allowed. `waiting` limits how many queries are
+ * queued while a sandbox's labels are still unknown.
+ */
 const limits = { addresses: 64, waiting: 32 } as const;
 /** Caps TTLs so that clients don't cache an address for longer than the firewall allows it. */
 const maxTtlSeconds = 900;

@@ -20,7 +20,7 @@ export const primaryNames = "";
 /** The distinct addresses of one name, 4 or 16 bytes each. */
 export type Addresses = Readonly<Record<Family, readonly Uint8Array[]>>;
 
-/** The endpoints that share a name. `merged` caches their combined addresses until one changes. */
+/** The endpoints that share a name. `merged` caches their addresses until an endpoint changes. */
 interface NameRecord {
   readonly owners: Map<Id, readonly IpAddress[]>;
   merged: Addresses | undefined;

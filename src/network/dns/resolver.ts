@@ -41,7 +41,7 @@ const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authorita
 /**
  * Resolves a question against the names visible to a sandbox. A and AAAA answers list all addresses in random
  * order, and PTR answers have one name. Returns NODATA if the name exists but has no record of the queried
- * type, and for SRV queries under an existing name.
+ * type. SRV queries under an existing name also get NODATA.
  *
  * Names in weft's domain are never forwarded, because the host's name server could leak names from networks
  * that the sandbox isn't attached to.

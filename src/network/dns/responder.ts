@@ -1,6 +1,6 @@
 import type { DnsCounters } from "./counters.ts";
 import type { NameView } from "./name-view.ts";
-import { rcode, readUint16, type DnsTransport } from "./protocol.ts";
+import { type DnsTransport, rcode, readUint16 } from "./protocol.ts";
 import { parseQuery, type Query } from "./query.ts";
 import { type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
 import { answerLimit, encodeAnswer, encodeErrorReply } from "./response.ts";

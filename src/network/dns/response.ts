@@ -1,5 +1,6 @@
 import {
   classIn,
+  type DnsTransport,
   ednsUdpBytes,
   flag,
   headerBytes,
@@ -7,7 +8,6 @@ import {
   maxUdpBytes,
   plainUdpBytes,
   recordType,
-  type DnsTransport,
 } from "./protocol.ts";
 import type { PartialQuery, Query } from "./query.ts";
 import { type Answer, ttlSeconds } from "./resolver.ts";

@@ -162,7 +162,10 @@ export class RestartingResolver {
     return this.#service?.isClosed === true ? undefined : this.#service;
   }
 
-  /** Runs `work` on the current service, or on its replacement if it is down or crashes midway. */
+  /**
+   * Runs `work` on the current service. If the service is down or crashes midway, runs `work` on its
+   * replacement.
+   */
   async #run<T>(work: (service: DnsService) => Promise<T>): Promise<T> {
     const service = this.#current();
     if (service !== undefined) {

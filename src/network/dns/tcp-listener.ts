@@ -7,7 +7,7 @@ import { WorkBudget } from "./work-budget.ts";
 
 /**
  * Per-connection SO_SNDBUF, which bounds the responses queued for a client that isn't reading. The kernel
- * doubles it for overhead. Without it, each buffer can grow to 4 MB.
+ * doubles this value to allow for overhead. Without a limit, each buffer can grow to 4 MB.
  */
 const sendBufferBytes = 65_536;
 

@@ -8,9 +8,9 @@ import { UdpBursts } from "./udp-bursts.ts";
 /** Limit on forwarded responses queued behind a full send buffer. Any excess is dropped. */
 const maxUnsentBytes = 1 << 20;
 /**
- * Requested receive buffer size. The kernel charges about 800 bytes per queued query and caps the buffer at
- * twice net.core.rmem_max, or 416 KiB by default. The default buffer is half that, too small for 200
- * concurrent queries, and a dropped query stalls its client for seconds.
+ * Requested receive buffer size. The default of 208 KiB is too small for 200 concurrent queries, and a
+ * dropped query stalls its client for seconds. The kernel charges about 800 bytes per queued query and caps
+ * the buffer at twice net.core.rmem_max, which usually comes to 416 KiB.
  */
 const receiveBufferBytes = 1 << 19;
 

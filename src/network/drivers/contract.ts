@@ -32,7 +32,7 @@ export interface DriverCapabilities {
   readonly hostNetns: boolean;
   /**
    * True if the driver's methods modify the host directly instead of returning plans. weft records each call
-   * before making it, and calls the inverse method if a crash interrupts it.
+   * in advance, so that it can undo a call that was interrupted by a crash.
    */
   readonly imperative: boolean;
 }
@@ -140,8 +140,8 @@ export interface Underlay {
   /** Set if sandboxes share the link's MAC address, as with ipvlan, instead of having their own. */
   readonly sharesMac?: true | undefined;
   /**
-   * When the link must be promiscuous: always for a bridge port, and while a sandbox is attached for a
-   * passthru macvlan parent. Defaults to never.
+   * When the link must be in promiscuous mode. A bridge port always needs it, while a passthru macvlan parent
+   * needs it only when a sandbox is attached. Defaults to never.
    */
   readonly promiscuous?: "always" | "while joined" | undefined;
 }
@@ -242,11 +242,11 @@ export interface DriverChanges {
     network: Omit<DriverNetwork, "answer">,
     others: readonly Omit<DriverNetwork, "answer">[],
   ): Promise<DriverOptions>;
-  /** Undoes {@link allocateNetwork}, even a failed one. May be called again after a leader crash. */
+  /** Undoes {@link allocateNetwork}, even if that call failed. May be repeated after a leader crash. */
   freeNetwork?(network: Id): Promise<void>;
   /**
-   * Creates a network, leaving nothing behind on failure. `others` lists the driver's existing networks and,
-   * if the driver sets `forwards`, those of every other driver that does.
+   * Creates a network, leaving nothing behind on failure. `others` lists the driver's existing networks. If
+   * the driver sets `forwards`, the list also includes the networks of all other forwarding drivers.
    */
   createNetwork(
     network: Omit<DriverNetwork, "answer">,
@@ -336,7 +336,7 @@ export interface DriverTables {
   entriesOf(network: DriverNetwork, endpoint: DriverEndpoint): readonly TableEntry[];
   /**
    * Plans the local objects for a remote host's entry. weft has verified that `host` belongs to the node that
-   * published it, but that node may be malicious, so the driver must validate the entry.
+   * published the entry. That node may be malicious, so the driver must still validate the contents.
    */
   planEntry(network: DriverNetwork, entry: TableEntry, host: IpAddress): readonly Wanted[];
 }

@@ -4,7 +4,7 @@ import type { DriverOptions } from "./contract.ts";
 /** Controls address conflict probing. Supported by all drivers that attach to a physical segment. */
 export const conflictProbeOption = "weft.conflict_probe";
 
-/** Whether to probe for conflicts before assigning an address (the default). Throws INVALID_OPTION. */
+/** Whether to probe for conflicts before assigning an address. Defaults to true. Throws INVALID_OPTION. */
 export function probesForConflicts(options: DriverOptions): boolean {
   return booleanOption(options, conflictProbeOption, true);
 }

@@ -32,7 +32,10 @@ export interface PoolRequest {
   readonly options: IpamOptions;
   /** Prefixes that a driver-chosen pool must not overlap. Those of the other address family are ignored. */
   readonly exclude: readonly Prefix[];
-  /** Prefixes to avoid if possible. As a last resort, part of one is used, broadest first. */
+  /**
+   * Prefixes to avoid if possible. If nothing else is free, the pool is taken from inside one of them, trying
+   * the broadest prefix first.
+   */
   readonly avoid?: readonly Prefix[];
   readonly family: Family;
 }

@@ -112,7 +112,7 @@ async function explicitGateway(draft: Draft): Promise<InterfaceAddress | undefin
   return linkLocalRouter(draft, config.gateway) ?? (await takeGateway(draft, config.gateway));
 }
 
-/** Returns `address` as a /64 if it is link-local and outside the pool, meaning it needs no lease. */
+/** Returns `address` as a /64 if it is link-local and outside the pool. Such addresses need no lease. */
 function linkLocalRouter({ lease }: Pick<Draft, "lease">, address: IpAddress): InterfaceAddress | undefined {
   const isOutside = isLinkLocal(address) && !contains(lease.pool, address);
   return isOutside ? interfaceAddress(address, 64) : undefined;

@@ -40,7 +40,10 @@ export type SubnetConfig = z.infer<typeof SubnetConfig>;
 export interface NetworkIpamConfig {
   readonly enableIpv4: boolean;
   readonly enableIpv6: boolean;
-  /** Must belong to enabled address families. The driver picks a subnet for any enabled family with none. */
+  /**
+   * Each subnet must belong to an enabled address family. If an enabled family has no subnet, the driver
+   * picks one.
+   */
   readonly subnets: readonly SubnetConfig[];
 }
 
@@ -82,7 +85,9 @@ function anyPool(family: Family): PoolConfig {
   return { family, subnet: undefined, ipRange: undefined, gateway: undefined, auxAddresses: {} };
 }
 
-/** Parses one subnet, appending errors to `problems`. Returns undefined if it is missing or unusable. */
+/**
+ * Parses one subnet, appending errors to `problems`. Returns undefined if the subnet is missing or unusable.
+ */
 function parseSubnet(
   entry: SubnetConfig,
   families: readonly Family[],
@@ -192,7 +197,7 @@ function checkOverlaps(pools: readonly PoolConfig[], problems: string[]): void {
   if (clash) problems.push("multiple overlapping subnet configuration is not supported");
 }
 
-/** Whether `subnet` is a size-only request like `0.0.0.0/24`. Duplicates request separate subnets. */
+/** Whether `subnet` is a size-only request like `0.0.0.0/24`. Each such request gets its own subnet. */
 export function isSizeOnly(subnet: Prefix): boolean {
   return lengthOf(subnet) > 0 && (subnet.startsWith("0.0.0.0/") || subnet.startsWith("::/"));
 }

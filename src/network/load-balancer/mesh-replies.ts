@@ -59,8 +59,8 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
       hook: { ...filter, hook: "postrouting", priority: afterAllRules },
       rules: rules("inet", [mark]),
     },
-    // Connections via two ingress nodes can share a client port. An empty NAT chain makes the kernel remap
-    // one of them.
+    // Two connections that arrive through different ingress nodes can have the same client port. An empty NAT
+    // chain makes the kernel give one of them a different port.
     ports: { hook: { type: "nat", hook: "input", priority: priorities.srcnat, policy: "accept" }, rules: [] },
   } as const;
   const egress = {

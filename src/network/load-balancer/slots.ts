@@ -11,14 +11,14 @@ const maxSlots = 10_080;
  */
 export const slotCounts = [1, 2, 3, 4, 5, 6, 60, 420, 2520, maxSlots] as const;
 
-/** Rounds `filled` up to the next of {@link slotCounts}, capped at the largest. */
+/** Rounds `filled` up to the nearest size in {@link slotCounts}, capped at the largest size. */
 export function slotCountFor(filled: number): number {
   return slotCounts.find((count) => count >= filled) ?? maxSlots;
 }
 
 /**
- * Builds a weighted round-robin list of backends. The list is repeated as many whole times as fit in the next
- * size in {@link slotCounts}. The result doesn't depend on the order of `targets`.
+ * Builds a weighted round-robin list of backends. The table size is rounded up to one of {@link slotCounts},
+ * and filled with as many complete rounds as will fit. The result doesn't depend on the order of `targets`.
  */
 export function roundRobinSlots(targets: readonly BalancerTarget[]): readonly IpAddress[] {
   const unit = targets.reduce((divisor, { weight }) => greatestCommonDivisor(divisor, weight), 0);

@@ -123,7 +123,8 @@ function meshTable(family: TableFamily, { isBound }: { readonly isBound: boolean
     ...(family === "ip6" ? proxied.map((condition) => [condition, accept]) : []),
     [match(fib("daddr", "type"), "==", "local"), verdictMap(concat(...port), "services")],
   ];
-  // Skip packets for 127.0.0.0/8 crafted by another host on the LAN. Local traffic is translated in `output`.
+  // Skip packets to 127.0.0.0/8, which another host on the LAN could forge. Local traffic is translated in
+  // `output`.
   const fromWire =
     isBound && family === "ip" ? [[match(payload("ip daddr"), "==", "127.0.0.0/8"), accept]] : [];
   const client = jhash(payload(`${family} saddr`), byClient.slots, { seed: clientSeed });

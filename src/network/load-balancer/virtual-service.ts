@@ -46,11 +46,14 @@ export const Backend = z
   .object({
     /** ID of the {@link VirtualService}. */
     service: IdText,
-    /** Load-balancing weight from 1 to 100, or 0 while draining, which keeps existing connections. */
+    /** Load-balancing weight from 1 to 100. A draining backend has weight 0 but keeps its connections. */
     weight: z.int().min(0).max(100),
     /** Set if the task's default route is on another network, so this endpoint can't serve the mesh. */
     secondary: z.literal(true).optional(),
-    /** Set, with weight 0, until the task is ready. It gets no traffic even if it is the only task. */
+    /**
+     * Set until the task is ready. A starting task has weight 0 and gets no traffic, even if the service has
+     * no other tasks.
+     */
     isStarting: z.literal(true).optional(),
   })
   .readonly();

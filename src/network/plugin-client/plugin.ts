@@ -171,7 +171,7 @@ function sanitize(text: string): string {
   return short.replace(new RegExp(unprintable, "gu"), " ");
 }
 
-/** Sends a plugin request. Rejects if the connection fails, the response is truncated, or on abort. */
+/** Sends a plugin request. Rejects on a connection failure, a truncated response or an abort. */
 async function post(
   address: PluginAddress,
   path: string,

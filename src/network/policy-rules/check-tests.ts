@@ -38,7 +38,7 @@ function failureOf(
   const range = port === undefined ? undefined : parsePorts(port);
   const policies = all.map((policy) => filterByPort(range, policy));
   const clients = endsOf(policies, from, containers);
-  // A `*` DNS rule can allow any IP address, since anyone can create a DNS record for one.
+  // A `*` DNS rule can allow any IP address, since anyone can point a DNS name at any address.
   const servers = endsOf(policies, to, containers).map((end) =>
     expect === "deny" && !end.container ? { names: ["*"], ...end } : end,
   );

@@ -37,7 +37,7 @@ export function portOf(protocol: number, number: number): Port | undefined {
 export type DirectionDecision =
   | { readonly ruling: "open" }
   | { readonly ruling: "allowed"; readonly policy: string; readonly rule: number }
-  /** No rule matched. `policies` lists those that apply, or is empty if the labels aren't known yet. */
+  /** No rule matched. `policies` lists the applicable policies, and is empty until labels are known. */
   | { readonly ruling: "denied"; readonly policies: readonly string[] };
 
 /** A connection is allowed unless either side denies it. Reply traffic is allowed implicitly. */

@@ -11,7 +11,7 @@ export interface NamedContainer extends PolicyContainer {
   readonly addresses: readonly IpAddress[];
 }
 
-/** One peer that represents a group the policies treat identically. `members` lists the group. */
+/** Represents a group of peers that the policies treat identically. `members` lists those peers. */
 export type Example = PolicyEnd & { readonly members: readonly string[] };
 
 /** Stands in for an arbitrary public IP, since a DNS name's addresses are unknown until lookup. */
@@ -78,8 +78,8 @@ export function selectedBy(
 }
 
 /**
- * Expands a peer into representative examples, so that a decision that holds for all of them holds for the
- * whole peer. A selector expands to the matching `containers`, or, if there are none, to a hypothetical
+ * Expands a peer into representative examples. A decision that holds for every example holds for the whole
+ * peer. A selector expands to the matching `containers`. If none match, it expands to a hypothetical
  * container with exactly the required labels.
  */
 export function endsOf(

@@ -37,9 +37,9 @@ export interface UsableAddresses {
 }
 
 /**
- * Computes which addresses from its `weft.allowed-addresses` label each container may use. Inside the
- * network's own subnets, only unassigned addresses that are listed individually (floating IPs) are allowed.
- * If several containers list the same floating IP, it is attributed to the first.
+ * Computes the extra addresses that each container may use, based on its `weft.allowed-addresses` label. An
+ * address in one of the network's own subnets (a floating IP) must be unassigned and listed individually. If
+ * several containers list the same floating IP, it is attributed to the first.
  */
 export function usableAddresses({ endpoints, subnets }: PolicyInput): ReadonlyMap<Id, UsableAddresses> {
   const found = new Map<Id, UsableAddresses>();

@@ -80,8 +80,8 @@ function rangeElement(group: number, range: PrefixRange): KernelObject {
 }
 
 /**
- * Returns the peers allowed on a proxied port. The proxy may pick any backend, so all clients are denied
- * while the backends' rules for the port differ.
+ * Returns the peers allowed on a proxied port. If the backends have different rules for the port, all clients
+ * are denied, because the proxy may pick any backend.
  */
 function clientsOf(policies: readonly Policy[], { port, servers }: ProxiedPort): PeerGroup | undefined {
   const isolations = new Set(servers.flatMap((server) => isolationOf(policies, server, "ingress") ?? []));

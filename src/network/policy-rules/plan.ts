@@ -107,7 +107,7 @@ function exceptedElements(
 function guardElements({ ports }: PolicyEndpoint, extra: readonly PrefixRange[]): readonly KernelObject[] {
   return ports.flatMap((port, nth) => [
     ...guardPort(port, nth === 0 ? extra : []),
-    // Exempt router containers from the ICMP check, since they send errors about others' connections.
+    // Exempt router containers from the ICMP check, since they send errors about traffic they forward.
     ...(extra.length > 0 ? [] : port.addresses).map((address) =>
       element(`same${familyOf(address)}`, [address, address]),
     ),

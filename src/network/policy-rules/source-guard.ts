@@ -150,8 +150,8 @@ const isUnchecked = [
 ] as const;
 
 /**
- * The static anti-spoofing table. Its priorities are relative to br_netfilter, which runs the IP rules at
- * priorities -1 and 0 and after the `postrouting` hook.
+ * The static anti-spoofing table. Its priorities are chosen relative to br_netfilter, which runs the IP rules
+ * at three points: at priority -1, at priority 0, and after the `postrouting` hook.
  */
 const guardTable: NftTableObject = {
   kind: "nft-table",
@@ -162,7 +162,7 @@ const guardTable: NftTableObject = {
     sets,
     chains: {
       prerouting: filterChain("prerouting", -210, [[match(iifname, "in", set("ports")), goTo("source")]]),
-      // Fail closed: without the br_netfilter module, policies never see bridged frames, so drop them.
+      // Fail closed: drop bridged frames if br_netfilter isn't loaded, since they would bypass policies.
       forward: filterChain("forward", 10, [
         [...isUnchecked, match(iifname, "in", set("ports")), drop],
         [...isUnchecked, match(oifname, "in", set("ports")), drop],

@@ -46,7 +46,7 @@ const dynamicSet = { dynamic: true, size: 262_144, timeoutMs: denialSeconds * 10
 /** Defines one family's sets. A `classid` identifies a rule set or a peer group (see grants.ts). */
 function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
   return {
-    /** Maps the IP of each container with an egress or ingress policy, on any host, to its rule set. */
+    /** Maps a container's IP to its egress or ingress rule set. Covers isolated containers on all hosts. */
     egress: { key: [address], data: ["classid"] },
     ingress: { key: [address], data: ["classid"] },
     /** Peer group members: single addresses, address ranges, and per-client addresses learned from DNS. */
@@ -145,8 +145,8 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
       ? [[match(learned, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learned), ret]]
       : []),
   ];
-  // Allow routing mesh traffic from other nodes. The sending node has already checked the real client, and
-  // uses its own source address for its proxy, processes and containers.
+  // Allow routing mesh traffic from other nodes. Connections from a node's proxy, processes and containers
+  // all use that node's address, and the node has already checked the real client.
   const allowMesh = [
     match(client, "in", set(`nodes${family}`)),
     match(concat(server, ...port), "in", set(`meshed${family}`)),
@@ -297,7 +297,10 @@ export const policyTable: NftTableObject = {
 /** Builds an element for one of the sets in {@link policyTable}. */
 export const element = elementOf(policyTableName, sets);
 
-/** Returns the element that adds a resolved address to a group, only for the client that resolved it. */
+/**
+ * Returns the element that adds a resolved address to a group. It applies only to the client that made the
+ * DNS lookup.
+ */
 export function learnedAddress(group: number, server: IpAddress, client: IpAddress): NftElementObject {
   return element(`learnt${familyOf(server)}`, [group, server, client]);
 }

@@ -48,8 +48,8 @@ const pktinfo6: PacketInfo = {
   addressBytes: 16,
 };
 /**
- * A dual-stack socket reports both messages for an IPv4 datagram. Prefer the second (IP_PKTINFO), because for
- * a broadcast it is the only one that contains a local address.
+ * A dual-stack socket reports both control messages for an IPv4 datagram. Prefer the second (IP_PKTINFO),
+ * because the first contains no local address if the datagram was a broadcast.
  */
 const packetInfos: readonly PacketInfo[] = [{ ...pktinfo4, at: 40 }, pktinfo6, pktinfo4];
 

@@ -28,8 +28,8 @@ export class DescriptorLedger {
 
   /** Closes a recorded descriptor. Throws KernelError. */
   close(fd: number): void {
-    // Clear the bit first, so that a crash in between only leaks the descriptor. In the reverse order, the
-    // parent might close a descriptor number that another thread has already reused.
+    // Clear the bit before closing, so that a crash between the two steps only leaks the descriptor. In the
+    // reverse order, the parent might close a descriptor number that another thread has already reused.
     if (fd < maxFds) Atomics.and(this.#bits, fd >> 5, ~(1 << (fd & 31)));
     sys.close(fd);
   }

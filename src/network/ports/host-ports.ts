@@ -37,7 +37,7 @@ export interface HostPortsInit {
 export interface PortSocket {
   /** A listening TCP or bound UDP socket, open until the port is released. Undefined if none is needed. */
   readonly fd: number | undefined;
-  /** The socket's host port, such as `0.0.0.0:80/tcp`. For a dual-stack socket, the IPv4 one. */
+  /** The socket's host port, such as `0.0.0.0:80/tcp`. A dual-stack socket uses its IPv4 name. */
   readonly name: string;
 }
 

@@ -35,7 +35,10 @@ export interface ProxyCounters {
   connections: number;
   /** TCP connections to a target that were refused, timed out, or failed for lack of file descriptors. */
   connectionFailures: number;
-  /** Times a port paused accepting because of a connection limit or descriptor or memory exhaustion. */
+  /**
+   * How often a port stopped accepting connections because it hit a connection limit or the process ran out
+   * of descriptors or memory.
+   */
   heldBack: number;
   /** UDP sessions created. */
   sessions: number;

@@ -37,8 +37,8 @@ export class RestartingProxies implements PortProxies {
   }
 
   /**
-   * Sends a request without awaiting the response, which frees the lock for other requests. The service
-   * handles them in order.
+   * Sends a request without awaiting the response, so that the lock is free for other callers. The service
+   * handles requests in order.
    */
   #send(proxies: readonly PortProxy[]): Promise<SentRequest> {
     return this.#exclusively(async () => {
@@ -94,7 +94,7 @@ export class RestartingProxies implements PortProxies {
     });
   }
 
-  /** Restores the `previous` config after a proxy fails to start, unless a later call replaced it. */
+  /** Restores the `previous` config after a proxy fails to start, unless a newer config has been set. */
   #restoreEntry(rejected: PortProxy, previous: PortProxy | undefined): void {
     if (this.#served.get(rejected.id) !== rejected) return;
     if (previous === undefined) this.#served.delete(rejected.id);

@@ -20,7 +20,7 @@ export interface TcpProxyShared {
   readonly connections: Set<TcpProxyConnection>;
   /** Connections waiting for the target to accept, oldest first. Completed ones are removed lazily. */
   readonly connecting: Set<TcpProxyConnection>;
-  /** Ports that stopped accepting because of a connection limit or descriptor or memory exhaustion. */
+  /** Ports that are paused because of a connection limit, or a shortage of descriptors or memory. */
   readonly paused: Set<TcpProxy>;
 }
 

@@ -125,7 +125,10 @@ export class UdpProxy {
     }
   }
 
-  /** Closes the session if the target refused or is unreachable. The next datagram opens a new one. */
+  /**
+   * Closes the session if the target refused a datagram or is unreachable. The client's next datagram opens a
+   * new session.
+   */
   #handleError(session: UdpSession, error: unknown): void {
     if (!isKernelError(error)) throw error;
     if (isKernelError(error, "EMSGSIZE", "EPERM", "ENOBUFS")) return; // affects only this datagram

@@ -17,7 +17,10 @@ export interface SamplerDeps {
   readonly hostnameOf: HostnameOf;
 }
 
-/** Maximum allowed flows reported per client per sample, so a port scan cannot drown out other clients. */
+/**
+ * Limits how many of a client's allowed flows are reported in one sample, so that a port scan cannot drown
+ * out other clients.
+ */
 const maxPerClient = 200;
 
 const igmp = 2;
@@ -29,7 +32,7 @@ type Aggregate = Omit<TrackedConnection, "id" | "isOpen"> & { readonly count: nu
 export class FlowSampler {
   readonly #deps: SamplerDeps;
   readonly #isAlone: boolean;
-  /** Counters from the previous sample: bytes per connection, and denial and lost-record counts. */
+  /** Counters from the previous sample: bytes per connection, denials, and lost records. */
   #before = new Map<string, number>();
   #now = new Map<string, number>();
   #wasPartial = false;

@@ -19,8 +19,8 @@ const FlowsBody = z.object({
   follow: z.boolean(),
   isAlone: z.boolean(),
   /**
-   * ID of the requesting node. That node alone sends `complete` after every sample, which triggers a check
-   * for nodes that have gone down.
+   * ID of the requesting node. Other nodes send `complete` only once, but this node sends it after every
+   * sample to trigger a check for nodes that have gone down.
    */
   reader: z.string(),
   denied: z.boolean(),

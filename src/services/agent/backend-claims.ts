@@ -60,8 +60,9 @@ class BackendCount {
       this.#counted.set(service, { serving: serving + 1, stopping });
       return weightOf(node);
     }
-    // Accept surplus backends with weight 0, which keeps their connections open while the task counts catch
-    // up. Allow only one per task, because they add rules to every sandbox when no backend is ready.
+    // Accept surplus backends but give them weight 0, so that their connections stay open while the task
+    // counts catch up. Allow only one per task, because these backends add rules to every sandbox when no
+    // backend is ready.
     this.#counted.set(service, { serving, stopping: stopping + 1 });
     return stopping < tasks.serving + tasks.stopping ? 0 : undefined;
   }

@@ -11,7 +11,7 @@ import type { Controller, Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { engineExec } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
-import type { TaskExecutor, StoredVolume, ExecutorContainer } from "./executor.ts";
+import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
 
 /** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
 const startTimeoutMs = 300_000;
@@ -184,8 +184,8 @@ export class EngineExecutor implements TaskExecutor {
   }
 
   /**
-   * Lists task containers by label. The name must also end with the task ID, because other containers can
-   * inherit the label from an image committed from a task.
+   * Lists task containers by label. The container name must also end with the task ID, because an image
+   * created from a task with `docker commit` passes the label on to unrelated containers.
    */
   async #listByLabel(label: string): Promise<z.infer<typeof Listed>> {
     if (this.#api === undefined && this.#hasBackends())

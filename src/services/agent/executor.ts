@@ -8,7 +8,7 @@ import type { FilledTask } from "../model/placeholders.ts";
 import type { LogLine, LogRequest, NodeVolume } from "../model/protocol.ts";
 import { localTasks } from "./local-tasks.ts";
 
-/** Runs task containers. Each is labeled with its task ID, so executors need no state of their own. */
+/** Runs task containers. Each container is labeled with its task ID, so executors keep no state. */
 export interface TaskExecutor {
   /** Returns the IDs of the tasks that have a container. */
   tasks(): Promise<readonly string[]>;

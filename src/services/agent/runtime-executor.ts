@@ -22,7 +22,7 @@ import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.
 import { hasMeshPorts } from "../../network/load-balancer/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { virtualIdOf, virtualTable } from "../model/records.ts";
-import type { TaskExecutor, StoredVolume, ExecutorContainer } from "./executor.ts";
+import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
 
 export interface RuntimeExecutorInit {
   readonly manager: ContainerManager;

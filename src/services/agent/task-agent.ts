@@ -24,7 +24,7 @@ import {
   mayReturn,
 } from "../model/records.ts";
 import type { SecretFiles } from "../secrets/index.ts";
-import { type TaskExecutor, type Executors, executorFor } from "./executor.ts";
+import { type Executors, executorFor, type TaskExecutor } from "./executor.ts";
 import { collectionSchedule, ImageCollector } from "./image-collector.ts";
 import { localTask, localTasks } from "./local-tasks.ts";
 import { taskLogs } from "./task-logs.ts";
@@ -46,11 +46,17 @@ export interface TaskAgentInit {
 
 /** Retry backoff, kept short because users are waiting on these operations. */
 const backoff = { delayMs: 500, maxDelayMs: 1500 };
-/** Consecutive errors (e.g. a dead engine) before a task is marked failed. Cleanup keeps retrying. */
+/**
+ * How many consecutive errors mark a task as failed, for example when the engine is down. Cleanup has no
+ * retry limit.
+ */
 const maxFailures = 20;
 /** A task's error count resets once its runner has gone this long without an error. */
 const recoveredMs = 20_000;
-/** Host shutdown timeouts: for stateful tasks to stop, then for a manager to receive their status. */
+/**
+ * On host shutdown, how long to wait for stateful tasks to stop, and then how long to wait for a manager to
+ * receive their status.
+ */
 const shutdownMs = { stop: 60_000, report: 3000 } as const;
 
 /** Runs this node's service tasks (see task-runner.ts). Queues status reports while managers are down. */

@@ -1,6 +1,6 @@
 import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
 import { canonicalName } from "../../containers/images/index.ts";
-import { HealthChecker, listenersIn, checkListeningPorts, resolveCheck } from "../../containers/index.ts";
+import { checkListeningPorts, HealthChecker, listenersIn, resolveCheck } from "../../containers/index.ts";
 import {
   type Clock,
   type ConcurrencyLimit,
@@ -28,7 +28,7 @@ import {
   virtualTable,
 } from "../model/records.ts";
 import type { SecretFiles } from "../secrets/index.ts";
-import type { TaskExecutor, ExecutorContainer } from "./executor.ts";
+import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
@@ -60,12 +60,12 @@ export interface TaskContext {
   readonly hostShutdown: AbortSignal;
 }
 
-/** Drain period, which lets other nodes learn of the backend's removal and short requests finish. */
+/** How long to wait for other nodes to learn of a backend's removal and for short requests to finish. */
 const drainMs = 2000;
 /** Polling interval and timeout for a starting task's networks and ports to become ready. */
 const startPollMs = 100;
 const readyTimeoutMs = 30_000;
-/** How often to check a task's ports: frequently while one has no listener, otherwise rarely. */
+/** How often to check a task's ports. Checks are more frequent while any port has no listener. */
 const listenerPollMs = { missing: 2000, present: 60_000 } as const;
 
 /**
@@ -118,7 +118,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
     try {
       await prepareAndStart(context, task, signal);
     } catch (error) {
-      // These errors are not the task's fault. A node with a full disk reports it, and the manager
+      // These errors are not the task's fault. If the disk is full, the node tells the manager, which
       // reschedules the task.
       if (isManagerUnavailable(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
       return { State: "rejected", Message: messageOf(error) };
@@ -161,7 +161,10 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
   });
 }
 
-/** Pulls a task's image. A slow registry blocks only tasks using that image, and never their shutdown. */
+/**
+ * Pulls a task's image. A slow registry delays only the tasks that use this image, and they can still be
+ * stopped while they wait.
+ */
 async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTask, signal: AbortSignal) {
   const { Image } = task.container.Command;
   if (Image === undefined) return;
@@ -185,7 +188,10 @@ async function untilExit(container: ExecutorContainer, signal: AbortSignal): Pro
   return { State: "failed", Message: `exited with code ${code}${cause}` };
 }
 
-/** Keeps a container in its service's backend pool while it is healthy. Returns the failure reason. */
+/**
+ * Keeps a container in its service's backend pool until the container becomes unhealthy, then returns the
+ * reason.
+ */
 async function whileHealthy(
   context: TaskContext,
   task: FilledTask,
@@ -214,9 +220,9 @@ async function whileHealthy(
 }
 
 /**
- * Waits until the task listens on its published ports. Gives up after a timeout, unless the task being
- * replaced listened on those ports. In that case the new task is reported unreachable, which fails the
- * update.
+ * Waits until the task listens on its published ports, or until a timeout. If the task being replaced
+ * listened on those ports, the timeout doesn't end the wait. Instead, the new task is reported as
+ * unreachable, which fails the update.
  */
 async function untilListening(
   context: TaskContext,

@@ -9,7 +9,7 @@ import { messageOf, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { NodeVolume, StorageKind } from "../model/protocol.ts";
 import { mayPersistWrites, volumeKind } from "../model/storage.ts";
-import type { TaskExecutor, Executors, StoredVolume } from "./executor.ts";
+import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
 
 /**
  * Checks that a task's mounts will work, creates its new volumes, and returns the kind of each mount. Throws
@@ -71,7 +71,10 @@ function kindOfVolume(volume: StoredVolume): StorageKind {
   return volume.Driver === "local" ? volumeKind(volume) : "network";
 }
 
-/** Lists the image's `VOLUME` paths that get an anonymous volume, even if a parent path is mounted. */
+/**
+ * Lists the image's `VOLUME` paths that get an anonymous volume. Mounting a parent directory doesn't prevent
+ * this.
+ */
 export function unmountedVolumes(
   { container }: FilledTask,
   declared: readonly string[] = [],

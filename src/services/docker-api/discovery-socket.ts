@@ -68,7 +68,7 @@ export class DiscoverySocket {
           .attempt(() => renewBindMount(pid, Source, Target));
   }
 
-  /** Evicts the oldest connection at the limit, so idle connections can't lock out new clients. */
+  /** At the connection limit, evicts the oldest connection so that idle ones can't lock out new clients. */
   #admit(socket: Socket): void {
     this.#connections.set(
       socket.once("close", () => this.#connections.delete(socket)),

@@ -42,8 +42,8 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
 }
 
 /**
- * Rejects changes to volume options. Nodes that already have the volume would either ignore them or reject
- * the new tasks after the old ones had stopped.
+ * Rejects changes to volume options. A node that already has the volume would either ignore the new options,
+ * or reject the new tasks after the old ones had stopped.
  */
 function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
   if (spec.Container.Command.Mounts.length > maxMounts)

@@ -1,10 +1,16 @@
 import { type ManagerDeps, nodeTable, statusTables } from "../../cluster/index.ts";
 import { closedPortTable, serviceTable, taskTable, virtualTable } from "../model/records.ts";
 
-/** The minimum pause between updates. Slow updates pause for `pauseFactor` times their duration. */
+/**
+ * The minimum pause between updates. After a slow update, the pause is `pauseFactor` times as long as the
+ * update took.
+ */
 const minPauseMs = 20;
 const pauseFactor = 10;
-/** Yield at least this often, so callers notice an expired update monitor period or a demotion. */
+/**
+ * Yield at least this often, so that callers notice when an update's monitor period ends or this manager is
+ * demoted.
+ */
 const idleMs = 500;
 const maxPauseMs = 5000;
 

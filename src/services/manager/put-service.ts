@@ -101,9 +101,9 @@ export function putService(
 }
 
 /**
- * Rolls a service back to its previous spec, keeping tasks that still match it. `cause` is the failed update,
- * if any. Throws INVALID_REQUEST if there is no previous spec, or a {@link putService} error if its network
- * or port is no longer available.
+ * Rolls a service back to its previous spec, keeping tasks that still match that spec. `cause` is the failed
+ * update, if any. Throws INVALID_REQUEST if there is no previous spec, or a {@link putService} error if the
+ * spec needs a network or port that is no longer available.
  */
 export function rollbackService(
   transaction: Transaction,
@@ -186,7 +186,10 @@ interface ServiceNetwork {
   readonly network: ClusterNetwork;
 }
 
-/** Resolves a service's networks. Adds `ingress` if it has none, or none that can publish ports. */
+/**
+ * Resolves a service's networks. Adds `ingress` if the service has no networks, or if none of them can
+ * publish its ports.
+ */
 function networksOf(
   transaction: Transaction,
   deps: ServiceDeps,
@@ -202,7 +205,7 @@ function networksOf(
         "NETWORK_NOT_FOUND",
         `network ${Network} not found. Services require a cluster-wide network, created with weft network create -d overlay or --scope swarm`,
       );
-    // The user didn't ask for IPv6, so leave it off if the MTU is too low, as it can be over a VPN.
+    // The user didn't ask for IPv6, so leave it off if the MTU is too low (for example, over a VPN).
     const network =
       found ??
       deps.createNetwork(transaction, {

@@ -67,7 +67,7 @@ export function putStack(
     ),
   );
 
-  // Release static addresses up front, since one may move to a service earlier in the list.
+  // Release static addresses up front, since an address may move to a service that is deployed earlier.
   for (const service of deployed.filter(stays))
     releaseStaticIps(
       transaction,

@@ -60,7 +60,7 @@ export function pruneUnusedVersions(transaction: Transaction): void {
   });
 }
 
-/** Stores the credentials for a service's image. Those for earlier images are kept for rollback. */
+/** Stores the credentials for a service's image. Earlier images' credentials are kept for rollback. */
 export function shareLogin(
   transaction: Transaction,
   index: TaskIndex,

@@ -33,7 +33,10 @@ function overlappingWriters({ Name, Container, Update }: ServiceSpec): readonly 
   ];
 }
 
-/** Warns if a service mounts the Docker socket, or may mount weft's substitute on a worker node. */
+/**
+ * Warns if a service mounts the Docker socket, or if it mounts weft's read-only substitute and could be
+ * scheduled on a worker node.
+ */
 function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Container } = service.spec;
   const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
@@ -69,8 +72,8 @@ function mtuWarnings(reader: StoreReader, { id, spec }: ServiceRecord): readonly
 }
 
 /**
- * Warns about ambiguous DNS names. An alias shared within a stack, or among services with no stack, is
- * assumed to be intentional unless it is also another service's name.
+ * Warns about ambiguous DNS names. A shared alias is assumed to be intentional if its services are all in the
+ * same stack, or all outside any stack. The exception is an alias that is also another service's name.
  */
 function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
   const all = virtualTable.list(reader);

@@ -29,7 +29,7 @@ import {
   type TaskRecord,
   taskTable,
 } from "../model/records.ts";
-import { bindingTable, type VolumeClaims, claimTable, putClaims } from "../model/storage.ts";
+import { bindingTable, claimTable, putClaims, type VolumeClaims } from "../model/storage.ts";
 import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { deleteService, putService, rollbackService, type ServiceDeps } from "./put-service.ts";
@@ -207,8 +207,8 @@ export class Services {
   }
 
   /**
-   * Returns dependencies whose subnet allocation avoids the DNS server and extra host IPs in `specs`. Nodes
-   * don't report those IPs until the tasks are running.
+   * Returns dependencies that avoid allocating subnets containing any DNS server IP or extra-host IP in
+   * `specs`. Nodes don't report those IPs until the tasks are running.
    */
   #depsFor(specs: readonly ServiceSpec[]): ServiceDeps {
     const machines = specs.flatMap(({ Container }) => configuredIps(Container));

@@ -22,7 +22,7 @@ import {
   type VolumeLocation,
 } from "../scheduler/volume-placement.ts";
 
-/** Throws VOLUME_CONFLICT if a replica can't run where its data is, or several copies could apply. */
+/** Throws VOLUME_CONFLICT if a replica can't run where its data is, or it's unclear which copy to use. */
 export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord): void {
   const { Name, Constraints, Replicas } = service.spec;
   const where = (location: VolumeLocation) => `volume ${location.name} is on ${nodeNames(reader, location)}`;
@@ -70,8 +70,9 @@ export function assertNodesChecked(reader: StoreReader, service: ServiceRecord, 
 }
 
 /**
- * Throws VOLUME_CONFLICT if a new service would write to the same data as one in `leftovers`, which usually
- * means it was renamed. `leftovers` are running services that are no longer in the Compose files.
+ * Throws VOLUME_CONFLICT if a new service would write to the same data as a service in `leftovers`. This
+ * usually means that the user renamed the service. `leftovers` are running services that are no longer in the
+ * Compose files.
  */
 export function checkRenamedWriter(
   { Name, Container }: ServiceSpec,

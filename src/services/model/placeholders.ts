@@ -19,7 +19,7 @@ import {
   taskName,
 } from "./records.ts";
 
-/** A task with everything needed to run it, and its template placeholders expanded. */
+/** A task together with everything needed to run it. Template placeholders are already expanded. */
 export type FilledTask = TaskRecord & Pick<TaskTemplate, "container" | "ports" | "secrets" | "health">;
 
 /** A task that has been assigned to a node. */
@@ -75,7 +75,9 @@ export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContain
   const placeholdersIn = (text: string) => text.match(placeholder) ?? [];
   const [unknown] = [
     ...[container.Hostname, ...container.Command.Mounts.map(({ Source }) => Source)].flatMap(placeholdersIn),
-    ...container.Command.Env.flatMap(placeholdersIn).filter((text) => /[{\s(]\.(Service|Node|Task)\./.test(text)),
+    ...container.Command.Env.flatMap(placeholdersIn).filter((text) =>
+      /[{\s(]\.(Service|Node|Task)\./.test(text),
+    ),
   ];
   if (unknown === undefined) return container;
   throw new WeftError(
@@ -85,7 +87,7 @@ export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContain
 }
 
 /**
- * Throws INVALID_NAME if the expanded hostname would be invalid on every node, or any error from
+ * Throws INVALID_NAME if the expanded hostname would be invalid on every node. Also propagates errors from
  * {@link exampleContainer}.
  */
 export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRecord, "hostname">[]): void {

@@ -5,7 +5,7 @@ import { AuthConfig, TaskOutput, TaskState } from "../../api/index.ts";
 import { listOf, question, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
 
-/** Maximum number of ports without a listener that one task report can list. */
+/** Maximum number of closed ports (those with no listener) in one task report. */
 export const maxClosed = 32;
 
 /** What backs a mount: a local or network volume, a bind-mounted directory, or disposable data. */
@@ -38,7 +38,10 @@ export type TaskReport = z.infer<typeof TaskReport>;
 export const ClosedPort = z.object({
   Service: IdText,
   Message: StatusMessage,
-  /** The port's `HostAddress`, if this node has no such address. An error only if no node has one. */
+  /**
+   * Set to the port's `HostAddress` if this node lacks that address. This is an error only if every node
+   * lacks it.
+   */
   Lacks: z.string().max(64).optional(),
 });
 export type ClosedPort = z.infer<typeof ClosedPort>;

@@ -86,7 +86,10 @@ export function hostPortsOf({
   return boundPorts === undefined ? ports : [...ports, ...boundPorts];
 }
 
-/** Templates by ID. Sent only to nodes that run them, since arguments and env may hold secrets. */
+/**
+ * Templates by ID. Each is sent only to the nodes that use it, because arguments and environment variables
+ * may hold secrets.
+ */
 export const templateTable = new ClusterTable({
   name: "task-templates",
   schema: TaskTemplate,
@@ -118,8 +121,8 @@ const TaskSpec = recordOf({
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
   /**
-   * Set during an update: the task gets no traffic until it listens on its published ports, except those that
-   * were already closed on the old task.
+   * Set during an update. The task gets no traffic until it listens on its published ports. Ports that the
+   * old task didn't listen on are exempt.
    */
   mustListen: recordOf({ except: arrayOf(z.string()) }).optional(),
 });
@@ -194,7 +197,10 @@ export function taskName(service: string, slot: number, id: Id): string {
   return `${service}.${slot === 0 ? "" : `${slot}.`}${shortId(id)}`;
 }
 
-/** Extracts the service name, which has no dots, from a task name. Works for removed services. */
+/**
+ * Extracts the service name from a task name, even if the service has been removed. Relies on service names
+ * having no dots.
+ */
 export function serviceNameOf({ name }: Pick<TaskRecord, "name">): string {
   return name.slice(0, name.indexOf("."));
 }

@@ -26,7 +26,10 @@ export function publishedText({ HostAddress, Published, Protocol }: ServicePort)
   return `${selectorPrefix(HostAddress)}${Published}/${Protocol}`;
 }
 
-/** Assigns unset published ports, reusing previous ones. Throws PORT_IN_USE or PORTS_EXHAUSTED. */
+/**
+ * Picks a published port wherever the user didn't specify one, reusing earlier assignments. Throws
+ * PORT_IN_USE or PORTS_EXHAUSTED.
+ */
 export function allocatePorts(
   desired: readonly ServicePort[],
   previous: readonly ServicePort[],

@@ -29,7 +29,7 @@ type Verdict =
   | { readonly kind: "clear" | "stopping" }
   | { readonly kind: "blocked"; readonly message: string };
 
-/** Stops a replica's old tasks once the new one is prepared, and starts it after they exit. */
+/** Stops a replica's old tasks once the new task is prepared. When they exit, starts the new task. */
 export function handOver(board: TaskBoard, slot: ServiceSlot): void {
   const { service } = slot;
   const task = slot.wanted.at(-1);
@@ -62,7 +62,7 @@ function isPrepared(slot: ServiceSlot, { node, spec, status }: TaskRecord): bool
   return !isSuperseded && !awaitsOrphan(slot);
 }
 
-/** Whether the replica has an orphaned task whose node is back but hasn't reported its status yet. */
+/** Whether the replica has an orphaned task whose node is back but hasn't reported on the task yet. */
 export function awaitsOrphan({ cluster, tasks }: Slot): boolean {
   return tasks.some((task) => mayReturn(task) && cluster.isReady(task.node));
 }

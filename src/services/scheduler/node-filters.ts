@@ -42,7 +42,7 @@ const hasCpus: Filter = ({ id, machine }, { template: { reserved }, load }) =>
     ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve`
     : undefined;
 
-/** Returns the first placement requirement that a node fails. More load can never make it pass. */
+/** Returns the first placement requirement that a node fails. Adding load never makes a node qualify. */
 export function unmetRequirement(node: NodeRecord, demand: Demand): string | undefined {
   return (
     hasFreePorts(node, demand) ??

@@ -76,7 +76,7 @@ function replaceEnded(slot: ServiceSlot): void {
   if (task === undefined || !hasEnded(task)) return;
   if (task.status.state === "shutdown") {
     slot.stop(task);
-    // The node stopped the task unprompted. Delay the restart so that it cannot cause constant churn.
+    // The node stopped the task unprompted. Delay the restart so that a node can't cause constant churn.
     slot.add(task, { notBefore: task.status.changed + selfStopDelay });
     return;
   }

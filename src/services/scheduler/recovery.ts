@@ -13,7 +13,7 @@ export const recoveryMs = 120_000;
 export function recoveryShare(board: TaskBoard, service: ServiceRecord): number | undefined {
   const { leadsSince } = board.facts;
   if (board.now >= leadsSince + recoveryMs || isUpdating(service)) return undefined;
-  // Tell an outage from an ordinary leader change, after which the existing tasks are still running.
+  // Distinguish an outage from an ordinary leader change, which leaves the existing tasks running.
   const earlier = board
     .tasksBySlot(service.id)
     .flat()

@@ -63,8 +63,9 @@ export class ServiceSpread {
   }
 
   /**
-   * Whether to avoid a node for this service version because it rejected a task. After any rejection, nodes
-   * still starting their first task are avoided too, so that one untested node doesn't receive every task.
+   * Whether to avoid a node because it rejected a task of this service version. After any rejection, nodes
+   * that are still starting their first task are avoided too, so that one untested node doesn't receive every
+   * task.
    */
   isAvoided(node: Id, version: number): boolean {
     const attempts = this.#attempts.get(version);
@@ -85,8 +86,8 @@ export class ServiceSpread {
 }
 
 /**
- * Forgets earlier rejections once a node that rejected a task runs one successfully, since the problem may be
- * fixed on the other nodes too.
+ * Forgets earlier rejections once any of the rejecting nodes runs a task successfully, since the problem may
+ * be fixed on the other nodes too.
  */
 function clearOutdated(rejections: Map<Id, number>, running: readonly TaskRecord[]): void {
   const recoveries = new Map<Id, number>();

@@ -100,9 +100,9 @@ export class ServiceSlot extends Slot {
   }
 
   /**
-   * Adds a task to replace `previous`. It uses the current service spec, unless a paused update has not
-   * reached this slot: restarts must not spread a failed spec. The failure count and delay in `overrides`
-   * only apply when retrying the same spec.
+   * Adds a task to replace `previous`, normally using the current service spec. If an update paused before
+   * reaching this slot, the task keeps the old spec, so that restarts don't spread a bad configuration. The
+   * failure count and delay in `overrides` only apply when retrying the same spec.
    */
   add(previous?: TaskRecord, overrides: Partial<TaskSpec> = {}): void {
     const { cluster, service, key } = this;

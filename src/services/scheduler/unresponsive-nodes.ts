@@ -14,9 +14,9 @@ import type { ServiceSlot, Slot } from "./slot.ts";
 
 /** Task start timeout, excluding the health check. Pulling a large image can take minutes. */
 const startTimeoutMs = 1_800_000;
-/** Time allowed for a health check defined by the image, whose real timeout only the node knows. */
+/** Time allowed for a health check defined by the image. Only the node knows the check's real timeout. */
 const imageCheckMs = 86_400_000;
-/** Extra time to stop beyond the grace period, since connections drain before the stop signal. */
+/** Added to a task's stop grace period, since connections are drained before the stop signal is sent. */
 const stopMarginMs = 30_000;
 
 /** Marks tasks on down or removed nodes as orphaned, so that they are replaced. */
@@ -35,7 +35,10 @@ export function markOrphans(slot: Slot): void {
   }
 }
 
-/** Restores an orphaned task if its node comes back before a replacement runs. Otherwise stops it. */
+/**
+ * Restores an orphaned task if its node comes back before a replacement is running. If the node comes back
+ * later, stops the orphan.
+ */
 export function settleOrphans(slot: ServiceSlot): void {
   const { cluster, service } = slot;
   for (const orphan of slot.tasks.filter(mayReturn)) {
@@ -114,7 +117,10 @@ function healthCheckMs({ status: { state } }: TaskRecord, { health, container }:
   return state === "starting" ? imageCheckMs : 0; // the image supplies any timings the service omits
 }
 
-/** Gives up on tasks that don't stop in time, so a worker can't keep traffic or stall an update. */
+/**
+ * Gives up on tasks that don't stop in time, so that a worker can't keep receiving traffic or stall an
+ * update.
+ */
 export function orphanUnstopped(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {

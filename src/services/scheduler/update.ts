@@ -109,7 +109,7 @@ function dueFirst(board: TaskBoard, outdated: readonly TaskRecord[], isBusy: boo
   );
 }
 
-/** When an update pauses, cancels new tasks that haven't started or have exited, keeping the old. */
+/** When an update pauses, keeps the old tasks and cancels new ones that haven't started or have exited. */
 export function cancelPausedStep(slot: ServiceSlot): void {
   const { update, taskVersion } = slot.service;
   if (update?.state !== "paused") return;

@@ -20,7 +20,10 @@ import type { TaskBoard } from "./task-board.ts";
 
 /** The nodes that have one of a slot's volumes. */
 export interface VolumeLocation extends LocalVolume {
-  /** `bound`: pinned by this replica. `shared`: pinned by another. Other values are node reports. */
+  /**
+   * `bound` means that this replica pinned the volume, and `shared` means that another replica did. Other
+   * values come from node reports.
+   */
   readonly evidence: "bound" | "shared" | Claim["content"];
   /** Never empty. */
   readonly nodes: readonly Binding["node"][];
@@ -91,7 +94,10 @@ export function boundNodes(reader: StoreReader, service: ServiceRecord): Record<
   return bound;
 }
 
-/** Returns the nodes that suit a task's local volumes, ready or not. Undefined if it has none. */
+/**
+ * Returns the nodes that suit a task's local volumes, including nodes that aren't ready. Returns undefined if
+ * the task has no local volumes.
+ */
 export function nodesForVolumes(
   board: TaskBoard,
   slot: ServiceSlot,
@@ -115,8 +121,8 @@ export function nodesForVolumes(
       .flat();
     return new Set(others.filter((other) => isWanted(other) && !hasEnded(other)).map(({ node }) => node));
   };
-  // Colocate services that share volumes. Prefer nodes that already have their data or tasks, then nodes that
-  // satisfy all their constraints.
+  // Colocate services that share volumes. Prefer nodes that already have the group's data or tasks, then
+  // nodes that satisfy the constraints of every service in the group.
   const group = sharingGroup(board.reader, service);
   for (const location of group.flatMap((member) => locateVolumes(board.reader, member, 1)).filter(isRequired))
     prefer(({ id }) => isOn(location, id));
@@ -134,7 +140,7 @@ export function nodesForVolumes(
 
 /**
  * Returns the services that should run on the same node because they share local volumes, directly or
- * indirectly. Includes `service`, and excludes services with several replicas that write.
+ * indirectly. Includes `service`. Excludes services in which several replicas write to the volume.
  */
 function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly ServiceRecord[] {
   const volumesOf = (member: ServiceRecord) =>
@@ -191,7 +197,10 @@ export function requiredVolumes(
     .filter(isBoundHere);
 }
 
-/** Returns a task's new volume-to-node bindings. They're saved before it starts, in case its node dies. */
+/**
+ * Returns a task's new volume-to-node bindings. They are saved before the task starts, in case the node
+ * fails.
+ */
 export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Binding[] {
   const { cluster } = slot;
   const [node, service] = [cluster.node(task.node), slot.service.spec.Name];

@@ -24,7 +24,7 @@ export interface BatchLimits {
   readonly slots: number;
   /** Maximum node evaluations per pass. Placing a service evaluates every node. */
   readonly nodeVisits: number;
-  /** How many tasks with the same blocking reason to retry at a time. If one succeeds, more follow. */
+  /** How many tasks to retry at once for each blocking reason. If one succeeds, more are retried. */
   readonly retries: number;
 }
 
@@ -41,12 +41,12 @@ interface Timer {
 /**
  * The orchestrator's work queue of slots that need reconciling:
  *
- * - A task change queues its slot.
- * - A service change queues all of its slots.
- * - A node change queues its tasks' slots, and its slot in every global service.
- * - A change to nodes, load, or volume location or sharing queues unschedulable tasks.
- * - An expired timer queues its slot. Timers depend on the heartbeat timeout, so changing it queues every
- *   slot.
+ * - A task change queues the task's slot.
+ * - A service change queues all of the service's slots.
+ * - A node change queues the slots of the node's tasks, and the node's slot in every global service.
+ * - Unschedulable tasks are queued when nodes, load, volume locations or volume sharing change.
+ * - An expired timer queues its slot.
+ * - Changing the heartbeat timeout queues every slot, because the timers depend on it.
  *
  * A new queue starts with every slot queued, so it does not need to be persisted.
  */
@@ -181,7 +181,7 @@ export class WorkQueue {
     if (task === undefined) return;
     this.#due.set(task.service, slotKey(task), true);
     if (loadOf(before) === loadOf(after)) return;
-    // Adding a task removes the tasks it replaces from their nodes' replica counts; see ServiceSpread.
+    // Once a task has a replacement, it stops counting as a replica on its node; see ServiceSpread.
     for (const { node } of [task, ...(this.#index.slotsOf(task.service).get(slotKey(task)) ?? [])])
       if (node !== undefined) this.#changedNodes.add(node);
   }

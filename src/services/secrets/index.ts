@@ -1,4 +1,5 @@
-// Cluster secrets and configs. Managers store them, and each node keeps only those its tasks need, in memory.
+// Cluster secrets and configs. Managers store them all. A node gets only those that its tasks need, and keeps
+// them in memory.
 // Start with secrets.ts, then secret-files.ts.
 // May import: cluster, api, network/cnm, linux/kernel, core, core/store.
 

@@ -24,7 +24,7 @@ async function connected(t: TestContext): Promise<readonly [client: TLSSocket, s
   return [client, accepted];
 }
 
-test("delivers a large response in full even if the server closes before it is read", async (t) => {
+test("delivers a large response in full even if the server disconnects before the client reads it", async (t) => {
   for (const bytes of [20_000, 4_000_000]) {
     const [client, server] = await connected(t);
     const response = Buffer.alloc(bytes, "answer");

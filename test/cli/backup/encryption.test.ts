@@ -73,7 +73,7 @@ test("cluster restore accepts an age-encrypted backup only if it is intact and t
   await assertRestores("-i", alice.identity, file);
 });
 
-test("store restore writes nothing unless decryption succeeds, and removes its plaintext copy", async (t) => {
+test("store restore writes nothing if decryption fails, and never leaves a decrypted copy behind", async (t) => {
   const { directory, file, write, alice, bob } = setUp(t);
   const store = await LmdbStore.open({ path: join(directory, "source"), schema });
   await store.backup(file);

@@ -313,7 +313,7 @@ test("lets an override file replace secrets, configs and subnets, and clear port
   );
 });
 
-test("uses the base file for relative paths and error locations when a service extends it", async () => {
+test("resolves paths and reports errors in an extended service relative to the file that defines it", async () => {
   const files = (line: string) => ({
     "a.yml": "services:\n  web:\n    extends: { file: lib/b.yaml, service: middle }\n",
     "lib/b.yaml": `${web(line)}  middle:\n    extends: web\n`,

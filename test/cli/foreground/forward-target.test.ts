@@ -37,7 +37,7 @@ function watched({ peer, take }: UpgradeHandler): UpgradeHandler & { readonly cl
   };
 }
 
-test("reconnects once when concurrent connections fail, and closes the old session", async (t) => {
+test("reconnects only once when several connections fail together, and closes the old session", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end("two"));
   const stopped = watched(channelTo({ connect: async () => throwing("TASK_NOT_RUNNING")() }, "task 1"));
   const channels = [stopped, channelTo({ connect }, "task 2")];
@@ -66,7 +66,7 @@ test("retries a missing service instead of falling back to a container with the 
   });
 });
 
-test("opens a new session after 500 connection resets, and reports it only if the task changed", async () => {
+test("opens a new session after 500 connection resets, and tells the user only if the task changed", async () => {
   const first = watched(channelTo({}, "task 1"));
   const channels = [first];
   const connect = async () => throwing("CONNECTION_FAILED")();

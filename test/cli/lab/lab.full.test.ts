@@ -29,7 +29,8 @@ test("lab nodes run containers and recover from partitions, daemon crashes and r
       "node1 manager\nnode2 worker",
     );
 
-    // Use a plain rootfs: overlayfs nests only two deep, and the test VM and lab node each use one level.
+    // Use a plain rootfs. overlayfs allows only two levels of nesting, and the test VM and the lab node
+    // already use one each.
     for (const name of ["node1", "node2"]) makeBusyboxRoot(join(lab.dir, "nodes", name));
     const weftRun = (...options: readonly string[]) => [
       ..."weft run --rootfs /var/lib/rootfs".split(" "),

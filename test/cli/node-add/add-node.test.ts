@@ -86,7 +86,7 @@ const daemonOf = (NodeId: string) => ({
 });
 const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
 
-test("checks a new host, installs weft and joins it without leaking the token", async (t) => {
+test("checks a new host, installs weft and adds the host to the cluster without leaking the token", async (t) => {
   const { stdout, stderr, scripts, changes, calls } = await add(t, `${deb} --advertise-addr eth1`);
   assert.deepEqual(calls.find(([name]) => name === "joinToken")?.slice(1), [
     "worker",
@@ -102,7 +102,7 @@ test("checks a new host, installs weft and joins it without leaking the token", 
   assert.doesNotMatch(scripts.get("check dependencies") ?? "", /etcd/);
 });
 
-test("--init installs etcd, and with --wireguard advertises the host's SSH address", async (t) => {
+test("--init installs etcd, and also advertises the host's SSH address if --wireguard is set", async (t) => {
   const advertised = async (options: string) => {
     const { changes, scripts } = await add(t, `${deb} --init ${options}`, {
       answers: { "check dependencies": "etcd-server" },
@@ -125,7 +125,7 @@ for (const [options, found, isCopied, isInstalled] of [
   [`${deb} --reinstall`, installed("3.0.0"), true, true],
   ["", installed(weftVersion), false, false],
 ] as const)
-  test(`${options || "no package"} ${isInstalled ? "replaces" : "keeps"} ${found.version}, ${found.deb}`, async (t) => {
+  test(`node add with ${options || "no package"} ${isInstalled ? "replaces" : "keeps"} installed version ${found.version} (deb: ${found.deb})`, async (t) => {
     const { status, stderr, scripts } = await add(t, options, { found });
     assert.deepEqual(
       [status, scripts.has("upload"), scripts.has("install weft")],
@@ -173,7 +173,7 @@ for (const [options, fixture, message] of [
     /installation aborted because weft doctor found problems on east: cgroups: read-only \(mount them\)/,
   ],
 ] as const satisfies readonly (readonly [string, Fixture, RegExp])[])
-  test(`doesn't install or join on error: ${message.source}`, async (t) => {
+  test(`doesn't install weft or join the cluster after the error: ${message.source}`, async (t) => {
     const { status, stderr, scripts, changes } = await add(t, options, fixture);
     assert.match(stderr, message);
     assert.deepEqual([status > 0, scripts.has("install weft"), changes], [true, false, []]);

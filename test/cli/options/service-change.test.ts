@@ -64,7 +64,7 @@ test("rejects update options that would have no effect", () => {
   assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /--image cannot be combined with --rootfs/);
 });
 
-test("matches published ports by host address when one is given in an update", () => {
+test("an update that specifies a host address matches only the ports published on that address", () => {
   const bound = { ...previous, Ports: ["[::1]:80:80", "eth0:80:80", "81:81"].flatMap(publishedPorts) };
   const after = (given: ServiceValues) => portsText(ServiceSpec.parse(changedSpec(bound, [], given)).Ports);
   assert.equal(after({ RemovedPorts: ["eth0:80:80"] }), "[::1]:80->80/tcp, *:81->81/tcp");

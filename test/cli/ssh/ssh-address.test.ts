@@ -31,7 +31,7 @@ test("rejects malformed addresses and those that could inject ssh options or she
   for (const text of invalid) assert.throws(() => parseSshAddress(`ssh://${text}`), /invalid address/, text);
 });
 
-test("rejects a password in the URL without echoing it", () => {
+test("rejects a URL that contains a password, and keeps the password out of the error", () => {
   assert.throws(() => parseSshAddress("ssh://me:hunter2@east"), {
     message: /^SSH addresses cannot include a password[^2]*$/,
   });

@@ -23,7 +23,10 @@ class SelectiveClock implements Clock {
     return [...this.#sleepers.values()].includes(ms);
   }
 
-  /** Wakes sleeps of 2 s or less until `isDone` returns true. `longer` lists more durations to wake. */
+  /**
+   * Ends pending sleeps early until `isDone` returns true. A sleep of more than 2 s is ended only if its
+   * duration is listed in `longer`.
+   */
   until(what: string, isDone: () => boolean, ...longer: readonly number[]): Promise<void> {
     return until(what, () => {
       if (isDone()) return true;

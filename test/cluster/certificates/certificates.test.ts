@@ -31,7 +31,7 @@ test("issues a CA-signed certificate containing the node ID, role and cluster ID
   assert.match(key, /^-----BEGIN PRIVATE KEY-----/);
 });
 
-test("issues certificates with the requested lifetime and renews them at two thirds of it", async () => {
+test("issues certificates with the requested lifetime and renews them after two thirds of that time", async () => {
   const now = Date.UTC(2060, 0, 1); // dates from 2050 use GeneralizedTime
   const clock = { ...systemClock, now: () => now };
   const node = { id: newId(systemRandom), role: "worker" } as const;

@@ -92,7 +92,7 @@ class Nodes {
   }
 }
 
-test("propagates endpoint creation, removal and node liveness to nodes on the same network", async () => {
+test("tells nodes on the same network about new endpoints, removed endpoints and node liveness", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   await nodes.start(3);

@@ -251,7 +251,7 @@ test("never allocates an address twice, despite lost messages and node restarts"
     { numRuns: 300 },
   ));
 
-test("a delayed request does not free addresses allocated after it was sent", async () => {
+test("a delayed request does not free addresses that were allocated while it was in transit", async () => {
   const manager = await new TestManager().start("10.1.0.0/28");
   const [one, two] = [1, 2].map((node) => manager.ipamOf(node, new Map(), () => {})) as [NodeIpam, NodeIpam]; // as mapped
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/28"));

@@ -9,7 +9,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { heartbeat, nodeInfo } from "../manager/manager-fixture.ts";
 
-/** A simulated node either sends heartbeats, or is silent and accepts, refuses or ignores probes. */
+/** Whether a simulated node sends heartbeats and, if it doesn't, how it responds to probes. */
 type Behavior = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
 
 const { request: SigningRequest } = await createSigningRequest();
@@ -97,7 +97,7 @@ test("waits the full timeout before marking a node down if its daemon exits just
   }
 });
 
-test("clears a shutdown notice on a heartbeat from the restarted daemon, but not from the old process", async () => {
+test("only a heartbeat from the new daemon process clears a shutdown notice", async () => {
   const { pass, shutdownNotice, beat } = await setUp();
   await shutdownNotice("restart");
   await beat(true);

@@ -110,7 +110,7 @@ test("removes a shut-down host from the tunnel peers until its daemon returns", 
   assert.ok(isPeer());
 });
 
-test("after a daemon crash, keeps container DNS names and tasks that cannot be rescheduled", async () => {
+test("after a daemon crash, container names still resolve and tasks that cannot move keep running", async () => {
   const { fixture, cluster } = await busyFixture();
   await fixture.serve("db", onHost2);
   await fixture.serve("agent", { Mode: "global" });
@@ -285,7 +285,7 @@ test("lowering the heartbeat timeout doesn't mark healthy nodes down or reschedu
   );
 });
 
-test("a worker stopped during a manager outage keeps its tasks", async () => {
+test("a worker keeps its tasks if its daemon is stopped during a manager outage", async () => {
   const { fixture, cluster, before } = await busyFixture();
   for (const number of [1, 2]) await fixture.host(number).stop();
   await cluster.during(fixture.host(1).start());
@@ -298,7 +298,7 @@ test("a worker stopped during a manager outage keeps its tasks", async () => {
   await assert.rejects(operations.removeNode("host2", { force: false }), /node host2 is disconnected/);
 });
 
-test("discards the shutdown notice of a down or removed host", async () => {
+test("discards a host's shutdown notice once the host is marked down or removed", async () => {
   const { fixture, cluster } = await busyFixture();
   for (const number of [2, 3]) await fixture.host(number).stop();
   await fixture.host(2).powerOff();

@@ -38,8 +38,8 @@ function requestRecords(socket: Socket): Socket {
 
 /**
  * Keeps a connection open by starting a request and never finishing it. The server closes idle connections
- * after 5 s, which a slow machine can spend on handshakes alone. The request isn't a heartbeat, because those
- * could hit their rate limit before the connection limit is reached.
+ * after 5 s, and on a slow machine the handshakes alone can take that long. The request isn't a heartbeat,
+ * because the test could then hit the heartbeat rate limit before the connection limit.
  */
 function stall(socket: Socket): Socket {
   socket.write("POST /v1/node HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
@@ -165,7 +165,7 @@ test("every route rejects and disconnects an unauthenticated client before readi
     }
   }));
 
-test("validates list length before items and stops at the first invalid item", () => {
+test("checks a list's length before validating its items, and stops at the first invalid item", () => {
   const report = { Task: heartbeat.Run, State: "running" };
   const issuesOf = (Tasks: readonly object[]) =>
     TaskReports.safeParse({ Tasks }).error?.issues.map(({ code, path }) => `${code} ${path.join(".")}`);
@@ -360,7 +360,7 @@ test("drops an oversized certificate chain before OpenSSL parses it", () =>
     assert.equal(await long.said, "end");
   }));
 
-test("an attacker with a node's key can neither use up its quota nor complete a CA rotation", () =>
+test("an attacker with a node's key can neither use up the node's quota nor complete a CA rotation", () =>
   withManager(async (server) => {
     const { manager, store } = server;
     const { node, credentials } = await join(server, 1);
@@ -470,7 +470,7 @@ test("a manager without quorum records a heartbeat but responds with NO_QUORUM",
     { quorum: () => AbortSignal.abort() },
   ));
 
-test("logs each rejected host once, at most one line per second", () => {
+test("logs each rejected host only once, and logs at most one rejection per second", () => {
   const lines: unknown[] = [];
   const clock = new TestClock();
   const log = new RejectionLog({ warn: ({ address }) => lines.push(address) }, clock);

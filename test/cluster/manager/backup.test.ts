@@ -31,7 +31,7 @@ function stateOf(manager: MemoryHost, { node }: MemoryHost) {
 }
 
 for (const lostMs of [0, 3000, 60_000])
-  test(`a restored manager marks a node ready only after it reconnects (${lostMs} ms outage)`, async () => {
+  test(`a restored manager waits for a node to reconnect before marking it ready (${lostMs} ms outage)`, async () => {
     for (const seed of [1, 2, 3]) {
       const { cluster, backup, target, worker } = await withoutManager(seed, lostMs);
       cluster.block(worker);
@@ -90,7 +90,7 @@ test("marks dead hosts down within the heartbeat timeout after a restore, even i
   );
 });
 
-test("a restore keeps down nodes marked down and reports nodes that haven't reconnected", async () => {
+test("after a restore, nodes that were down stay down, and nodes that haven't reconnected are reported", async () => {
   const cluster = new MemoryCluster(1);
   const [manager, off, blocked] = [await cluster.add(), await cluster.add(), await cluster.add()];
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
@@ -106,7 +106,7 @@ test("a restore keeps down nodes marked down and reports nodes that haven't reco
   assert.match(manager.node.manager.statusOf(blockedId).reason, /since the cluster was restored/);
 });
 
-test("rejects a restore with a corrupt file, a changed advertise address or a host from another cluster", async () => {
+test("rejects a restore if the file is corrupt, the advertise address changes or the host is in another cluster", async () => {
   const { cluster, backup, target } = await withoutManager(1, 0);
   await assert.rejects(
     cluster.during(target.node.restore(backup.subarray(0, 40), {})),

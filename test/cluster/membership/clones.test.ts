@@ -36,7 +36,7 @@ for (const [what, managers, number] of [
   ["the only manager", 1, 1],
   ["one of three managers", 3, 2],
 ] as const)
-  test(`rejects a clone of ${what} without disrupting the original, and lets it rejoin as a new node`, async () => {
+  test(`rejects a clone of ${what} without disrupting the original, and lets the clone rejoin as a new node`, async () => {
     const fixture = await ServiceFixture.create(3, managers);
     const { cluster } = fixture;
     await fixture.serve("web", { Replicas: 3 });
@@ -89,7 +89,7 @@ test("running cluster leave on a new clone doesn't remove the original node", as
 });
 
 for (const end of ["powerOff", "stop"] as const)
-  test(`a node migrated to another machine after a ${end} is not treated as a clone`, async () => {
+  test(`a node that moves to another machine after a ${end} is not treated as a clone`, async () => {
     const fixture = await ServiceFixture.create();
     await fixture.pass(2);
     await fixture.host(3)[end]();

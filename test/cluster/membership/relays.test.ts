@@ -9,8 +9,9 @@ import { natAt } from "../wireguard/memory-wireguard.ts";
 import { type Fixture, idOf, pathsOf, wgTest } from "../wireguard/wireguard-fixture.ts";
 
 /**
- * Returns why the first node is needed as a relay, if it is. Each argument describes a node as `ROLE
- * ADDRESS`, plus `silent` if it is unreachable or `seen` if peers see it at the NAT address 203.0.113.1.
+ * Returns the reason why the first node is needed as a relay, or undefined if it isn't needed. Each argument
+ * describes a node as `ROLE ADDRESS`. Append `silent` if the node is unreachable, or `seen` if peers see it
+ * at the NAT address 203.0.113.1.
  */
 function whyNeeded(...texts: readonly string[]): string | undefined {
   const nodes = texts.map((text, index) => {

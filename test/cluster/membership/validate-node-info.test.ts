@@ -72,7 +72,7 @@ test("gives WireGuard nodes unique tunnel addresses even if their host addresses
   assert.match(await manager.authority.rotateToken("worker"), /-wg$/);
 });
 
-test("rejects another node's WireGuard key, overlap with the tunnel subnet, and invalid endpoints", async () => {
+test("rejects a node that reuses a WireGuard key, overlaps the tunnel subnet or has invalid endpoints", async () => {
   const { manager, add, idOf } = await withNodes(2);
   const rows: readonly (readonly [NodeInfo, RegExp])[] = [
     [nodeInfo(3), /must end in -wg\. Copy the entire token/],

@@ -329,7 +329,7 @@ test("an attacker cannot take over a node whose address changed since its last r
 });
 
 for (const restarts of [false, true])
-  test(`corrects a node's record when the node has its address forged${restarts ? " and restarts" : ""}`, async (t) => {
+  test(`a node's record is corrected after the node receives a forged address${restarts ? " and restarts" : ""}`, async (t) => {
     const fixture = await ServiceFixture.create();
     const { node, address, facts: host } = fixture.host(3);
     const bridge = parseAddress("172.17.0.1");
@@ -367,7 +367,7 @@ test("a node trusts the new CA even if it missed the first step of the rotation"
   assert.equal(records.joined.credentials.ca, manager.authority.ca);
 });
 
-test("forged node addresses block CA rotation, and nodes report why they cannot correct them", async () => {
+test("forged node addresses block CA rotation, and each node reports why it cannot correct its address", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster, manager } = fixture;
   const record = (node: number, address: number, vtep: number) =>

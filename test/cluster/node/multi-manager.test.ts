@@ -66,7 +66,7 @@ test("three managers survive a leader crash and reject writes without quorum", a
   for (const host of hosts) assert.deepEqual(networksOf(host).toSorted(), ["back", "front"], host.name);
 });
 
-test("a leader loses quorum in a one-way partition and catches up after it heals", async () => {
+test("a leader loses quorum in a one-way partition and catches up after the partition heals", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   for (const other of [two, three, worker]) cluster.cut(one, other, { oneWay: true });
@@ -80,7 +80,7 @@ test("a leader loses quorum in a one-way partition and catches up after it heals
   assert.deepEqual(networksOf(one), ["front"]);
 });
 
-test("a host blocked from the managers gets no records but stays alive in gossip", async () => {
+test("a host that cannot reach the managers gets no records, but gossip still reports it as alive", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, , , worker] = hosts;
   cluster.block(worker);
@@ -116,7 +116,7 @@ test("the same seed produces identical logs and timing", async () => {
   assert.deepEqual(await logOf("twice"), await logOf("twice"));
 });
 
-test("restricts etcd connections to managers, unless quorum has been lost for 30 seconds", async () => {
+test("allows only managers to connect to etcd, unless quorum has been lost for 30 seconds", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   const peersOf = ({ node }: MemoryHost) => {

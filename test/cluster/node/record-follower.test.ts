@@ -58,7 +58,7 @@ function follower() {
   return { subject, own, seen, send, time };
 }
 
-test("reports how long the record stream has been down, and resets when records arrive", async () => {
+test("reports how long the record stream has been down, and resets that time when records arrive", async () => {
   const { subject, own, send, time } = follower();
   await send(own, 5000);
   assert.equal(subject.streamDownMs, 0);
@@ -80,7 +80,7 @@ test("reconnects immediately after switching managers, and calls onRemoved only 
   assert.equal(seen.removals, 1);
 });
 
-test("reconciles kernel state when the node's VTEP address changes, but not its hostname", async () => {
+test("reconciles kernel state when the node's VTEP address changes, but not when its hostname changes", async () => {
   const { own, seen, send } = follower();
   await send({ ...own, hostname: "other" }, 1000);
   await send({ ...own, vtep: parseAddress("192.0.2.9") }, 1000);

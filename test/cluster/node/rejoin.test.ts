@@ -54,7 +54,7 @@ test("rejects a rejoin to an unreachable or foreign manager and keeps the previo
   assert.deepEqual(fixture.host(2).node.records.joined.manager, manager);
 });
 
-test("rejects a join without a token if the node is already connected or isn't in a cluster", async () => {
+test("join requires a token if the node is already connected or isn't in a cluster", async () => {
   const fixture = await ServiceFixture.create(2);
   const manager = { host: fixture.host(1).address, port: 2377 };
   for (const number of [1, 2])
@@ -65,7 +65,7 @@ test("rejects a join without a token if the node is already connected or isn't i
   await assert.rejects(fixture.host(2).node.join({ manager }), /--token is required/);
 });
 
-test("a connected node can set its data path address without a token or leaving the cluster", async () => {
+test("a connected node can set its data path address without providing a token or leaving the cluster", async () => {
   const fixture = await ServiceFixture.create(2);
   const { node, address } = fixture.host(2);
   const manager = { host: fixture.host(1).address, port: 2377 };
@@ -75,7 +75,7 @@ test("a connected node can set its data path address without a token or leaving 
   assert.equal((await join({ dataPath: address })).dataPath, address);
 });
 
-test("join suggests a restore on a manager that has lost quorum", async () => {
+test("on a manager that has lost quorum, join suggests restoring a backup", async () => {
   const fixture = await ServiceFixture.create(3, 3);
   const join = () =>
     fixture.cluster.during(fixture.host(1).node.join({ manager: { host: "192.0.2.41", port: 2377 } }));

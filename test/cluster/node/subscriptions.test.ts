@@ -17,7 +17,7 @@ const tablesOn = (fixture: ServiceFixture, number: number) =>
 const taskTables = ["tasks", "task-templates"];
 const networkTables = ["assigned", "backends"];
 
-test("a node doesn't receive the addresses and backends of an unused network until it inspects it", async () => {
+test("a node receives an unused network's addresses and backends only after inspecting that network", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
   const has = (number: number) =>
@@ -65,7 +65,7 @@ test("a node receives only changed records after reconnecting", async () => {
   assert.equal(fixture.host(3).node.records.entries().length, before + 1);
 });
 
-test("a node outside a network cannot list its endpoints while the manager is down", async () => {
+test("while the manager is down, a node cannot list the endpoints of a network it has not joined", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
   const { id } = fixture.manager.networks()[0] ?? assert.fail();

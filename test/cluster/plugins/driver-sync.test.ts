@@ -116,7 +116,7 @@ test("driver table entries propagate, survive a restart, and are removed with th
   );
 });
 
-test("creates a network only once if the node syncs its networks during creation", async () => {
+test("does not create a network twice when a sync runs while the network is being created", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   const { node } = fixture.host(1);
@@ -133,7 +133,7 @@ test("creates a network only once if the node syncs its networks during creation
   );
 });
 
-test("reallocates a network freed concurrently by another leader, and rejects oversized options", async () => {
+test("allocates a network again if another leader frees it concurrently, and rejects oversized options", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   plugin.beforeReply = () => {

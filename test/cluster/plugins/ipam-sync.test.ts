@@ -254,7 +254,7 @@ test("rejects a plugin address outside the network's IP range", async () => {
   });
 });
 
-test("a worker cannot bypass the IPAM plugin or starve other nodes by flooding it", async () => {
+test("a worker can neither bypass the IPAM plugin nor flood it to starve other nodes", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(2);
   const id = await create(fixture, withIpam);

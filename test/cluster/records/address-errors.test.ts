@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  assertAssignable,
-  addressReservedError,
   addressInUseError,
+  addressReservedError,
+  assertAssignable,
   isAssignable,
   shortageError,
   subnetWith,
@@ -61,7 +61,11 @@ test("address conflict errors say who is using the address", () => {
   const [address, owner] = [parseAddress("10.0.0.5"), newId(systemRandom)];
   const recall = { network: network.id };
   const cases = [
-    [addressInUseError(new MemoryStore(), network, address, owner, () => "service web"), "by service web", recall],
+    [
+      addressInUseError(new MemoryStore(), network, address, owner, () => "service web"),
+      "by service web",
+      recall,
+    ],
     [addressInUseError(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
     [addressReservedError(network, address, owner, () => "service web"), "is reserved for service web", {}],
     [addressReservedError(network, address, network.id), "is still in use by a container", recall],

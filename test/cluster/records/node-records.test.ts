@@ -8,7 +8,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 
 const [network, one, two] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [Id, Id, Id]; // 64 hexadecimal digits
 
-test("isRemoved still works after the store closes, for in-flight TLS handshakes", async () => {
+test("in-flight TLS handshakes can still call isRemoved after the store closes", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   await records.apply({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
@@ -43,7 +43,7 @@ test("tracks address ownership in memory, even when updates arrive out of order"
   assert.deepEqual([records.addresses.holderOf(network, address), store.revision], [undefined, 0]);
 });
 
-test("rejects a whole message with an invalid record, and ignores unknown tables", async () => {
+test("rejects the whole message if one record is invalid, and ignores unknown tables", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   await records.apply({

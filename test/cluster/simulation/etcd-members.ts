@@ -23,7 +23,10 @@ export class EtcdMembers {
     return this.#members.get(id);
   }
 
-  /** Returns the member ID for a new etcd process at `url`, if one was added and hasn't started yet. */
+  /**
+   * Returns the ID for a new etcd process at `url`. A member with that URL must have been added but not yet
+   * started; otherwise the result is undefined.
+   */
   claim(url: string): string | undefined {
     const id = this.all().find(({ ID, peerURLs }) => peerURLs.includes(url) && !this.#started.has(ID))?.ID;
     if (id !== undefined) this.#started.add(id);

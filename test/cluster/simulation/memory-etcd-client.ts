@@ -54,7 +54,10 @@ export class MemoryEtcdClient extends EtcdClient {
     this.#clock = clock;
   }
 
-  /** Fails immediately if etcd is stopped or a learner, and after `timeoutMs` if it has no quorum. */
+  /**
+   * Fails immediately if the member is stopped or is a learner. If the member has no quorum, fails after
+   * `timeoutMs`.
+   */
   override async call<Path extends keyof EtcdResponses>(
     path: Path,
     body: object = {},

@@ -2,7 +2,7 @@ import type { VolumeCreate } from "../../../src/api/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import type { Controller, Sandbox } from "../../../src/network/cnm/index.ts";
-import type { TaskExecutor, StoredVolume, ExecutorContainer } from "../../../src/services/agent/executor.ts";
+import type { ExecutorContainer, StoredVolume, TaskExecutor } from "../../../src/services/agent/executor.ts";
 import { containerRequest } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import type { DaemonLife } from "./daemon-life.ts";
@@ -27,8 +27,9 @@ export const killed = 137;
 const fakePid = 4_194_304;
 
 /**
- * Runs tasks as simulated containers, each with a real sandbox. They pass every health check, produce no
- * output and never listen, so a service with published TCP ports needs a health check to start quickly.
+ * Runs tasks as simulated containers, each with a real sandbox. The containers pass every health check and
+ * produce no output. They never listen on a port, so a service that publishes TCP ports starts slowly unless
+ * it has a health check.
  */
 export class MemoryExecutor implements TaskExecutor {
   /** Simulated hosts have no container engine, so all tasks use the built-in runtime. */
@@ -39,7 +40,10 @@ export class MemoryExecutor implements TaskExecutor {
     this.#init = init;
   }
 
-  /** Closes the sandboxes of stopped containers, now and on each exit, like `ContainerManager`. */
+  /**
+   * Closes the sandboxes of stopped containers, then does the same whenever a container exits, as
+   * `ContainerManager` does.
+   */
   async restore(): Promise<void> {
     const { containers, life, onError } = this.#init;
     const close = (name: string): Promise<void> =>

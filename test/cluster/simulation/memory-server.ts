@@ -12,7 +12,7 @@ import type { StoreReader } from "../../../src/core/store/index.ts";
 
 /** Parsed certificates, keyed by PEM. Parsing takes longer than most requests. */
 const cache = new Map<string, PeerCertificate>();
-/** One fake socket per certificate, so its signature is verified only once across all servers. */
+/** One fake socket per certificate. Servers share them, so each certificate is verified only once. */
 const sockets = new Map<string | undefined, TLSSocket>();
 
 /** An in-memory manager server that handles requests with the real `NodeSession`. */

@@ -18,8 +18,8 @@ const latencyMs = 1;
 export const timeoutMs = 10_000;
 
 /**
- * A simulated TCP connection to a manager. Partitions, blocked ports and daemon crashes fail immediately,
- * while a powered-off host causes a timeout.
+ * A simulated TCP connection to a manager. It fails immediately on a partition, a blocked port or a daemon
+ * crash. It times out if the host is powered off.
  */
 export class MemorySocket {
   readonly server: MemoryServer;

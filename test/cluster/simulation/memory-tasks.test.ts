@@ -72,7 +72,7 @@ test("a container outlives its daemon", async () => {
   assert.deepEqual([hosts.map(tasksOn), backendsSeenBy(one)], [before, 2]);
 });
 
-test("reschedules a powered-off host's task, and the host reboots without it", async () => {
+test("reschedules a powered-off host's task, and does not restart the old task when the host boots", async () => {
   const { cluster, hosts } = await threeReplicas();
   const [, two] = hosts;
   await two.powerOff();

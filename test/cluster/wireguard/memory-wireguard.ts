@@ -120,7 +120,7 @@ export class MemoryWireguard {
     if (!this.#objects(receiver, "wireguard-peer").some(({ publicKey }) => publicKey === own))
       return undefined;
     const remote = this.#peerState(receiver, own);
-    // A NAT accepts packets only from endpoints that the host behind it sends to.
+    // A NAT lets a packet in only if the inside host also sends packets to that source endpoint.
     if (!this.reaches(host, receiver) && !this.#isAt(host, receiver, remote.endpoint)) return undefined;
     remote.endpoint = this.#sourceOf(host, receiver);
     remote.receivedBytes++;

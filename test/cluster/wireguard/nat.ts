@@ -15,7 +15,7 @@ export class Nat extends LabNetns {
     this.#switch = new LabNetns(join(lab.dir, "run/netns/switch"));
   }
 
-  /** `randomPorts` creates a symmetric NAT. Hosts behind two of them cannot connect directly. */
+  /** `randomPorts` creates a symmetric NAT. Hosts behind different symmetric NATs can't connect directly. */
   static async create(
     lab: TestLab,
     name: string,

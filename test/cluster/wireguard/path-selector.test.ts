@@ -90,7 +90,7 @@ test("both peers stop using a node that is no longer a relay", () => {
   );
 });
 
-test("one peer selects the path and the other follows, unless a relay tries to hijack it", () => {
+test("one peer selects the path and the other follows, but a relay cannot hijack the selection", () => {
   const [leader, follower] = new Pair().ends;
   leader.receive(7, uses, 0);
   follower.receive(directPath, uses, 0);

@@ -72,7 +72,10 @@ export class Fixture {
   }
 }
 
-export function wgTest(name: string, work: (fixture: Fixture, cluster: MemoryCluster) => Promise<void>): void {
+export function wgTest(
+  name: string,
+  work: (fixture: Fixture, cluster: MemoryCluster) => Promise<void>,
+): void {
   test(name, async () => {
     const one = new Fixture();
     await work(one, one.cluster);

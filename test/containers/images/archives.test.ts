@@ -22,7 +22,7 @@ const attacks: Readonly<Record<string, (directory: string) => readonly TarEntry[
 };
 
 for (const [what, entriesFor] of Object.entries(attacks))
-  test(`an archive cannot modify the host or another image using ${what}`, () =>
+  test(`an archive cannot use ${what} to modify the host or another image`, () =>
     withImages(async ({ images, root, signal }) => {
       const Path = join(root, "archive");
       const load = (content: string, extra: readonly TarEntry[] = []) => {

@@ -108,7 +108,7 @@ export function imageOf(
   return { id: manifest.config.digest.slice("sha256:".length), digest, blobs };
 }
 
-/** Builds a multi-arch image index. The returned ID is the host-architecture image's. */
+/** Builds a multi-arch image index. The returned ID identifies the image for the host's architecture. */
 export function multiArchOf(images: Readonly<Record<string, CraftedImage>>): CraftedImage {
   const manifests = Object.entries(images).map(([architecture, { digest, blobs }]) => ({
     mediaType: `${ociType}.manifest.v1+json`,

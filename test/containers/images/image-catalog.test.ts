@@ -70,7 +70,7 @@ test("treats a reference shorter than 12 characters as a name, even if it is an 
   );
 });
 
-test("tolerates nulls, relative paths and variables without a value in an image config", () => {
+test("accepts an image config that contains nulls, relative paths or variables with no value", () => {
   const given = {
     Env: ["A=1", "B", "=2"],
     Cmd: null,

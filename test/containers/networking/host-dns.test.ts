@@ -96,7 +96,7 @@ test("suggests a dnsmasq config when systemd-resolved is not running", () =>
     assert.deepEqual(await levels(), ["ok"]);
   }));
 
-test("reports a systemd-resolved error as a warning, then as a failing job", () =>
+test("warns about a systemd-resolved error, and reports a failing job if the retry also fails", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     resolved.failure = new Error("access denied");

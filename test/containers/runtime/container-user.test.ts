@@ -65,7 +65,7 @@ suite("container user lookup", () => {
     for (const [text, user] of Object.entries(found)) assert.deepEqual(findUser(text, files), user, text);
   });
 
-  test("accepts numeric IDs and defaults to root without passwd and group files", () => {
+  test("when the passwd and group files are missing, accepts numeric IDs and defaults to root", () => {
     const none = { passwd: "", group: "" };
     assert.deepEqual(findUser("", none), { ...root, home: "/" });
     assert.deepEqual(findUser("4000:4001", none), { ...nobody, gid: 4001, groups: [4001] });

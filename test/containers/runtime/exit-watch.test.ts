@@ -48,7 +48,10 @@ class Fixture {
   }
 }
 
-/** Creates a zombie process. `end` terminates it, with a signal or by writing an exit code to `input`. */
+/**
+ * Creates a zombie process. `end` must make the process exit, either by sending a signal or by writing an
+ * exit code to `input`.
+ */
 async function zombie(t: TestContext, end: (pid: number, input: Writable) => unknown) {
   const script = "(read status <&3; exit $status) & echo $!; exec sleep 1000";
   const parent = spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore", "pipe"] });

@@ -70,7 +70,7 @@ suite("a client attached to a container", () => {
       assert.equal(await container.stop({ graceMs: 0 }), 143);
     }));
 
-  test("does not block the container's exit when it stops reading output", () =>
+  test("can stop reading output without preventing the container from exiting", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create({ command: ["yes"] });
       const streams = fixture.launcher.attach(container.id);

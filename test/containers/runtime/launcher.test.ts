@@ -39,7 +39,7 @@ suite("a container's process", () => {
       assert.deepEqual([await restarted.exited, fixture.launcher.wasOomKilled(id)], [137, false]);
     }));
 
-  test("exits on an unhandled fatal signal, even though the kernel ignores those for PID 1", () =>
+  test("exits on an unhandled fatal signal, even though the kernel ignores such signals for PID 1", () =>
     withLauncher(async (fixture) => {
       for (const [signal, status] of [
         ["TERM", 143],

@@ -66,7 +66,7 @@ suite("a container on the host's root filesystem", () => {
     for (const dir of [inTmp, inRun]) assert.equal(readFileSync(join(dir, "file"), "utf8"), "of the host");
   });
 
-  test("sees hidden directories as empty and their siblings as usual", (t) => {
+  test("sees hidden directories as empty, while sibling directories keep their contents", (t) => {
     const parent = hostDir(t, "/var/tmp");
     const [hidden, other] = [join(parent, "hidden"), join(parent, "other")];
     for (const dir of [hidden, other]) mkdirSync(join(dir, "inner"), { recursive: true });
@@ -99,7 +99,7 @@ suite("a container on the host's root filesystem", () => {
 });
 
 suite("a container's writable layer", () => {
-  test("keeps written and deleted files across restarts", (t) => {
+  test("preserves file writes and deletions across restarts", (t) => {
     const dir = temporaryDir(t);
     const paths = ["etc/written", "tmp/written", "new"];
     withLayers(dir, {}, (root) => {
@@ -124,7 +124,7 @@ suite("a container's writable layer", () => {
 });
 
 suite("a custom rootfs", () => {
-  test("gets the standard mount points, such as /dev and /proc, added in the overlay", (t) => {
+  test("has standard mount points such as /dev and /proc in its overlay", (t) => {
     const rootfs = hostDir(t, "/tmp");
     mkdirSync(join(rootfs, "run"));
     writeFileSync(join(rootfs, "run", "file"), "of the folder");

@@ -31,7 +31,7 @@ const cases: readonly (readonly [Readonly<Record<string, string>>, string, boole
   [{ "root/v": "/data/w", "volume/w": ".." }, "/v", false],
 ];
 
-test("rejects a mount that symlinks redirect to /, /dev, /proc or /sys", async (t) => {
+test("rejects a mount whose target resolves through symlinks to /, /dev, /proc or /sys", async (t) => {
   for (const [links, target, isAllowed] of cases) {
     const directory = mkdtempSync(join(tmpdir(), "weft-targets-"));
     t.after(() => rmSync(directory, { recursive: true }));

@@ -70,7 +70,7 @@ test("`runc exec` exits after a timeout even if the health check leaves a detach
     await until("the runtime exits", () => runtimes().length === 0);
   }));
 
-test("throttles health check output by size and chunk count", async () => {
+test("throttles a health check that writes too many bytes or chunks of output", async () => {
   for (const [chunks, bytes, expectedPauses] of [
     [10, 100, 0],
     [1280, 1, 10],

@@ -10,7 +10,7 @@ function allowedWith(...capabilities: readonly string[]): readonly string[] {
     .flatMap(({ names }) => names);
 }
 
-/** System calls that are denied without a capability, keyed by that capability. */
+/** Maps each capability to the system calls that require it. */
 const allowedBy: Readonly<Record<string, readonly string[]>> = {
   SYS_ADMIN: ["mount", "umount2", "open_tree", "fsopen", "clone", "setns", "unshare", "clone3"],
   DAC_READ_SEARCH: ["open_by_handle_at"],
@@ -46,7 +46,7 @@ suite("the default seccomp profile", () => {
       assert.ok(!allowed.includes(name), name);
   });
 
-  test("denies clone with namespace flags and returns ENOSYS for clone3 so that libc falls back", () => {
+  test("denies clone with namespace flags, and returns ENOSYS for clone3 so that libc falls back to clone", () => {
     const ruleFor = (name: string) => defaultSeccomp([]).syscalls.find(({ names }) => names.includes(name));
     assert.deepEqual(ruleFor("clone")?.args, [{ index: 0, op: "SCMP_CMP_MASKED_EQ", value: 0x7e02_0000 }]);
     assert.equal(ruleFor("clone3")?.errnoRet, os.constants.errno.ENOSYS);
@@ -87,7 +87,7 @@ suite("a custom seccomp profile", () => {
     }
   });
 
-  test("includes a rule if all conditions match and excludes it if any does", () => {
+  test("a rule applies only if all of its 'includes' conditions match and none of its 'excludes' do", () => {
     const condition = { caps: ["CAP_SYS_ADMIN", "CAP_BPF"], arches: [ownArch] };
     const rule = { names: ["bpf"], action: "SCMP_ACT_ALLOW" };
     assert.deepEqual(rulesFor([{ ...rule, includes: condition }], ["BPF"]), []);

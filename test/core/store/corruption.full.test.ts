@@ -22,7 +22,7 @@ const kinds: Readonly<Record<string, (page: number, original: Buffer) => Uint8Ar
 };
 
 describe("corrupt store file", () => {
-  test("never silently loses entries, whichever page is corrupted or truncated", async (t) => {
+  test("never silently loses entries, no matter which page is corrupted or truncated", async (t) => {
     const path = temporaryDir(t);
     const store = await LmdbStore.open({ path, schema });
     // Use multiple commits so that the file also contains stale pages.

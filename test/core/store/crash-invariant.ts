@@ -16,7 +16,7 @@ export function logKey(step: number): string {
   return `log/${String(step).padStart(12, "0")}`;
 }
 
-/** Returns the log entry for transaction number `step`. Every seventh spans several LMDB pages. */
+/** Returns the log entry for transaction `step`. Every seventh entry spans several LMDB pages. */
 export function logValue(step: number): { readonly step: number; readonly padding: string } {
   return { step, padding: "x".repeat(step % 7 === 0 ? 9000 : step % 300) };
 }
@@ -24,7 +24,10 @@ export function logValue(step: number): { readonly step: number; readonly paddin
 /** Asserts that no acknowledged commit was lost and none is partial. Returns the commit count. */
 export function assertConsistent(store: Store, acknowledged: number): number {
   const count = Number(store.get(counterKey) ?? 0);
-  assert.ok(count >= acknowledged, `step ${acknowledged} was acknowledged, but the store has only ${count} steps`);
+  assert.ok(
+    count >= acknowledged,
+    `step ${acknowledged} was acknowledged, but the store has only ${count} steps`,
+  );
   assert.equal(store.revision, count);
   if (count === 0) {
     assert.deepEqual([...store.range("")], []);

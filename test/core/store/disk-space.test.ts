@@ -7,7 +7,7 @@ import { open } from "lmdb";
 import { checkDiskSpace } from "../../../src/core/store/disk-space.ts";
 import { storeError } from "../../../src/core/store/lmdb-errors.ts";
 
-test("rejects an insert that does not fit with DISK_FULL", async () => {
+test("fails with DISK_FULL when an insert does not fit", async () => {
   const path = mkdtempSync(join(tmpdir(), "weft-space-"));
   const root = open<string, string>({ path });
   try {

@@ -58,7 +58,7 @@ test("node ls and doctor explain how to unblock a CA rotation after a node's add
   assert.deepEqual(await findings(), [waits]);
 });
 
-test("cluster init accepts Docker's host:port advertise address, certificate expiry and availability", async () => {
+test("cluster init accepts a Docker-style host:port address and options for certificate expiry and availability", async () => {
   const cluster = new MemoryCluster("options of Docker");
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);

@@ -112,7 +112,7 @@ test("reports a nearly full kernel table and the sysctl that enlarges it", () =>
   );
 });
 
-test("counts a DNS server that returns REFUSED as responding, but not a closed port", async () => {
+test("a DNS server counts as responding if it returns REFUSED, but not if its port is closed", async () => {
   const socket = createSocket("udp4");
   socket.on("message", (message, { port, address }) => {
     const reply = Buffer.from(message);

@@ -116,7 +116,7 @@ for (const [what, link, one, expected] of table) {
   });
 }
 
-test("gives advice for every finding except ok ones", () => {
+test("gives advice for every finding whose level is not 'ok'", () => {
   const all = table.flatMap(([, link, one]) => underlayFindings(factsWith(link), [one]));
   for (const { Check, Level, Advice } of all)
     assert.equal(Advice === "", Level === "ok", `${Check} ${Level}: ${Advice}`);

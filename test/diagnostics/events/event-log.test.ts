@@ -38,7 +38,7 @@ suite("event log", () => {
     return { clock, log: new EventLog(clock, "abc123") };
   };
 
-  test("yields only new events without `since`", async () => {
+  test("yields only new events when the since option is not set", async () => {
     const { log } = opened();
     log.add(network("old"));
     const events = log.follow(query());
@@ -141,7 +141,7 @@ function reported(event: ControllerEvent) {
   return { logged, events };
 }
 
-test("logs a warning and emits an event for an address conflict, with the conflicting MAC addresses", () => {
+test("reports an address conflict and the MAC addresses involved in both a warning and an event", () => {
   const mac = parseMac("52:54:00:12:34:56");
   const what = "web on lan";
   const { logged, events } = reported({

@@ -50,7 +50,7 @@ async function probingCluster(size: number) {
   return { cluster, closed: blocked, sent, lossesAt };
 }
 
-test("reports a blocked port on the manager and both affected nodes until it recovers", async () => {
+test("the manager and both affected nodes report a blocked port until it is reachable again", async () => {
   const { cluster, closed: blocked, lossesAt } = await probingCluster(4);
   blocked.add("host2>host3");
   await cluster.time.run(25_000);

@@ -15,7 +15,9 @@ export type Commands = Readonly<Partial<Record<NetnsName, string>>>;
 export interface Breakage {
   readonly name: string;
   readonly break?: Commands;
-  /** Extra cleanup, beyond `weft drift --repair` and removing all rules and qdiscs. */
+  /**
+   * Extra cleanup for anything left after running `weft drift --repair` and removing all rules and qdiscs.
+   */
   readonly undo?: Commands;
   /** Processes to run during the trace. Each prints a line when it is ready. */
   readonly run?: Commands;

@@ -18,7 +18,10 @@ const targetOf = (lookup: Partial<TracedLookup>, networks = ["app"]): TraceTarge
 interface TestCase {
   readonly lookup?: Partial<TracedLookup>;
   readonly asker?: Partial<TraceOrigin>;
-  /** The client's networks. `theirs` lists the target's, where `far` is a bridge on another node. */
+  /**
+   * The client's networks. `theirs` lists the target's networks, and may include `far`, a bridge network on
+   * another node.
+   */
   readonly own?: string[];
   readonly theirs?: readonly string[];
 }

@@ -6,7 +6,7 @@ import { evaluateTrace } from "../../../src/diagnostics/trace/verdict/verdict.ts
 import { dbPolicy, policyFixture } from "../../policy/policy-fixture.ts";
 import { recordingOf } from "./recordings.ts";
 
-test("reports which policy allowed or denied a probe, and suggests a rule to allow it", async () => {
+test("reports which policy allowed or denied a probe, and suggests a rule that would allow a denied probe", async () => {
   const { fixture, apply, address, sandboxes } = await policyFixture();
   await apply([
     dbPolicy,
@@ -66,7 +66,7 @@ test("reports which policy allowed or denied a probe, and suggests a rule to all
   );
 });
 
-test("shows an allowing policy as a trace hop and a denying policy as the verdict", () => {
+test("shows a policy as a hop if it allows the probe, and as the verdict if it denies the probe", () => {
   const denial = { client: "c", server: "db", reason: "egress denied by out", advice: ["Allow it."] };
   const traceWith = (name: string, chain: string) => {
     const evidence = JSON.parse(JSON.stringify(recordingOf(name)), (key, value) =>

@@ -30,10 +30,9 @@ labTest(
     const causes = new Map<string, number>();
 
     const compare = async (broken: string) => {
-      const [From, to] = (below(5) === 0 ? [pick(containers), pick(containers)] : pick(likelyPairs).split(" ")) as [
-        NetnsName,
-        NetnsName,
-      ]; // known keys
+      const [From, to] = (
+        below(5) === 0 ? [pick(containers), pick(containers)] : pick(likelyPairs).split(" ")
+      ) as [NetnsName, NetnsName]; // known keys
       const [Protocol, family] = [pick(["tcp", "udp"] as const), pick(["ipv4", "ipv4", "ipv6"] as const)];
       const target = lab.places[to];
       const To =

@@ -20,7 +20,7 @@ for (const { name, evidence } of recorded)
     const breakage = [...catalog, ...variants].find((one) => one.name === name);
     assert.equal(Cause, breakage?.cause);
     assert.equal(Reachable, breakage === undefined);
-    // `evaluateTrace` does not add the probe count or the name lookup and proxy hops, so ignore those.
+    // Ignore what `evaluateTrace` does not add: the probe count, name lookup hops and proxy hops.
     const expected = new RegExp(breakage?.expected.source.replace(/\.\*6 probes.*/, "") ?? "");
     assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, expected);
     const steps = workingPaths
@@ -72,7 +72,7 @@ test("does not rule out drift when the drift check fails or times out", () => {
   }
 });
 
-test("missing trace events never change reachability or wrongly blame a firewall", () => {
+test("the verdict stays correct when trace events are missing", () => {
   const below = seededBelow(1);
   for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
     for (let round = 0; round < 5; round++) {

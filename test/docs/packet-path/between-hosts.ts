@@ -120,7 +120,7 @@ async function trace(from: LabHost, to: LabHost): Promise<string> {
   server.on("message", (_message, { address, port }) => server.send("answer", port, address));
   const tracers: Tracer[] = [];
   try {
-    // List the hosts first, because a packet leaving a sandbox reaches its host before the other sandbox.
+    // List the hosts first, because a packet passes through its host before it reaches the other sandbox.
     for (const netns of [from.host, to.host, from.sandbox, to.sandbox])
       tracers.push(await Tracer.start(netns));
     // weft mistakes the tracer's rules for another firewall and enables br_netfilter.

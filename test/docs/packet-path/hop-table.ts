@@ -92,7 +92,10 @@ function rewrotePort({ matched }: HookVisit): boolean {
   return matched.some(({ rule }) => / th [ds]port set /.test(rule));
 }
 
-/** Converts a chain visit to a table row. Skips tracer chains except on send, delivery or bridging. */
+/**
+ * Converts a chain visit to a table row. The tracer's own chains get a row only when they show the packet
+ * being sent, delivered or bridged.
+ */
 function hopOf(place: string, visit: HookVisit, sent: boolean): Hop | undefined {
   const { iif, oif } = visit.packet;
   const { family, hook } = visit;

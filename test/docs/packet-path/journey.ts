@@ -3,7 +3,10 @@ import { type HookVisit, tracerTable } from "./tracer.ts";
 
 export const vxlanPort = 4789;
 
-/** One pass of a packet through a namespace, from ingress or send to egress, delivery or drop. */
+/**
+ * One pass of a packet through a namespace. It starts when the packet arrives or is sent, and ends when the
+ * packet leaves, is delivered or is dropped.
+ */
 export interface Traversal {
   readonly place: string;
   readonly visits: readonly HookVisit[];
@@ -29,7 +32,7 @@ export function journeyOf(
   }
 }
 
-/** Picks the next step: the same packet at its next hop, or a packet that its receiver then sends. */
+/** Picks the next step: either the same packet at its next hop, or a new packet sent by the receiver. */
 function nextStep(journey: readonly Traversal[], heads: readonly Traversal[]): Traversal | undefined {
   const last = journey.at(-1);
   const end = last?.visits.at(-1);

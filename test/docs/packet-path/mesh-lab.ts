@@ -28,7 +28,10 @@ export const meshCommands = [
   "sandbox create --name client --network app",
 ] as const;
 
-/** Starts the lab and waits for its rules. Avoids test connections, which would advance round robin. */
+/**
+ * Starts the lab and waits until its rules are installed. Makes no test connections, because they would
+ * advance the round-robin counter.
+ */
 export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   await lab.ok("up", "--nodes", "2");
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));

@@ -17,7 +17,7 @@ export interface PathScenario {
   readonly to: readonly [address: string, port: number];
   readonly message?: Buffer;
   readonly ends: "answered" | "dropped";
-  /** Whether bridged frames traverse the IP hooks. Defaults to true, as br_netfilter does. */
+  /** Whether bridged frames traverse the IP hooks. Defaults to true, matching br_netfilter's default. */
   readonly bridgeNetfilter?: boolean;
   /** Modifies the topology for this scenario and all later ones. */
   readonly before?: (topology: Topology) => Promise<void>;

@@ -1,4 +1,4 @@
-// Shared `weft service exec` and `weft port-forward` checks for tasks run by weft, Docker or Podman.
+// Checks for `weft service exec` and `weft port-forward`, shared by the weft, Docker and Podman tests.
 import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -12,7 +12,7 @@ import { Terminal } from "../daemon/terminal.ts";
 import { until } from "../until.ts";
 import type { TestNode } from "./test-cluster.ts";
 
-/** Task command that serves echo on port 7, its hostname on port 8, and HTTP on 127.0.0.1:80. */
+/** A task command that echoes on port 7, returns its hostname on port 8 and serves HTTP on 127.0.0.1:80. */
 export const echoTask = [
   ...["sh", "-c"],
   "echo begun; nc -ll -p 8 -e hostname & httpd -f -p 127.0.0.1:80 -h /etc & exec nc -ll -p 7 -e cat",

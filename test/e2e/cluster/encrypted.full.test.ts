@@ -63,7 +63,8 @@ clusterTest(
         await two.client.repair();
         await fixture.lab.ok("kill", two.name);
         await fixture.lab.ok("start", two.name);
-        // Key rotation waits only 45 s for a down node, and an emulated daemon can take longer to restart.
+        // Wait for the restart first. Under emulation, it can exceed the 45 s that key rotation waits for a
+        // node that is down.
         const isReady = async () =>
           (await one.ok("node", "ls", "--format", "{{.Status}}"))
             .split("\n")

@@ -55,7 +55,9 @@ export async function withExample(
   }
 }
 
-/** Pushes the examples/shop images. Returns a function that deploys it with a given DB password. */
+/**
+ * Pushes the examples/shop images. Returns a function that deploys the stack with a given database password.
+ */
 export async function prepareShop({
   registry,
   dir,

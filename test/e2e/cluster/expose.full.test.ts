@@ -129,7 +129,7 @@ clusterTest(
     const vip = await shellOn(worker, "dig +short web.app.weft.internal");
     await assert.rejects(near.exec("curl", "--noproxy", "*", "-s", "--max-time", "1", `http://${vip}/`));
 
-    // Network policies also apply to host processes, matched by the host's address on the overlay.
+    // Network policies also apply to host processes, which are identified by the host's overlay address.
     const apply = (ingress: string) =>
       shellOn(
         manager,

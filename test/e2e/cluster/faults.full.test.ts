@@ -145,7 +145,7 @@ function faultTest(name: string, fault: (fixture: ClusterFixture, churn: Churn) 
     await Promise.all(nodes.map((node) => node.remove()));
     for (const { client } of nodes)
       for (const { Name } of await client.containers({ all: true })) await client.removeContainer(Name);
-    // Retry, because after packet loss a node may be too slow to release its addresses (TCP backoff).
+    // Retry, because TCP backoff after the packet loss can delay a node in releasing its addresses.
     let stderr = "";
     await until(
       "the network is removed",

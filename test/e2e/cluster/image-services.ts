@@ -201,7 +201,10 @@ async function garbageCollection(fixture: ClusterFixture, { program }: TestEngin
   });
 }
 
-/** Runs a locally built image. weft reads Docker's directly, but Podman's need `weft image load`. */
+/**
+ * Runs a locally built image. weft reads images directly from Docker, but Podman images must be imported with
+ * `weft image load`.
+ */
 async function engineOnlyImage(
   { lab, nodes: [one] }: ClusterFixture,
   { program }: TestEngine,

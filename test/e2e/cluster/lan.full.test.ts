@@ -23,7 +23,10 @@ const clusterTest = clusterTests();
 
 const floating = { ipv4: "10.20.0.250", ipv6: "fd20::250" } as const;
 
-/** Uses keepalived's default timers: one advertisement per second, failover after three are missed. */
+/**
+ * Uses keepalived's default timers: it advertises once per second and fails over after three missed
+ * advertisements.
+ */
 const vrrp = (name: string, address: string) => `vrrp_instance ${name} {
   interface eth0
   virtual_router_id 51
@@ -218,7 +221,10 @@ socket.bind(() => {
   socket.connect(9, "10.20.0.255", () => { for (let i = 0; i < 100; i++) send(); });
 });
 setTimeout(process.exit, 60_000);`;
-/** About 14 s of frames at the flood rate limit, long enough for a starved node to be marked down. */
+/**
+ * At the flood rate limit, this many frames take about 14 s. That is long enough for a node to be marked down
+ * if the flood starves it.
+ */
 const floodedFrames = 15_000;
 
 clusterTest(

@@ -86,8 +86,8 @@ clusterTest("restores connectivity after a node's IP address changes", async ({ 
     await until(`${node.name} receives the new network`, async () =>
       (await node.client.networks()).some(({ Name }) => Name === "next"),
     );
-  // Check that heartbeats reach the manager's new address. Node status alone would not prove it, because it
-  // lags by a few seconds. Nodes acknowledge new keys in heartbeats, so rotate the key.
+  // Rotate the key to check that heartbeats reach the manager's new address, since nodes acknowledge new keys
+  // in their heartbeats. Node status lags by a few seconds, so it would not be enough proof.
   await until("the cluster has one key", async () => (await one.client.clusterKeys()).Keys.length === 1);
   await one.ok("cluster", "keys", "rotate");
   await until(

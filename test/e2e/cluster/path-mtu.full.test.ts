@@ -41,7 +41,9 @@ clusterTest(
     const server = await startServer(far.netns, "iperf3", ["--server", "--forceflush"], "Server listening");
     const measure = async (family: "ipv4" | "ipv6", ...options: readonly string[]) =>
       JSON.parse(await near.exec("iperf3", "--json", "--client", far.address(family), ...options)).end;
-    /** Whether any UDP packets of `length` bytes arrive. The last ones may miss iperf's report. */
+    /**
+     * Whether at least one UDP packet of `length` bytes arrives. iperf may not count the last few packets.
+     */
     const arrive = async (family: "ipv4" | "ipv6", length: number) =>
       (await measure(family, "--udp", "--length", String(length), "--blockcount", "20")).sum_received
         .packets > 0;

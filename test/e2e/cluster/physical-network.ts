@@ -37,7 +37,10 @@ export async function endpointsOn(node: TestNode) {
   return (await node.client.network("lan", { verbose: true })).Endpoints ?? [];
 }
 
-/** Checks that three replicas are reachable from the LAN over IPv4 and IPv6, and by name from a container. */
+/**
+ * Checks that the LAN can reach three replicas over IPv4 and IPv6, and that a container can reach them by
+ * name.
+ */
 export async function checkReplicas(fixture: ClusterFixture, driver: string): Promise<void> {
   const { nodes, outside } = fixture;
   const [manager, , third] = nodes;

@@ -78,8 +78,8 @@ export async function untilReached(
 }
 
 /**
- * Checks that failed tasks report an out-of-memory kill and health check output. `source` is an image or a
- * `--rootfs` option.
+ * Checks that a failed task reports why it failed: an out-of-memory kill, or the output of a failing health
+ * check. `source` is an image or a `--rootfs` option.
  */
 export async function checkFailureReasons(
   manager: TestNode,

@@ -8,7 +8,7 @@ import { findProgram } from "../../support/peers/programs.ts";
 import { until } from "../until.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
-/** A malicious user who is root in containers with default capabilities and controls their rootfs. */
+/** A malicious user who controls a container's rootfs and runs as root in it with default capabilities. */
 export interface Attacker {
   /** The containers' root filesystem, containing busybox and perl. */
   readonly rootfs: string;

@@ -11,7 +11,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 suite("filesystem attacks", () => {
   // Covers CVE-2019-19921 and similar attacks that redirect a mount at or under /proc.
-  test("/proc/sys stays read-only when symlink swaps in the rootfs race with container startup", () =>
+  test("/proc/sys stays read-only when an attacker swaps symlinks in the rootfs during container startup", () =>
     withDaemon(async (daemon) => {
       const { rootfs, shared, options } = createAttacker(daemon);
       for (const name of ["proc", "sys"]) mkdirSync(join(rootfs, name));
@@ -67,7 +67,7 @@ suite("filesystem attacks", () => {
       await assertUsable(daemon, attacker.options);
     }));
 
-  test("drift repair frees the disk after a container fills it through /etc/hosts", () =>
+  test("drift repair frees the space after a container fills the disk by writing to /etc/hosts", () =>
     withDaemon(
       async (daemon) => {
         const { options } = createAttacker(daemon);

@@ -82,7 +82,7 @@ suite("a container with NET_ADMIN", () => {
         "/",
         "true",
       );
-      assert.match(joining.stderr, /cannot add CAP_NET_ADMIN in a network namespace created without it/);
+      assert.match(joining.stderr, /cannot add CAP_NET_ADMIN while sharing this network namespace/);
       const guest = ["run", "--rm", "--network", "container:router", "--rootfs", "/"];
       const change = ["ip", "address", "add", "198.51.100.9/32", "dev", "eth0"];
       assert.match((await daemon.weft(...guest, ...change)).stderr, /Operation not permitted/);

@@ -108,7 +108,7 @@ suite("attacks on the OCI runtime", () => {
         const runSome = () => Promise.all([1, 2, 3].map(() => daemon.weft("exec", "box", ...program)));
         for (const { status, stdout } of await runSome()) assert.deepEqual([status, stdout], [7, "ran\n"]);
         writeFileSync(join(shared, "deadly"), "");
-        // Root in the container can kill exec processes, even before they start. exec must report that.
+        // Root in the container can kill an exec process even before it starts. `exec` must report the kill.
         for (const { status, stdout } of await runSome())
           assert.ok(
             stdout === "ran\n" ? status === 7 : status === 125 || status === 138,

@@ -12,8 +12,8 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 import {
   affectedContainer,
   allowedStates,
-  type ContainerModel,
   type ClientState,
+  type ContainerModel,
   isInternal,
   type Operation,
   perform,
@@ -129,7 +129,11 @@ function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container):
     assert.deepEqual(Object.keys(Ports).sort(), publishedPorts(ports, networks), `the ports of ${Name}`);
   const { Status } = State;
   assert.notEqual(Status, "restarting");
-  return { status: Config.Command === undefined ? "open" : (Status as ContainerModel["status"]), networks, ports };
+  return {
+    status: Config.Command === undefined ? "open" : (Status as ContainerModel["status"]),
+    networks,
+    ports,
+  };
 }
 
 /** Returns the ports that should be published: none if all the container's networks are internal. */
@@ -181,7 +185,7 @@ async function assertRecovered(daemon: TestDaemon, clients: readonly Client[]): 
       if (client.owns(sandbox.Name) && sandbox.State.Running) client.note(sandbox);
 }
 
-/** Asserts that each container keeps its process and ports unless a client operation changed it. */
+/** Asserts that containers untouched by client operations still have the same process and ports. */
 function assertUntouched(client: Client, { sandboxes }: HostInventory): void {
   client.forget(client.pending);
   for (const [name, reported] of client.reported) {
@@ -195,7 +199,9 @@ function assertUntouched(client: Client, { sandboxes }: HostInventory): void {
   }
 }
 
-/** Stops any container that was starting or stopping at the crash, since it could exit at any time. */
+/**
+ * Stops containers that were starting or stopping when the daemon crashed, as they could exit at any time.
+ */
 async function settle({ client: api }: TestDaemon, client: Client): Promise<void> {
   const touched = affectedContainer(client.pending);
   client.pending = undefined;

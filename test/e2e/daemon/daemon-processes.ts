@@ -8,8 +8,8 @@ export interface RelatedProcess {
 }
 
 /**
- * Finds other processes that have the daemon's directory on their command line, hold a file open in it, or
- * run in one of its containers.
+ * Finds other processes that name the daemon's directory on their command line, hold a file open in that
+ * directory, or run in one of the daemon's containers.
  */
 export function relatedProcesses(dir: string): readonly RelatedProcess[] {
   const found: RelatedProcess[] = [];

@@ -106,7 +106,7 @@ test("doctor reports a missing route and a conflicting VPN rule, and its advice 
       run(undo);
   }));
 
-test("the daemon starts with no free subnet and creates the default bridge when one frees up", () =>
+test("the daemon starts even if no subnet is free, and creates the default bridge once a subnet is available", () =>
   withDaemon(
     async (daemon) => {
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));

@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { withDaemon } from "./test-daemon.ts";
 
-/** The daemon's open file limit. It uses about 60 descriptors, plus one per published port. */
+/** The open file limit. The daemon uses about 60 descriptors, plus one per published port. */
 const maxFiles = 256;
 
 test("fails a request cleanly when the daemon runs out of file descriptors", () =>
@@ -22,7 +22,7 @@ test("fails a request cleanly when the daemon runs out of file descriptors", () 
       assert.match(stderr, /^weft: socket [^\n]* EMFILE \(.*LimitNOFILE=.*\)\n$/);
       assert.deepEqual(await daemon.client.drift(), []);
     }
-    // The first failure may open long-lived descriptors, e.g. for a thread. Later ones must not.
+    // Only the first failed request may open long-lived descriptors, e.g. for a thread.
     assert.ok(descriptors() < held + 20, `${held} descriptors before, ${descriptors()} after`);
     await daemon.ok(
       ..."run -d --name few -p 20000-20009:20000-20009 --rootfs / busybox sleep 1000".split(" "),

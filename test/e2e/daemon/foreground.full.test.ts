@@ -14,7 +14,10 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const shell = (script: string) => ["busybox", "sh", "-c", script];
 
-/** Returns a predicate that is true once `program` has written output, but none since the last poll. */
+/**
+ * Returns a predicate that is true when `program` has started writing output but has written nothing since
+ * the last poll.
+ */
 function outputStalled(daemon: TestDaemon, program: string): () => boolean {
   let before = 0;
   return () => {
@@ -62,7 +65,7 @@ suite("foreground containers", () => {
       assert.equal(digest.digest("hex"), expected.digest("hex"));
     }));
 
-  test("forwards signals to the container, and exits with 128 + the signal number if unhandled", () =>
+  test("forwards signals to the container, and exits with 128 + the signal number if the container does not handle them", () =>
     withDaemon(async (daemon) => {
       const script = "trap 'echo caught; exit 9' HUP; echo ready; while :; do sleep 0.05; done";
       const catching = daemon.open("run", "--rm", "--rootfs", "/", ...shell(script));
@@ -78,7 +81,7 @@ suite("foreground containers", () => {
       assert.equal((await plain.end()).status, 128 + os.constants.signals.SIGINT);
     }));
 
-  test("a signal during startup stops the container, and --rm removes it", () =>
+  test("a signal during startup stops the container, which is then removed if --rm is set", () =>
     withDaemon(async (daemon) => {
       const runs = (program: string) => () => daemon.processes().some(({ what }) => what.includes(program));
       const stages: Readonly<Record<string, () => boolean | Promise<boolean>>> = {

@@ -157,7 +157,7 @@ function assertUnique(what: string, values: readonly string[]): void {
   assert.deepEqual(duplicates, [], `no ${what} is used twice`);
 }
 
-/** Returns `path`, annotated if it is not a network namespace so that the comparison fails. */
+/** Returns `path`. If it is not a network namespace, adds a note that makes the comparison fail. */
 function namespaceAt(path: string): string {
   return isNetns(path) ? path : `${path}, which is not a namespace`;
 }

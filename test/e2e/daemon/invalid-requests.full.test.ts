@@ -210,7 +210,7 @@ const invalidCreates: readonly (readonly [ContainerCreateInput, ...ExpectedError
   ],
 ];
 
-/** Container requests that fail only at start, because the error depends on the host. */
+/** Container requests that are not rejected until the container starts, as the error depends on the host. */
 const invalidStarts: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Sysctls: { "net.nope.foo": "1" }, ...command() },

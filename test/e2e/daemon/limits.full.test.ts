@@ -27,7 +27,7 @@ suite("container resource limits", () => {
       assert.equal(await printed(["--ulimit", "nofile=100:200"], files), "200");
     }));
 
-  test("kills a container over its memory limit, and fails forks over the PID limit", () =>
+  test("kills a container that exceeds its memory limit, and prevents forking beyond the PID limit", () =>
     withDaemon(async (daemon) => {
       const greedy = [
         "busybox",
@@ -44,7 +44,7 @@ suite("container resource limits", () => {
         "-c",
         "for i in $(busybox seq 40); do busybox sleep 9 & done; echo all",
       ];
-      // runc's threads count toward the limit during startup, and it spawns more on a busy machine.
+      // runc's threads count toward the limit during startup, and runc uses more threads on a busy machine.
       const limited = await runContainer(daemon, ["--pids-limit", "20"], forks);
       assert.doesNotMatch(limited.stdout, /all/);
       assert.match(limited.stderr, /fork/);

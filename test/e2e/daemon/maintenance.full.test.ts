@@ -88,7 +88,7 @@ suite("host maintenance", () => {
       assert.match(await startupError(daemon), /is not an LMDB database\. Restore from a backup$/m);
       writeFileSync(data(daemon), readFileSync(intact).subarray(0, 5000));
       assert.match(await startupError(daemon), /is truncated\. Restore from a backup$/m);
-      // Corruption that only a full scan detects. Some of it crashes the daemon inside LMDB.
+      // Corrupt the store in ways that only a full scan detects. Some of them crash the daemon inside LMDB.
       writeFileSync(data(daemon), readFileSync(intact).fill(7, 2 * 4096));
       assert.match(await startupError(daemon), /The database is corrupt\. Restore from a backup$/m);
       writeFileSync(data(daemon), readFileSync(intact).fill(0x55, 2 * 4096));

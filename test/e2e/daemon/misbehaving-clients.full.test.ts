@@ -35,7 +35,7 @@ function descriptors({ pid }: TestDaemon): number {
   return readdirSync(`/proc/${pid}/fd`).length;
 }
 
-/** Counts API connections: /proc/net/unix entries with the socket's path in state 3 (connected). */
+/** Counts API connections, which /proc/net/unix lists with the socket's path and state 3 (connected). */
 function connections({ pid, socketPath }: TestDaemon): number {
   const sockets = readFileSync(`/proc/${pid}/net/unix`, "utf8").split("\n");
   return sockets.filter((line) => line.endsWith(` ${socketPath}`) && line.split(" ")[5] === "03").length;
@@ -141,7 +141,7 @@ suite("misbehaving API clients", () => {
       }),
     ));
 
-  test("containers stay consistent when clients are killed during run or while following logs", () =>
+  test("containers stay consistent when weft run or weft logs clients are killed", () =>
     withDaemon((daemon) =>
       withLeakCheck(daemon, async () => {
         const writer = ["busybox", "sh", "-c", "while :; do echo line; sleep 0.05; done"];

@@ -101,7 +101,7 @@ suite("Docker network plugins", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("sets a default route when the plugin returns an off-subnet gateway or none", () =>
+  test("sets a default route even if the plugin's gateway is missing or outside the subnet", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
       // Calico's plugin returns a link-local gateway outside the subnet.

@@ -31,7 +31,7 @@ suite("weft down --purge safeguards", () => {
   test("refuses to purge a root directory or namespace that another daemon is using", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
-      // The daemon's root directory, but a different run directory with no daemon listening.
+      // Use the daemon's root directory with a different run directory, where no daemon is listening.
       const other = join(daemon.dir, "other");
       const rejected = await new WeftProcess(join(other, "weft.sock"), [
         ...["down", "--purge", "-f", "--root", daemon.root, "--run", other, "--netns", daemon.netns.path],
@@ -43,7 +43,7 @@ suite("weft down --purge safeguards", () => {
       );
       assert.equal((await daemon.client.container("box")).State.Running, true);
       assert.equal(await daemon.ok("drift"), "");
-      // A different root directory, but the running daemon's namespace.
+      // Use the running daemon's namespace with a different root directory.
       const empty = await new WeftProcess(join(other, "weft.sock"), [
         ...[
           "down",
@@ -121,7 +121,7 @@ suite("weft down --purge safeguards", () => {
       { started: false },
     ));
 
-  test("fails without stopping the daemon if the root directory contains unknown files", () =>
+  test("fails and leaves the daemon running if the root directory contains unknown files", () =>
     withDaemon(async (daemon) => {
       const unknownFile = join(daemon.root, "weft.bak");
       writeFileSync(unknownFile, "a backup");

@@ -102,7 +102,7 @@ function createChoices(
   const some = networks.filter(() => random() < 0.5);
   const part = { box, networks: sorted(some.length === 0 ? [sharedNetwork] : some), ports };
   if (kindOf(box) === "bare") return [{ do: "open", ...part }];
-  // Weight "run" double, since running containers exercise more code.
+  // Pick "run" twice as often, since running containers exercise more code.
   return [
     { do: "run", ...part },
     { do: "run", ...part },
@@ -120,7 +120,11 @@ function lifecycleChoices(box: string, { status }: ContainerModel): readonly Ope
     : each("start", "restart", "remove");
 }
 
-function connectChoices(box: string, { networks }: ContainerModel, all: readonly string[]): readonly Operation[] {
+function connectChoices(
+  box: string,
+  { networks }: ContainerModel,
+  all: readonly string[],
+): readonly Operation[] {
   return all.flatMap((network): readonly Operation[] => {
     if (!networks.includes(network)) return [{ do: "connect", box, network }];
     return networks.length > 1 ? [{ do: "disconnect", box, network }] : [];
@@ -230,8 +234,8 @@ function without(state: ClientState, name: string): ClientState {
 }
 
 /**
- * Returns the valid states after a daemon crash interrupts `operation`: fully applied, not applied, or (for
- * lifecycle operations) with the container exited.
+ * Returns the valid states after a daemon crash interrupts `operation`. The operation may be fully applied or
+ * not applied at all. A lifecycle operation may also leave the container in the exited state.
  */
 export function allowedStates(state: ClientState, operation: Operation | undefined): readonly ClientState[] {
   if (operation === undefined) return [state];

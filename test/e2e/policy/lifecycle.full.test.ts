@@ -120,7 +120,7 @@ test("applies policy changes to an open connection without closing it", () =>
         .denials()
         .denied.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
     await until("the kernel has dropped the packet", isDenied);
-    // After a conntrack flush, the server's next packet must not pass as a new outbound connection.
+    // After a conntrack flush, the server's next packet must not be accepted as a new outbound connection.
     await set({ name: "db", network: "net", select: db.select, ingress: [] });
     const wire = RawLink.open(api.sandbox.key, "eth0");
     host.netns.exec("conntrack", "-F");
@@ -233,7 +233,7 @@ test("a DNS egress rule allows an IP address only for the container that resolve
     { prepare: async (host) => setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`) },
   ));
 
-test("one container's flood of denied packets does not crowd out another's denial records", () =>
+test("a flood of denied packets from one container does not crowd out the denial records of other containers", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set(db);
@@ -257,7 +257,7 @@ test("one container's flood of denied packets does not crowd out another's denia
     );
   }));
 
-test("a gateway container can use only the extra source addresses in weft.allowed-addresses", () =>
+test("a gateway container can use an extra source address only if weft.allowed-addresses lists it", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set({ ...db, ingress: [{ from: [{ cidr: "192.168.7.0/24" }, { cidr: "192.168.8.0/24" }] }] });

@@ -54,7 +54,7 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** `bell` is open to attackers, to signal the end of a batch. `secret` is open only to `friend`. */
+/** Attackers may reach the `marker` port, to signal the end of a batch. Only `friend` may reach `secret`. */
 const ports = { marker: 9999, secret: 7777 } as const;
 const marker = `${ports.marker}/udp`;
 const policies: readonly Policy[] = [

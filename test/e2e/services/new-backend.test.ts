@@ -9,7 +9,7 @@ import { overlayOn, setWeight, vips, webOn } from "./vip-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-test("installs a new task's return path rules before sending it routing mesh traffic", (t) =>
+test("installs a new task's return path rules before the routing mesh sends traffic to the task", (t) =>
   withHost(
     async (host) => {
       const { controller } = host;
@@ -24,7 +24,10 @@ test("installs a new task's return path rules before sending it routing mesh tra
       const port = changes.findIndex(
         (change) => change.includes(serviceTableName) && change.includes("8080"),
       );
-      assert.ok(returnPath >= 0 && returnPath < port, `return path in change ${returnPath}, port in change ${port}`);
+      assert.ok(
+        returnPath >= 0 && returnPath < port,
+        `return path in change ${returnPath}, port in change ${port}`,
+      );
     },
     { overlay: overlayFacts() },
   ));

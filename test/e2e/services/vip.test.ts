@@ -105,7 +105,7 @@ for (const family of families)
       );
     }));
 
-test("keeps a new task's conntrack entries when it reuses a removed task's address", () =>
+test("does not flush the conntrack entries of a new task that reuses a removed task's address", () =>
   withVip(async ({ host, client, network }) => {
     const call = { address: vips.ipv4 };
     const leave = () =>

@@ -53,7 +53,7 @@ const outsideOf = async (host: TestHost) => ({
 /** Subnets that do not exist on the LAN. */
 const offLan = { subnets: [{ subnet: "198.51.100.0/24" }, { subnet: "2001:db8:9::/64" }] };
 
-/** Two sandboxes on one network, the external host, and the weft host. */
+/** The parties: two sandboxes that share a network, plus the external host and the weft host. */
 type Who = "a" | "b" | "outside" | "host";
 const both = (one: Who, other: Who, reached: boolean): readonly ReachCase<Who>[] => [
   [one, other, reached],

@@ -11,7 +11,7 @@ import { linkState, outsideAddresses, subnets, switchLink } from "./wire.ts";
 /** Creates a network with the driver under test. */
 export type CreateNetwork = (options?: NetworkOptions) => Promise<Network>;
 
-/** Checks that a sandbox never gets an address in use on the LAN, whether requested or auto-assigned. */
+/** Checks that an address in use on the LAN is never given to a sandbox, by request or automatically. */
 export async function checkAddressConflicts(host: TestHost, create: CreateNetwork): Promise<void> {
   const { controller, outside } = host;
   const network = await create();

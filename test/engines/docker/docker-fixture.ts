@@ -114,7 +114,7 @@ export function dockerTest(
       IPAM: { Config: [{ Subnet: "10.66.0.0/24" }, { Subnet: "fd66::/64" }] },
     });
     await host.engines.addEngine({ Name: "docker", Socket: host.socket });
-    // Wait until weft has finished its initial sync with Docker. This is its last request.
+    // Wait for the last request of weft's initial sync with Docker.
     await host.until(() => host.engine.requests.includes(`GET /networks/${host.engine.idOf("app")}`));
     await use(new DockerFixture(host), host);
   });

@@ -60,7 +60,7 @@ const endpoint: ContainerEndpoint = {
   DriverOpts: {},
 };
 
-/** Runs the netavark plugin. Returns the response and the mutating API calls that it made. */
+/** Runs the netavark plugin. Returns its response and the mutating API calls that the plugin made. */
 async function netavark(args: readonly string[], message: object, service: Partial<AllOperations>) {
   const { status, stdout, stderr, calls } = await weft(["netavark", ...args], {
     run: runPlugin,

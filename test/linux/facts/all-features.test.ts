@@ -7,7 +7,7 @@ import { availableToTools } from "./feature-tools.ts";
 
 needsKernel("macvlan", "ipvlan", "802.1Q", "dummy", "ESP");
 
-test("detects every feature on a kernel that has them all, in agreement with ip, nft and conntrack", async () => {
+test("agrees with ip, nft and conntrack that a full-featured kernel has every feature", async () => {
   await withNetns(["host"], ({ host }) => {
     assert.deepEqual(
       probeFeatures(featureNames).filter(({ available }) => !available),

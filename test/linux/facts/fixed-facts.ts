@@ -53,7 +53,7 @@ export class FixedFacts implements HostFacts {
   readonly namespaces = new Map<string, string>();
   /** The results of {@link sandboxLinks}, by path. */
   readonly linksInSandboxes = new Map<string, readonly SandboxLink[]>();
-  /** This map and the next two are keyed by namespace path, or by `host` for the host namespace. */
+  /** This map and the next two are keyed by namespace path. The host namespace has the key `host`. */
   readonly gatewayPorts = new Map<string, readonly SandboxPort[]>();
   readonly sockets = new Map<string, readonly ConnectedSocket[]>();
   readonly flows = new Map<string, readonly conntrack.Flow[]>();

@@ -22,7 +22,7 @@ interface WatchedHost {
   reported(): Promise<readonly HostChange[]>;
 }
 
-/** Creates the `before` objects in a new namespace, then watches it while `work` runs. */
+/** Creates the `before` objects in a new namespace, then watches the namespace while `work` runs. */
 function onHost(
   before: readonly KernelObject[],
   work: (watched: WatchedHost) => Promise<void>,
@@ -234,7 +234,7 @@ test("ignores weft's own changes to its links", () =>
     assert.deepEqual(namesIn(await reported()), []);
   }));
 
-test("reports changes to a parent link, but not weft's creation of sub-interfaces on it", () =>
+test("reports changes to a parent link, except when weft creates a sub-interface on it", () =>
   onHost([], async ({ host, apply, reported }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "veth9p");
     host.exec("ip", "link", "set", "eth0", "up");
@@ -289,7 +289,7 @@ test("reports when weft's IPsec policies are deleted or flushed, and ignores thi
     assert.deepEqual(await reported(), [{ change: "unknown" }]);
   }));
 
-test("reports when forwarding is disabled, but not when a new link starts with it off", () =>
+test("reports when forwarding is turned off, but ignores new links that start with forwarding off", () =>
   onHost([], async ({ host, reported }) => {
     const forwarding = async () =>
       (await reported()).filter(({ change }) => change === "forwarding").length > 0;

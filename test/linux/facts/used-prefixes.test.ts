@@ -52,7 +52,7 @@ test("reserves the IPv4 address of a nameserver given as an IPv4-mapped address"
   assert.deepEqual(usedPrefixes(facts, []).taken, ["10.0.0.2/32"]);
 });
 
-test("used prefixes track addresses, gateways and routes in all routing tables", () =>
+test("keeps the list of used prefixes in sync with addresses, gateways and routes in all routing tables", () =>
   withNetns(["host"], ({ host }) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));
     ip("link add eth0 type veth peer name peer0");

@@ -7,7 +7,7 @@ import { withNetns } from "../../support/netns-fixture.ts";
 
 const loopback = (text: string): SocketPeer => ({ address: parseAddress(text), port: 5353 });
 
-test("openUdpTo() connects an IPv4 or IPv6 socket in the namespace from an ephemeral port", async () => {
+test("openUdpTo() opens a connected IPv4 or IPv6 socket in the namespace, with an ephemeral source port", async () => {
   await withNetns(1, ([ns]) => {
     ns.exec("ip", "link", "set", "lo", "up");
     const fds = [openUdpTo(ns.path, loopback("127.0.0.1")), openUdpTo(ns.path, loopback("::1"))];

@@ -107,7 +107,7 @@ test("compare() returns the kind of change needed to reach the desired state", (
     assert.equal(compare(wanted, found), expected, `${JSON.stringify(wanted)} ${JSON.stringify(found)}`);
 });
 
-test("updates a WireGuard peer's endpoint when the desired state changes, but never treats it as drift", () => {
+test("updates a WireGuard peer's endpoint when the desired state changes, but never reports a different endpoint as drift", () => {
   const found = { kind: "wireguard-peer", netns: hostNetns, link: "wg", publicKey: "" } as const;
   const endpoint = { address: parseAddress("192.0.2.1"), port: 1 };
   const planned = (attempt: number) => ({

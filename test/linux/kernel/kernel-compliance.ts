@@ -203,7 +203,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ["ENETDOWN", create(route(hostNetns, "down0", "fd08::/64"))],
     ];
     const before = await marked(host);
-    // Use a file as the operation to skip. A link operation would be batched with the failing one.
+    // The skipped operation creates a file, because a link operation would be batched with the failing one.
     const after = create({ kind: "file", path: `${host.fileDir}/after/file`, content: "" });
     for (const [errno, operation] of rows)
       assert.deepEqual(

@@ -246,7 +246,10 @@ export function linkKindsCompliance(name: string, withHost: OnHost): void {
     assert.deepEqual(await outcomes(host, ...bridged.map(create)), ["done", "EBUSY"]);
     assert.deepEqual(await outcomes(host, remove(ipvlanLink), create(macvlanLink)), ["done", "done"]);
     assert.deepEqual(await outcomes(host, create(ipvlanLink)), ["EBUSY"]);
-    assert.deepEqual(await outcomes(host, remove(macvlanLink), create(port("eth9", "br9"))), ["done", "done"]);
+    assert.deepEqual(await outcomes(host, remove(macvlanLink), create(port("eth9", "br9"))), [
+      "done",
+      "done",
+    ]);
     assert.deepEqual(await outcomes(host, create(ipvlanLink)), ["EBUSY"]);
     assert.deepEqual(await states(host, [tagged]), ["right"]);
   });

@@ -221,7 +221,7 @@ test("can delete an interface and reuse its name in the same change", async () =
   assertObjects(world, ...kernelObjects(box), veth("vethb"), up("eth0", sandbox));
 });
 
-test("keeps a default route that moved to a new interface when the old one is removed", async () => {
+test("removing an interface keeps a default route that has moved from it to a new interface", async () => {
   const world = newWorld();
   const pair = (n: number) =>
     wanted(

@@ -19,9 +19,9 @@ import {
 } from "../../../src/linux/reconciler/diff.ts";
 import {
   comparePlanned,
-  parentsOfPlanned,
   identityOfPlanned,
   type PlannedObject,
+  parentsOfPlanned,
 } from "../../../src/linux/reconciler/object.ts";
 import { StateCache } from "../../../src/linux/reconciler/state-cache.ts";
 import {
@@ -64,7 +64,7 @@ function compareAll(found: readonly PlannedObject[], wanted: readonly PlannedObj
 const linesOf = (steps: readonly ReconcileStep[]) => steps.map(({ step, identity }) => `${step} ${identity}`);
 const line = (step: string, object: PlannedObject) => `${step} ${identityOfPlanned(object)}`;
 
-test("creates links after their parents and deletes them before their namespace", () => {
+test("creates a link after its parent, and deletes a link before its namespace", () => {
   const inside = address("eth0", "10.0.0.2/24", sandbox);
   const objects = [inside, macvlan("bridge", "eth9.10"), vlan(10), adopted("eth9"), netns()];
   const created = [netns(), adopted("eth9"), vlan(10), macvlan("bridge", "eth9.10"), inside];

@@ -22,7 +22,10 @@ const marking = `table inet marking {
   chain output { type route hook output priority mangle; udp dport 4789 meta mark set meta mark or ${mark}; }
 }`;
 
-/** Builds host `local`'s copy of the SA for traffic from host `from`. `generation` picks SPI and key. */
+/**
+ * Builds the SA that host `local` holds for traffic sent by host `from`. `generation` determines the SPI and
+ * the key.
+ */
 function state(local: number, underlay: string, from: number, generation: number): IpsecStateObject {
   return {
     kind: "ipsec-state",
@@ -130,7 +133,7 @@ for (const underlay of ["192.0.2.", "fd99::"])
       }
     }));
 
-test("restores inbound SAs after an external flush, but cannot send until it gets a new SPI", () =>
+test("after an external flush, a host restores its inbound SAs but cannot send until it gets a new SPI", () =>
   onEncryptedHosts("192.0.2.", async (one, two) => {
     const { host, reconciler } = one;
     ping(host);

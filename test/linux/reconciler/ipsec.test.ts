@@ -52,7 +52,7 @@ test("recreates deleted IPsec objects, except the outbound SA", async () => {
   assert.deepEqual(await before.reconciler.drift(), []);
 });
 
-test("rejects conflicting keys for one SA without leaking them in the error", async () => {
+test("rejects conflicting keys for one SA, and keeps the keys out of the error message", async () => {
   const { reconciler } = newWorld();
   const changes = [1, 2].map((fill) => [`pair ${fill}`, wanted(sending(0x1000, fill))] as const);
   await assert.rejects(reconciler.change(new Map(changes)), (error) => {

@@ -318,7 +318,7 @@ test("drops a journal entry if the setting was reverted externally and could not
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("drops the entries for objects on an adopted bridge that was deleted externally", async () => {
+test("drops an adopted bridge's journal entries when the bridge is deleted externally", async () => {
   const world = newWorld();
   const theirs = wanted(adopted("br9"), address("br9", "10.9.0.1/24"), sysctl("k", "1", "br9"), up("br9"));
   world.kernel.addForeign([adopted("br9")]);

@@ -101,7 +101,7 @@ test("rebuilds a table in one transaction and skips rejected elements (Linux)", 
     const socket = host.netlink(NETLINK_NETFILTER);
     const before = getGeneration(socket);
     await rebuildWithBadElements(kernel);
-    // One transaction creates the table and one rebuilds it, which proves that the rebuild is atomic.
+    // Expect one transaction to create the table and only one more to rebuild it, since a rebuild is atomic.
     assert.equal(getGeneration(socket), before + 2);
   }));
 

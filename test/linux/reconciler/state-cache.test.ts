@@ -32,7 +32,7 @@ const cacheOf = (...objects: readonly PlannedObject[]) => {
 const remaining = (cache: StateCache) => [...cache.identities()];
 const identities = (...objects: readonly PlannedObject[]) => objects.map(identityOfPlanned);
 
-test("removing an object recursively removes its contents", () => {
+test("removing an object also removes everything nested inside it", () => {
   const cache = cacheOf(netns(), table(sandbox), element("a", sandbox), bridge(), table());
   cache.remove(netnsIdentityOf(sandbox));
   assert.deepEqual(remaining(cache), identities(bridge(), table()));

@@ -24,7 +24,7 @@ export interface HostAdmin {
   addUplink(name: string): void;
   /** Adds a VLAN link that weft does not own. */
   addVlan(name: string, parent: string, id: number): void;
-  /** Sets a link's MTU in bytes. Linux also lowers any larger MTU on its child links. */
+  /** Sets a link's MTU in bytes. Linux also lowers the MTU of child links that exceed the new value. */
   setMtu(name: string, mtu: number): void;
   /** Attaches a link to a bridge, or detaches it if `bridge` is undefined. */
   enslave(name: string, bridge: string | undefined): void;

@@ -29,7 +29,7 @@ test("rejects interface names longer than 15 bytes or with invalid characters", 
     assert.throws(() => checkInterfaceName(name), invalid, JSON.stringify(name));
 });
 
-test("rejects resolv.conf values that are empty, too long, non-ASCII or contain whitespace", () => {
+test("rejects resolv.conf values that are empty, are too long, or contain whitespace or non-ASCII characters", () => {
   for (const word of [".", "example.org", "ndots:2"]) checkResolverToken("option", word);
   for (const word of ["", "a b", "a\tb", "a\nb", "ä", "x".repeat(256)])
     assert.throws(

@@ -1,6 +1,6 @@
 /**
- * A DNS worker that crashes on the first request that expects a reply. To make it take ownership of that
- * request's sockets before it crashes, send it any one-way message first.
+ * A DNS worker that crashes on the first request that expects a reply. If the worker has already received a
+ * one-way message, it takes ownership of the request's sockets before crashing.
  */
 import { parentPort } from "node:worker_threads";
 import { DnsHost } from "../../../src/network/dns/dns-host.ts";

@@ -58,7 +58,7 @@ test("a sandbox's lookups reflect names as they are published and withdrawn", as
   });
 });
 
-test("applies same-tick updates in order, and flush waits for all of them", async () => {
+test("applies updates from the same tick in order, and flush() waits for all of them", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     const publish = (address: string) =>
@@ -119,7 +119,7 @@ test("serves each sandbox independently, so stopping one does not affect another
   });
 });
 
-test("rejects serving a sandbox twice unless it was stopped first", async () => {
+test("refuses to serve a sandbox that is already being served", async () => {
   await withService(async (service) => {
     const [first, second, third] = [boundPair(), boundPair(), boundPair()];
     const before = openSockets().length;

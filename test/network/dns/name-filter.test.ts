@@ -65,7 +65,7 @@ test("forwards only names that the rules allow", async () => {
   );
 });
 
-test("delays a response until its IPs are allowed, and caps its TTL", async () => {
+test("holds back a response until traffic to its addresses is allowed, and caps the response's TTL", async () => {
   let open = () => {};
   const { ask } = filterWith(
     "refuse",

@@ -265,7 +265,7 @@ test("prefers a service in the container's own stack regardless of network order
   assert.deepEqual(lookup(createView(table, { networks: [front], stacks: ["shop"] }), "db", 4), ["10.1.0.1"]);
 });
 
-test("a service name takes precedence over other services' aliases, except within their stack", () => {
+test("a service name takes precedence over an alias, unless the client is in the stack that defines the alias", () => {
   const table = new NameTable();
   const serve = (
     number: number,

@@ -199,7 +199,7 @@ test("rejects calls and keeps retrying if the worker script is missing", () =>
     new URL("./no-such-worker.js", import.meta.url),
   ));
 
-test("reports and retries a sandbox whose sockets cannot be reopened after a crash", () =>
+test("reports an error and retries if a sandbox's sockets cannot be reopened after a crash", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     let opens = true;
@@ -232,7 +232,7 @@ test("reports and retries a sandbox whose sockets cannot be reopened after a cra
     assert.equal(timers.running, 0);
   }));
 
-test("closing while the worker is down rejects pending calls and cancels the restart", async () => {
+test("close() rejects pending calls and cancels the restart if the worker is down", async () => {
   const before = openFdCount();
   const rig = new Rig();
   await rig.resolver.serve(sandbox, rig.open(sandbox));

@@ -48,7 +48,7 @@ test("sends each UDP response to the client that sent the query", async () => {
   });
 });
 
-test("delivers async responses over UDP and TCP, and drops them after close", async () => {
+test("delivers async responses over UDP and TCP, but drops any that finish after the server closes", async () => {
   let release: () => void = () => {};
   const gate = new Promise<void>((resolve) => {
     release = resolve;
@@ -133,7 +133,7 @@ test("closes a connection that sends no complete query within the idle timeout",
   });
 });
 
-test("evicts the longest-idle connection at the connection limit", async () => {
+test("evicts the connection that has been idle longest when the connection limit is reached", async () => {
   await withServer(reverse, { maxConnections: 3 }, async ({ tcpPort, counters }) => {
     const ask = async (client: TcpClient) => {
       client.socket.write(framed(Buffer.from("ab")));
@@ -155,7 +155,7 @@ test("evicts the longest-idle connection at the connection limit", async () => {
   });
 });
 
-test("evicts a connection with a pending query only if none is idle", async () => {
+test("evicts idle connections before those with a pending query", async () => {
   const waiting: (() => void)[] = [];
   const respond: Respond = (message) => new Promise((resolve) => waiting.push(() => resolve(message)));
   await withServer(respond, { maxConnections: 2 }, async ({ tcpPort, counters }) => {

@@ -453,7 +453,7 @@ test("refreshState accepts older records that have no underlay ports", async () 
   assert.equal(new BridgeDriver(facts).refreshState({ ...(await create({})), answer: previous }), undefined);
 });
 
-/** Replaces every host query, to prove that planning never inspects the host. */
+/** A stub for every host query. It throws, to prove that planning never inspects the host. */
 const fail = (): never => {
   throw new Error("a plan read facts");
 };
@@ -618,7 +618,7 @@ const rejections: readonly (readonly [
   ),
 ];
 
-test("allows overlapping a host subnet when it is harmless or explicitly allowed", async () => {
+test("allows a network to overlap a host subnet if the overlap is harmless or explicitly permitted", async () => {
   const hostSubnets = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "up0", joined: true }];
   const own = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "br", joined: true }];
   const options = { [bridgeOption.name]: "br" };
@@ -628,7 +628,7 @@ test("allows overlapping a host subnet when it is harmless or explicitly allowed
   await create({}, { linkKind: () => "bridge", hostSubnets, underlayPorts: () => ["eth2"] });
 });
 
-test("allows a subnet that covers part of a VPN route, but not all of it", async () => {
+test("allows a subnet to cover part of a VPN route, but rejects one that covers the whole route", async () => {
   const vpn = (subnet: string) => () => [{ subnet: parsePrefix(subnet), link: "tun0", joined: false }];
   await create({}, { hostSubnets: vpn("10.0.0.0/8") });
   await assert.rejects(create({}, { hostSubnets: vpn("10.0.0.0/24") }), { code: "POOL_OVERLAP" });

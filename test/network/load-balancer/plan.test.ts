@@ -4,7 +4,7 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { hostNetns } from "../../../src/linux/kernel/index.ts";
 import { addressForProxy, planMeshPort, planVip } from "../../../src/network/load-balancer/index.ts";
 
-test("DNATs only locally generated packets for a port published on loopback", () => {
+test("DNAT for a port published on loopback applies only to locally generated packets", () => {
   const port = { protocol: "tcp", hostAddress: parseAddress("127.0.0.1"), hostPort: 80, port: 80 } as const;
   const [table] = planMeshPort(4, port, "round-robin", []);
   assert.ok(table?.kind === "nft-table");

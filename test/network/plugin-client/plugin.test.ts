@@ -147,7 +147,7 @@ test("discovers a plugin that starts late or changes its address", async () => {
   await late.call("NetworkDriver.Join", {});
 });
 
-test("reports a leak if the plugin rejects a cleanup or is still missing on the final attempt", async () => {
+test("reports a leak if the plugin rejects a cleanup call, or if the final cleanup attempt cannot find the plugin", async () => {
   await assert.rejects(plugin().undo("NetworkDriver.Leave", {}), { code: "DRIVER_NOT_FOUND" });
   assert.equal(leaks.length, 0);
   await plugin({ isFinal: true }).undo("NetworkDriver.Leave", {});

@@ -111,7 +111,7 @@ test("policy tests account for overlap between DNS names, CIDRs and containers",
   );
 });
 
-test("fails a policy test as too broad only if too many rules match its port", () => {
+test("rejects a policy test as too broad only if too many rules match the tested port", () => {
   const failures = (portAt: (at: number) => number) => {
     const ingress = Array.from({ length: 2000 }, (_, at) => ({
       from: [{ cidr: `10.${at >> 7}.${2 * (at & 127)}.0/24` }],

@@ -232,7 +232,7 @@ test("image labels can isolate a container but never grant access", () => {
   );
 });
 
-test("exempts only unisolated containers from broadcast filtering, and checks local ones for spoofing", () => {
+test("filters broadcasts for isolated containers, and applies anti-spoofing checks to local containers", () => {
   const fixture = fixtureOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
   assert.deepEqual(keysOf(fixture, "open"), ["veth-c0"]);
   assert.deepEqual(keysOf(fixture, "own4"), [
@@ -316,7 +316,7 @@ test("assigns distinct numbers to groups with colliding hashes", () => {
   );
 });
 
-test("a proxied port admits the clients its backends allow, or none if the backends disagree", () => {
+test("a proxied port accepts the clients that its backends allow, but accepts no clients if the backends disagree", () => {
   const proxiedTo = (...servers: PolicyEndpoint[]) => {
     const port = {
       family: 4,
@@ -357,7 +357,7 @@ test("a proxied port admits the clients its backends allow, or none if the backe
   );
 });
 
-test("keeps nftables elements stable as rules are added, and distinct between networks", () => {
+test("nftables elements stay the same when rules are added, and are never shared between networks", () => {
   const texts = (fixture: PolicyInput) =>
     elementsOf(fixture).map((one) => `${identityOf(one)} ${one.element.data}`);
   const before = texts(fixtureOf([db], { endpoints: [api, first] }));

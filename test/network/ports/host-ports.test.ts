@@ -36,7 +36,7 @@ const failsWith =
   (code: "PORT_IN_USE" | "PORTS_EXHAUSTED" | "HOST_ADDRESS_MISSING", text: string) => (e: unknown) =>
     isWeftError(e, code) && e.message.includes(text);
 
-test("binds the same port on all addresses of a request and preserves request order", () => {
+test("binds the same port on every requested address and returns the bindings in request order", () => {
   const { sockets, ports } = setup();
   const bindings = ports.allocate("owner", [
     request("8080:80"),
@@ -133,7 +133,7 @@ test("rolls back the whole allocation if one port is unavailable", () => {
   assert.deepEqual([sockets.opened, ports.bindings], [[], []]);
 });
 
-test("reserve reclaims free ports after a restart and returns the conflicts", () => {
+test("reserve() reclaims free ports after a restart and returns the conflicts", () => {
   const { sockets, ports } = setup();
   const before = ports.allocate("owner", [
     request("80:80"),
@@ -239,7 +239,7 @@ test("a bind error identifies the conflicting IP family", () => {
   }
 });
 
-test("batch calls onReserve once, before it enters the namespace", () => {
+test("batch() calls onReserve once, before entering the namespace", () => {
   const sockets = new MemoryPortSockets();
   const calls: string[] = [];
   let netns = "home";

@@ -203,7 +203,7 @@ test("reserves SCTP ports whether or not the kernel supports SCTP", async () => 
   });
 });
 
-test("reserve reports ports that another process took during a restart", async () => {
+test("reserve() reports ports that another process took during a restart", async () => {
   await withHost(async (ports, host) => {
     const requests = ["80:80", "81:81", "82:82/udp"].map((text) => ({
       spec: specOf(text),

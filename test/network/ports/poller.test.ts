@@ -12,7 +12,7 @@ function readable(): number {
   return fd;
 }
 
-test("wait reports only the events that each descriptor is registered for", () => {
+test("wait() reports only the events that each descriptor is registered for", () => {
   const poller = new Poller();
   const [full, empty] = [readable(), sys.eventfd()];
   const calls: string[] = [];

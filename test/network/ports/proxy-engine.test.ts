@@ -39,7 +39,7 @@ function isIdle(fixture: EngineHost): boolean {
   return Array.from({ length: 20 }, () => fixture.pass(0)).every((count) => count === 0);
 }
 
-test("resets the client when connecting to the target times out", async () => {
+test("resets the client's connection if the connection to the target times out", async () => {
   await withEngine({ connectTimeoutMs: 5000 }, async (fixture) => {
     fixture.host.exec("ip", "neighbor", "add", "10.9.0.9", "lladdr", "02:00:00:00:00:09", "dev", "v0");
     const proxies = fixture.publish("8080:80").map((one) => ({ ...one, target: parseAddress("10.9.0.9") }));
@@ -78,7 +78,7 @@ test("closes connections when the target is unreachable or the client disconnect
   });
 });
 
-test("queues clients over the connection limit until other connections close", async () => {
+test("queues new clients once the connection limit is reached, until other connections close", async () => {
   await withEngine({ maxConnections: 150, maxConnectionsPerPort: 100 }, async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
     fixture.engine.serve(fixture.publish("8080:80", "8081:80"));

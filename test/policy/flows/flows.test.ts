@@ -27,7 +27,7 @@ function reader({ fixture }: Fixture, query: Partial<FlowQuery> = {}, on = 1) {
   return { end: () => end.abort(), taken: () => fixture.pass(3).then(() => lines.splice(0).sort()) };
 }
 
-test("a manager reports the whole cluster's flows, and a worker only its own", async () => {
+test("a manager reports the whole cluster's flows, while a worker reports only its own", async () => {
   const world = await policyFixture();
   const { fixture, apply, flow, address } = world;
   await apply([
@@ -59,7 +59,7 @@ test("a manager reports the whole cluster's flows, and a worker only its own", a
   assert.deepEqual(await reader(world, {}, 2).taken(), [allowed, "host2: db api:80 allowed 1 -"]);
 });
 
-test("follow mode streams new flows and enables bridge conntrack only while active", async () => {
+test("streams new flows in follow mode, and enables bridge conntrack only while the stream is open", async () => {
   const world = await policyFixture();
   const { fixture, flow, sandboxes, during } = world;
   const { facts, kernel } = fixture.host(1);

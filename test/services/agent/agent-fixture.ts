@@ -10,7 +10,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import type { ListeningSocket } from "../../../src/linux/kernel/index.ts";
 import type { Endpoint } from "../../../src/network/cnm/index.ts";
 import type { Backend, MeshPort } from "../../../src/network/load-balancer/index.ts";
-import type { TaskExecutor, ExecutorContainer } from "../../../src/services/agent/executor.ts";
+import type { ExecutorContainer, TaskExecutor } from "../../../src/services/agent/executor.ts";
 import { localTask } from "../../../src/services/agent/local-tasks.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";

@@ -27,7 +27,7 @@ function endpoint(number: number, weight?: number, service = web): RemoteRecord 
   };
 }
 
-/** Validates the endpoints a node announces. By default the node has 2 serving and 1 stopping task. */
+/** Validates the endpoints a node announces. By default, two tasks are serving and one is stopping. */
 async function validate(
   endpoints: readonly RemoteRecord[],
   { counts = { serving: 2, stopping: 1 }, previous = [] as RemoteRecord[], shutdownNotice = "" } = {},
@@ -51,7 +51,7 @@ async function validate(
   return { kept, reasons, weights: kept.map(({ backend }) => backend?.weight) };
 }
 
-test("caps a node's serving backends at its task count and overrides the weights it claims", async () => {
+test("accepts no more serving backends than a node has tasks, and overrides the weights that the node claims", async () => {
   const claimed = (weights: readonly number[], service = web) =>
     weights.map((weight, i) => endpoint(i + 10, weight, service));
   assert.deepEqual((await validate(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);
@@ -78,7 +78,7 @@ test("accepts at most one serving and one non-serving backend per task", async (
   }
 });
 
-test("keeps the most recently serving backend when a node announces too many", async () => {
+test("keeps the backend that served most recently when a node announces too many backends", async () => {
   // Each pair is [announced weight, previously accepted weight].
   const latestFirst = [
     [1, 3],

@@ -27,8 +27,8 @@ const inspected = (State: object) => ({
 });
 
 /**
- * Returns an executor backed by a fake Podman. Responses are keyed by method and path, and a number is an
- * HTTP error status. All other requests get `{}`.
+ * Returns an executor backed by a fake Podman. `replies` is keyed by method and path. A numeric reply is sent
+ * as an HTTP error status. Requests that are not listed get `{}`.
  */
 async function podmanWith(t: TestContext, replies: Readonly<Record<string, unknown>>) {
   const requests: string[] = [];

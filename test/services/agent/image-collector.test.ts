@@ -11,7 +11,7 @@ const minute = 60_000;
 const names = ["docker.io/library/app:1"];
 const task = taskRecord({}, { Container: { Command: { Image: "app:1" } } });
 
-/** Starts an agent whose executor has one unused image. Removing it takes a minute. */
+/** Starts an agent whose executor has one unused image, which takes a minute to remove. */
 async function withUnusedImage(): Promise<AgentFixture> {
   const fixture = await AgentFixture.create();
   const remove = async () => {

@@ -24,7 +24,7 @@ test("routes traffic to a task as soon as it listens on its published port", asy
   assert.deepEqual(await fixture.after(100_000), ["5100 weight 1", "5100 running"]);
 });
 
-test("marks a task running after 30 s, with a warning, if it listens only on loopback", async () => {
+test("a task that listens only on loopback is marked as running after 30 s, with a warning", async () => {
   const fixture = await starting();
   fixture.listeners = listening("127.0.0.1");
   assert.deepEqual(await fixture.after(40_000), [
@@ -40,7 +40,7 @@ test("marks a task running after 30 s, with a warning, if it listens only on loo
   ]);
 });
 
-test("withholds traffic past the 30 s timeout if the task is required to listen on its port", async () => {
+test("keeps withholding traffic after the 30 s timeout if a task has not opened a required port", async () => {
   const fixture = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
   fixture.listeners = listening("127.0.0.1");
   assert.deepEqual(await fixture.after(100_000), [
@@ -51,7 +51,7 @@ test("withholds traffic past the 30 s timeout if the task is required to listen 
   assert.deepEqual(await fixture.after(10_000), ["102000 weight 1", "102000 running"]);
 });
 
-test("marks a task running after 30 s if its closed port is exempt from the listening requirement", async () => {
+test("stops waiting for a task to open its port after 30 s if the port is not required", async () => {
   const fixture = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
   assert.deepEqual(await fixture.after(40_000), [
     "30000 weight 1",

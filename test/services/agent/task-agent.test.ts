@@ -116,7 +116,7 @@ test("routes traffic to a task only while it is healthy", async () => {
   ]);
 });
 
-test("fails a task that never becomes healthy or connected, without routing traffic to it", async () => {
+test("a task that never becomes healthy or never connects is marked as failed and receives no traffic", async () => {
   for (const [fault, end] of [
     [{ healthStatus: 1 }, "4062.5 failed: unhealthy: health check exited with code 1"],
     [
@@ -218,7 +218,7 @@ test("a running task survives repeated short engine outages", async () => {
   }
 });
 
-test("writes secrets before a task starts, removes them on exit and cleans up stale ones", async () => {
+test("writes secrets before a task starts, removes them when it exits, and cleans up stale secrets", async () => {
   const fixture = await AgentFixture.create();
   const secrets = [{ secret: ids.service, target: "/run/secrets/key", uid: 0, gid: 0, mode: 0o444 }];
   const [task, other] = [taskRecord({ secrets }), taskRecord()];
@@ -235,7 +235,7 @@ test("writes secrets before a task starts, removes them on exit and cleans up st
   assert.deepEqual([...fixture.secretFiles.keys()], [other.id]);
 });
 
-test("runs only new image-based tasks on a configured external engine", async () => {
+test("uses the configured external engine only for tasks that have an image and have not started yet", async () => {
   for (const [Command, isAdded, isStarted, expected] of [
     [{ Image: "box" }, true, false, "engine"],
     [{ Image: "box" }, false, false, "runtime"],

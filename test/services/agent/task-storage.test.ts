@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { TaskExecutor, StoredVolume } from "../../../src/services/agent/executor.ts";
+import type { StoredVolume, TaskExecutor } from "../../../src/services/agent/executor.ts";
 import { nodeVolumes, prepareMounts, unmountedVolumes } from "../../../src/services/agent/task-storage.ts";
 import { nfs, specWith, volume } from "../manager/stateful-world.ts";
 import { AgentFixture, taskRecord } from "./agent-fixture.ts";

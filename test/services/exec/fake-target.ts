@@ -35,7 +35,7 @@ export class FakeProcess implements AttachedProcess {
   }
 }
 
-/** Serves exec, attach and port-forward requests from `target`. Any method it omits rejects. */
+/** Serves exec, attach and port-forward requests using `target`. Calls to omitted methods reject. */
 export function channelTo(
   target: Partial<ChannelTarget>,
   peer = "task web.1 on east",

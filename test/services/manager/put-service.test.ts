@@ -156,7 +156,7 @@ test("routes published ports to the network that provides the tasks' default rou
   }
 });
 
-/** Returns the networks of service `web`, marking those with published ports with `*`. */
+/** Returns the networks of service `web`. A `*` marks each network that has published ports. */
 function networksIn({ store }: ServiceWorld): string {
   const nameOf = (network: string) => networkTable.list(store).find(({ id }) => id === network)?.name;
   const names = virtualTable
@@ -196,7 +196,7 @@ for (const [before, after, during, final] of [
     assert.equal(networksIn(world), final);
   });
 
-test("detaches a service from an old network even if its last task there is on a down node", async () => {
+test("detaches a service from an old network even if the last task using that network is on a node that is down", async () => {
   const world = await worldWithNetworks();
   const lost = await world.addNode();
   await world.put({ Container: on("app"), Constraints: ["node.role==worker"] });

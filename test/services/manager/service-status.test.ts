@@ -25,7 +25,7 @@ for (const [failedSlot, Replicas, isSettled, problems] of [
   [2, 1, true, 0],
   [1, 0, false, 0],
 ] as const)
-  test(`updates the status immediately when scaling from 2 to ${Replicas} with replica ${failedSlot} failed`, async () => {
+  test(`updates the status immediately when a service is scaled from 2 to ${Replicas} after replica ${failedSlot} fails`, async () => {
     const world = await worldOf(1);
     await world.put({ Replicas: 2 });
     await world.run(2000);

@@ -8,7 +8,7 @@ import { ServiceWorld } from "./service-world.ts";
 
 const gigabyte = 1e9;
 
-/** host1 is a small manager, and host2 a large worker. */
+/** Returns a cluster in which host1 is a small manager and host2 is a large worker. */
 async function twoMachines(): Promise<ServiceWorld> {
   const world = new ServiceWorld();
   await world.addNode({ machine: { architecture: "arm64", memory: gigabyte, cpus: 4 } });

@@ -51,7 +51,7 @@ test("a service that has never listened on its port runs with a warning and can 
   assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["deaf2", "deaf2"]]);
 });
 
-test("marks a restarted task as running despite a closed port if no update is in progress", async () => {
+test("does not wait for a restarted task to open its port, except during an update", async () => {
   const world = await serving("good");
   await world.put(version("better"));
   await world.run(60_000);
@@ -78,7 +78,7 @@ test("limits how many times a running task's status message can change", async (
   assert.equal((await report("")).status.message, "");
 });
 
-/** Simulates each running task's node reporting the result of checking TCP `port`. */
+/** Reports the result of a check on TCP `port` for each running task, as its node would. */
 async function reportPorts(world: ServiceWorld, port: number, closed: string[] = []): Promise<void> {
   const Listeners = { checked: digestOf([{ protocol: "tcp", port }]), closed };
   for (const { id, node = assert.fail() } of world.running)
@@ -87,7 +87,7 @@ async function reportPorts(world: ServiceWorld, port: number, closed: string[] =
     });
 }
 
-test("pauses an update if the new task does not listen on a port that the old task did", async () => {
+test("pauses an update if the new task does not open a port that the old task was listening on", async () => {
   const world = await serving("good");
   await reportPorts(world, 80, ["443/udp"]);
   await world.put(version("deaf"));

@@ -35,7 +35,7 @@ test("normalizes a port's host address and rejects an invalid one", async () => 
   await assert.rejects(create("c", "10.0.0"), { code: "INVALID_PORT" });
 });
 
-test("hides ports bound to a specific host address from nodes running older versions", async () => {
+test("nodes running older versions do not see ports that are bound to a specific host address", async () => {
   const world = await worldOf(1);
   const { id } = await world.services.create(
     specOf("a", "eth0:80:80", "published=81,target=80,mode=host,host-ip=eth0"),

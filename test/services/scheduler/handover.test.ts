@@ -120,7 +120,7 @@ test("reschedules a task from a down node once failover is enabled or the node i
   }
 });
 
-test("scaling to zero stays incomplete while a task on a down node may still be using its volume", async () => {
+test("scaling to zero does not complete while a task may still be using its volume on a node that is down", async () => {
   const world = await runningOnFirstNode([volume()]);
   world.silent.add(nodeAt(world, 1).id);
   await world.put({ Replicas: 0 });

@@ -161,7 +161,7 @@ test("keeps the pace of a rolling update despite clock skew between managers", a
   assert.equal(world.running.filter(({ spec }) => spec.version === 1).length, 3);
 });
 
-test("keeps tasks running through an update with an unsatisfiable constraint and its rollback", async () => {
+test("keeps tasks running while an update with an unsatisfiable constraint is applied and rolled back", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3 });
   await world.run(2000);
@@ -293,7 +293,7 @@ test("converges to one running task per slot after any sequence of events", () =
     { numRuns: 30 },
   ));
 
-test("delays the replacement of a task that its node stopped unexpectedly", async () => {
+test("waits before replacing a task that was stopped unexpectedly by its node", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(1000);

@@ -55,7 +55,7 @@ test("schedules all tasks on the only node that accepts them", async () => {
   }
 });
 
-test("schedules all tasks on the one node that recovers after every node rejected them", async () => {
+test("when every node has rejected the tasks and only one recovers, schedules them all on that node", async () => {
   for (const nodes of [2, 3, 4])
     for (const Replicas of [2, 4, 7]) {
       const world = await worldOf(nodes);

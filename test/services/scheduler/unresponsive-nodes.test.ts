@@ -50,7 +50,7 @@ test("keeps an orphaned task when its node returns, unless the task is no longer
   }
 });
 
-test("a node's own report cannot orphan a task, or revive one while the node is down", async () => {
+test("a node cannot report its own task as orphaned, and cannot revive a task while marked as down", async () => {
   const { world, node, id, task } = await oneTask(true);
   const report = (State: TaskRecord["status"]["state"]) =>
     world.services.report(node.id, { Tasks: [{ Task: id, State, Message: "" }] });
@@ -153,7 +153,7 @@ for (const State of ["preparing", "starting"] as const)
     );
   });
 
-test("extends a task's start timeout if its node was offline or its image may have a health check", async () => {
+test("gives a task longer to start if its node was offline, or if its image might have a health check", async () => {
   const hour = 3_600_000;
   for (const [fields, isOffline, waitMs, expected] of [
     [{}, false, hour, "rejected"],

@@ -119,7 +119,7 @@ async function exitNewTasks(world: ServiceWorld, State: "failed" | "complete"): 
       await world.services.report(node, { Tasks: [{ Task: id, State, Message: "it has exited" }] });
 }
 
-/** Test cases for a replica that fails during an update: [restart policy, ms until the resume]. */
+/** Cases where a replica fails mid-update: [restart policy, ms to wait before resuming the update]. */
 const failedSlots = {
   "is waiting to restart": [{ Delay: 60 }, 1000],
   "runs again": [{ Delay: 1 }, 2000],
@@ -154,7 +154,7 @@ for (const [Condition, FailureAction, state] of [
   ["on-failure", "pause", "completed"],
   ["none", "pause", "completed"],
 ] as const)
-  test(`an update whose task exits 0 is ${state} (restart ${Condition}, failure action ${FailureAction})`, async () => {
+  test(`an update is ${state} if its task exits with code 0 (restart ${Condition}, failure action ${FailureAction})`, async () => {
     const world = await worldOf(1);
     await world.put({ Restart: { Condition }, Update: { FailureAction } });
     await world.run(2000);
@@ -258,7 +258,7 @@ for (const cause of ["a crash", "a dead host", "a drain"])
     );
   });
 
-test("replaces a task on the same node even if the node has capacity for only one", async () => {
+test("replaces a task on the same node even if the node has room for only one task", async () => {
   const world = await worldOf(0);
   for (let i = 0; i < 2; i++)
     await world.addNode({ machine: { architecture: "amd64", memory: 1000, cpus: 1 } });

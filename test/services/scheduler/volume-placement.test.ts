@@ -53,7 +53,7 @@ for (const [what, disrupt] of Object.entries(disruptions))
     }
   });
 
-test("binds a volume to a node only when a replicated task starts with a writable local volume", async () => {
+test("binds only writable local volumes to a node, and only once a replicated task has started", async () => {
   for (const [mount, fields, fault, count] of [
     [volume(), {}, undefined, 1],
     [volume(), {}, "no such program", 0],

@@ -375,7 +375,7 @@ test("keeps retrying pending tasks after a commit is applied but reported as fai
   );
 });
 
-test("does not stop old tasks for an update until all newly added replicas are scheduled", async () => {
+test("an update waits for all newly added replicas to be scheduled before stopping old tasks", async () => {
   const world = new ServiceWorld("late update", { slots: 1, nodeVisits: 1, retries: 1 });
   await world.addNode();
   await world.put({ Replicas: 2 });

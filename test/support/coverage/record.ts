@@ -1,5 +1,6 @@
-// Preloaded into every test process by `npm run test:coverage`. Writes coverage for dist/src to the WEFT_COVERAGE
-// directory. NODE_V8_COVERAGE counts every call and dumps every module, which takes minutes.
+// Preloaded into every test process by `npm run test:coverage`. Writes coverage for dist/src to the
+// WEFT_COVERAGE directory. NODE_V8_COVERAGE is not used because it counts every call and dumps every module,
+// which takes minutes.
 import { writeFileSync } from "node:fs";
 import { Session } from "node:inspector";
 import { join } from "node:path";

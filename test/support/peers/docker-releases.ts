@@ -11,7 +11,7 @@ export interface DockerRelease {
   dirs(): readonly string[];
 }
 
-/** Unpacks Docker from a Debian release. Keeps Debian 12's runc, as newer ones need a newer libc. */
+/** Unpacks Docker from a Debian release. Uses Debian 12's runc, as later versions need a newer libc. */
 function unpacked(suite: string): DockerRelease {
   return {
     suite,

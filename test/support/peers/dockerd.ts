@@ -42,10 +42,10 @@ const resolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
  * Script that sets up the namespaces created by `unshare` and then execs dockerd. Arguments: the daemon's
  * directory, the parent cgroup for containers, and the release's binary directories.
  *
- * Writes to /etc and /opt (a key and containerd's directories) go to a tmpfs. /run is a tmpfs too, which
- * hides the host's containerd and plugins. A fresh sysfs shows this network namespace's interfaces. Inherited
- * namespace mounts are unmounted because they would keep those namespaces alive; some may disappear
- * concurrently.
+ * Docker writes a key and containerd's directories to /etc and /opt, so those writes go to a tmpfs. /run is a
+ * tmpfs too, which hides the host's containerd and plugins. A fresh sysfs shows this network namespace's
+ * interfaces. Inherited namespace mounts are unmounted because they would keep those namespaces alive. Some
+ * of these mounts may disappear while the script runs.
  */
 const setUp = `
 set -eu
@@ -92,7 +92,10 @@ export class Dockerd {
     this.engine = new DockerEngine(this.socketPath);
   }
 
-  /** Starts dockerd in the namespace at `netns`. On failure, cleans up and throws with its last output. */
+  /**
+   * Starts dockerd in the namespace at `netns`. On failure, cleans up and throws an error that includes
+   * dockerd's last output.
+   */
   static async start(netns: string, config: DaemonConfig = {}, release = newestDocker): Promise<Dockerd> {
     for (const program of ["dockerd", "containerd", "runc", "iptables"]) findProgram(program);
     removeLeftovers();

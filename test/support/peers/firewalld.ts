@@ -65,7 +65,7 @@ function input(uplinks: readonly string[]): readonly string[] {
   ];
 }
 
-/** Builds the forward chains of firewalld 2, which has rules per input and output interface pair. */
+/** Builds firewalld 2's forward chains, with rules for each pair of input and output interfaces. */
 function pairs(uplinks: readonly string[]): readonly string[] {
   const links = (match: string) => [...uplinks.map((link) => `${match} "${link}" `), ""];
   const conditions = links("iifname").flatMap((from) => links("oifname").map((to) => from + to));

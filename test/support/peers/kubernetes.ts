@@ -55,7 +55,7 @@ until ctr version; do sleep 0.1; done > /dev/null 2>&1
 for namespace in default k8s.io; do ctr --namespace $namespace images import --snapshotter native image.tar; done
 `;
 
-/** Starts the API server at `address`, and the controller manager to populate service endpoints. */
+/** Starts the API server at `address` and the controller manager, which populates service endpoints. */
 export function startControlPlane(address: string): string {
   const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   return `

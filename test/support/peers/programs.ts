@@ -58,7 +58,7 @@ export interface RunOptions {
 
 /**
  * Runs a command asynchronously in the network namespace at `netns` (a bind mount or `/proc/PID/ns/net`) and
- * returns its stdout. Throws with its output if it fails or times out.
+ * returns its stdout. If the command fails or times out, throws an error that includes its output.
  */
 export async function runProgram(
   netns: string,
@@ -107,8 +107,8 @@ export interface RunningProgram {
 }
 
 /**
- * Starts a server in a namespace and waits until it prints `ready`. Throws with its output if it exits first
- * or `timeoutMs` elapses.
+ * Starts a server in a namespace and waits until it prints `ready`. If the server exits first or `timeoutMs`
+ * elapses, throws an error that includes the server's output.
  */
 export async function startServer(
   netns: string,
@@ -135,7 +135,7 @@ export async function startServer(
 /** How many trailing characters of server output to keep for error messages. */
 const tailLength = 4000;
 
-/** Resolves once the process prints `marker`. Keeps draining its output so that it never blocks. */
+/** Resolves once the process prints `marker`. Keeps reading output so that the process never blocks. */
 export function printed(child: ChildProcess, marker: string, timeoutMs: number): Promise<void> {
   return new Promise((resolve, reject) => {
     let seen = "";

@@ -27,9 +27,9 @@ const maskedUnits = [
 ];
 
 /**
- * Boots a Debian host in `netns`, with its file changes on a tmpfs at `dir`, which must not exist yet.
- * `publicKey` grants SSH access as root, `admin` (with sudo) and `guest` (without). Set `packageRoot` to an
- * unpacked weft package to preinstall weft and its dependencies.
+ * Boots a Debian host in `netns`. File changes go to a tmpfs mounted at `dir`, which must not exist yet.
+ * `publicKey` grants SSH access as root, `admin` (with sudo) and `guest` (without sudo). To preinstall weft
+ * and its dependencies, set `packageRoot` to an unpacked weft package.
  */
 export async function bootSystemdHost(
   netns: TestNetns,

@@ -50,7 +50,7 @@ export async function runInGuest(kernel: DebianKernel, command: GuestCommand): P
   }
 }
 
-/** A boot timeout. It is retried because QEMU 7.2 occasionally hangs in boot with multiple vCPUs. */
+/** A boot timeout. The boot is retried because QEMU 7.2 occasionally hangs with multiple vCPUs. */
 class BootHang extends Error {}
 
 async function bootAndRun(kernel: DebianKernel, command: GuestCommand): Promise<number> {
@@ -169,7 +169,7 @@ function commandScript({ dir: kernel }: DebianKernel, { command, dir, env = {} }
   ].join("\n");
 }
 
-/** Console lines to show on failure. A kernel panic's cause can be over 60 lines from the end. */
+/** How many console lines to show on failure. A panic's cause can be over 60 lines from the end. */
 const lastLineCount = 120;
 
 function lastLines(text: string): string {

@@ -12,8 +12,8 @@ export interface TestFile {
 }
 
 /**
- * Finds the test files under `root`/test whose path contains any of `filters`, or all of them if the list is
- * empty. Throws if a file is not compiled, since it would otherwise be skipped.
+ * Finds the test files under `root`/test whose path contains any of `filters`. If `filters` is empty, returns
+ * every test file. Throws if a file is not compiled, since it would otherwise be skipped.
  */
 export function findTestFiles(root: string, filters: readonly string[]): readonly TestFile[] {
   return readdirSync(path.join(root, "test"), { recursive: true, encoding: "utf8" })
@@ -79,8 +79,8 @@ export function kernelTests(root: string, files: readonly TestFile[]): readonly 
 }
 
 /**
- * Whether any file imports the given module from test/support/peers. Guests have no network, so anything that
- * module downloads must be fetched beforehand.
+ * Whether any file imports the given module from test/support/peers. Guests have no network, so the module's
+ * downloads must be fetched before a guest starts.
  */
 export function usesPeer(root: string, files: readonly TestFile[], peer: string): boolean {
   return files.some(({ source }) => importsOf(root, source).has(path.join("test", "support", "peers", peer)));

@@ -7,13 +7,16 @@ import { type Card, isFailing, itemsOn, type Line } from "./graph.ts";
 const limits = { cards: 120, cardsAside: 8, lines: 60 } as const;
 const minGroupCards = 3;
 
-/** Replaces a large group's excess cards with an "N more" card. `mustStay` and failing cards get priority. */
+/**
+ * Replaces a large group's excess cards with an "N more" card. Prefers to keep cards that are failing or that
+ * match `mustStay`.
+ */
 export function foldCards(cards: readonly Card[], mustStay: (card: Card) => boolean): readonly Card[] {
   const groups = groupBy(cards, ({ group }) => group);
   const share = shareOf(Array.from(groups.values(), ({ length }) => length));
   return [...groups].flatMap(([group, all]) => {
-    // Use a lower limit for nodes, which would fill the first screen, and external servers, whose number is
-    // unbounded.
+    // Two groups get a lower limit: nodes would fill the first screen, and there can be any number of
+    // external servers.
     const isCrowded = (group === "nodes" || group === "servers") && all.length > limits.cardsAside;
     const limit = isCrowded ? minGroupCards : share;
     const failing = all.filter(isFailing);

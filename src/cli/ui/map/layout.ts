@@ -11,7 +11,10 @@ export interface Cell {
   readonly row: number;
 }
 
-/** A rectangle of cells that holds a group's cards. If it can't grow, the group gets an additional frame. */
+/**
+ * A rectangle of cells that holds a group's cards. A group gets another frame when its existing frames can't
+ * grow.
+ */
 export interface GroupFrame extends Cell {
   readonly group: string;
   readonly columns: number;
@@ -103,7 +106,12 @@ function newFrame({ id, kind }: Group, count: number, gridColumns: number, group
 }
 
 /** Places frames side by side in the first free spot, wrapping those that don't fit the grid width. */
-function addSideBySide(frames: GroupFrame[], wanted: readonly GroupFrame[], gridColumns: number, firstRow = 0): void {
+function addSideBySide(
+  frames: GroupFrame[],
+  wanted: readonly GroupFrame[],
+  gridColumns: number,
+  firstRow = 0,
+): void {
   const widthOf = (count: number) => wanted.slice(0, count).reduce((sum, { columns }) => sum + columns, 0);
   const fitting = wanted.filter((_, at) => widthOf(at + 1) <= gridColumns);
   for (let row = firstRow; fitting.length > 0; row++)

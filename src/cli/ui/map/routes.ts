@@ -43,8 +43,8 @@ export function routesOf(
     const [from, to] = [cells.get(line.from), cells.get(line.to)];
     return from === undefined || to === undefined ? [] : { line, from, to };
   });
-  // Adjacent cards get a straight vertical line only within one frame. Otherwise it would cross a frame
-  // title.
+  // Use a straight vertical line only if both cards are in the same frame. Between frames, the line would
+  // cross a title.
   const isStacked = ({ from, to }: Span) =>
     from.column === to.column &&
     Math.abs(from.row - to.row) === 1 &&

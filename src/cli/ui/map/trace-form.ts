@@ -63,7 +63,10 @@ export function targetOf(
   return target(!isOnOtherNode(first) && (isOnHost(start) || isShared(first)) ? end.addresses[0] : undefined);
 }
 
-/** Guesses a port on `server` from observed flows, preferring those from `client`. Empty if none. */
+/**
+ * Guesses a port on `server` from observed flows, preferring flows from `client`. Returns an empty string if
+ * there are none.
+ */
 export function likelyPort({ items, traffic }: Fabric, client: Item | undefined, server: Item): string {
   const services = new Map(items.map(({ id, service }) => [id, service]));
   const isSameWorkload = (id: string, item: Item | undefined) =>

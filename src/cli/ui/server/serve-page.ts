@@ -19,7 +19,10 @@ export interface PageServer {
   readonly listener: RequestListener;
   /** The page's URL path, including the access token. */
   readonly path: string;
-  /** Single-use redirect to `path`. Keeps the token off the browser's command line, which others can read. */
+  /**
+   * A single-use path that redirects to `path`. It keeps the token off the browser's command line, which
+   * other users can read.
+   */
   readonly ticketPath: string;
 }
 

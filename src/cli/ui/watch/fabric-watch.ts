@@ -102,7 +102,10 @@ export class FabricWatch {
   }
 }
 
-/** Returns a key that changes on a daemon restart or membership change, when streams must be reopened. */
+/**
+ * Returns a key that changes when the daemon restarts or the cluster membership changes. In both cases,
+ * streams must be reopened.
+ */
 function sessionOf({ scope, info, nodes }: DaemonRecords): string {
   return [scope, info.Name, info.StartedAt, ...nodes.map(nodeName)].join(" ");
 }

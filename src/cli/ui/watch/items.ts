@@ -214,7 +214,10 @@ function detailsOf(texts: Readonly<Record<string, string | undefined>>): Item["d
   return Object.entries(texts).flatMap(([title, text = ""]) => (text === "" ? [] : [[title, text] as const]));
 }
 
-/** Reverses the labels so that the user's come before the image's, since long text gets truncated. */
+/**
+ * Lists labels in reverse order. This puts the user's labels before the image's, so that they survive
+ * truncation.
+ */
 function labelsText(labels: Readonly<Record<string, string>>): string {
   return Object.entries(labels)
     .map(([key, value]) => sanitize(`${key}=${value}`, 200))

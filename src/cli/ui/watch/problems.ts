@@ -25,7 +25,7 @@ const finding = defineFindings({
 
 /**
  * Collects problems, most severe first. `weft doctor` checks are slow and infrequent, so node and service
- * status come from the API listings instead, and packet loss from node-to-node pings.
+ * status come from the API listings instead. Packet loss is measured by node-to-node pings.
  */
 export function problemsOf(
   { info, nodes, services }: DaemonRecords,
@@ -101,8 +101,8 @@ function lossesIn(
     if (Problems[0]?.Code === "not-probed") return [];
     if (!unready.has(itemId("node", To)) || Problems.some(({ Code }) => Code === "packet-loss"))
       return Problems.map(({ Message }) => Message);
-    // Report a fully unreachable node once, not per pair. A node marked down that others still reach
-    // indicates a partition.
+    // Report a fully unreachable node once, not once per pair. If a node is marked down but other nodes can
+    // still reach it, the network is partitioned.
     return RoundTripMs === undefined && reached.has(To)
       ? [`${To} is unreachable from ${From} but reachable from other nodes`]
       : [];

@@ -29,7 +29,7 @@ export function readProcFiles(netns: string, paths: readonly string[]): readonly
   return inNetnsAt(netns, () => paths.map(read));
 }
 
-/** Returns a function that lists the drop counters increased since this call. Throws KernelError. */
+/** Returns a function that lists which drop counters have increased since this call. Throws KernelError. */
 export function watchCounters(netns: string): () => readonly KernelCounter[] {
   const before = readCounters(netns);
   return () => {
@@ -40,7 +40,9 @@ export function watchCounters(netns: string): () => readonly KernelCounter[] {
   };
 }
 
-/** Parses both /proc formats: "name value" lines, and per-protocol header and value line pairs. */
+/**
+ * Parses both /proc formats: one "name value" pair per line, or a line of names followed by a line of values.
+ */
 function readCounters(netns: string): ReadonlyMap<string, number> {
   const files = ["snmp", "netstat", "snmp6", "xfrm_stat"].map((name) => `thread-self/net/${name}`);
   const lines = readProcFiles(netns, files)

@@ -1,4 +1,5 @@
-// nftables rules that set `nftrace` on probe packets, at every hook since veths and tunnels clear it.
+// nftables rules that set `nftrace` on probe packets. They run at every hook, because veths and tunnels clear
+// the flag.
 
 import { familyOf, protocolNumbers } from "../../../core/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
@@ -89,7 +90,8 @@ function transportMatches(
     ];
   const hasPort = match(bytesAt(offset + (direction === "there" ? 0 : 2), 2), "==", tag);
   if (protocol === "udp") return [hasPort];
-  // Trace one packet per connection: the SYN, or for size probes, the large packet after the handshake.
+  // Trace one packet per connection. This is normally the SYN, but size probes trace the large packet sent
+  // after the handshake.
   const tcpFlags = bytesAt(offset + 13, 1);
   if (size === undefined)
     return [hasPort, match(tcpFlags, "has", direction === "there" ? flags.syn : flags.syn | flags.reset)];

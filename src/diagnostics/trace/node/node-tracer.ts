@@ -18,7 +18,10 @@ import { hostEndOf, type NetnsSpec, TracedNetns } from "./traced-netns.ts";
 /** How long a report waits for the drift check. */
 const driftTimeoutMs = 400;
 
-/** Traces one round of probes on this node, in the host and in any container they may reach. */
+/**
+ * Traces one round of probes on this node, in the host namespace and in any container that the probes may
+ * reach.
+ */
 export class NodeTracer {
   readonly #deps: TraceDeps;
   readonly #round: ProbeRound;

@@ -41,7 +41,7 @@ export function decisionsOf(
       isForwarded: seen.hook === "forward",
     });
     const { client, server, verdict, decision } = evaluation;
-    // Report rules only for the local container, since the other host reports those for its own.
+    // Report rules only for the local container. The remote container's host reports the rest.
     const passed = directions.flatMap((direction) => {
       const end = direction === "egress" ? client : server;
       const text =

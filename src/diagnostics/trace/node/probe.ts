@@ -22,7 +22,10 @@ import { localhostQuery } from "../../../network/dns/index.ts";
 import type { ProbeOutcome } from "../evidence.ts";
 import type { Probe, ProbeRound, Sender, TraceTarget } from "../rpcs.ts";
 
-/** Reply timeout. Allows for one retransmission after 1 s, by the kernel for TCP or by us otherwise. */
+/**
+ * How long to wait for a reply. Allows for one retransmission after 1 s. The kernel retransmits TCP probes,
+ * and weft retransmits the others.
+ */
 const replyTimeoutMs = 1900;
 const retryMs = 1000;
 /** How long to wait to see if the server closes a new connection, and the socket poll interval. */
@@ -56,7 +59,7 @@ export function assignTags(
     sockets.push(fd);
     if (errnoOf(() => sys.bind(fd, socketAddress(families[familyOf(address)].any, 0), "probe")) === undefined)
       return sys.getsockname(fd).readUInt16BE(2);
-    // bind() found no free port, but connect() may still reuse one, so try it to confirm exhaustion.
+    // bind() found no free port, but connect() can reuse ports, so try that before reporting port exhaustion.
     const errno =
       at === 0
         ? errnoOf(() => sys.connectNow(fd, socketAddress(address, sender.port ?? 0), address))

@@ -267,8 +267,8 @@ function tooLarge(
   { last }: Frame,
   links: readonly PathLink[],
 ): TraceFailure | undefined {
-  // Skip the sender's link, where the packet would be fragmented. Prefer ports, as a bridge inherits their
-  // lowest MTU.
+  // Skip the sender's link, where the packet would be fragmented. Blame a port rather than its bridge,
+  // because a bridge inherits the lowest MTU of its ports.
   const bottleneck = links
     .filter(({ ns, link }) => link.mtu < last.length && !(ns === last.ns && last.level === "ip"))
     .toSorted((a, b) => Number(a.link.bridge === undefined) - Number(b.link.bridge === undefined))

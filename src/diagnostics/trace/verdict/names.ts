@@ -2,7 +2,7 @@ import type { TraceHop } from "../../../api/index.ts";
 import type { TraceTarget } from "../rpcs.ts";
 import type { TraceFailure } from "./trace-context.ts";
 
-/** A container or service that owns a name the source failed to resolve. */
+/** The container or service that owns the unresolved name. */
 export interface NameOwner {
   /** Display text, such as `container db on node2` or `service db`. */
   readonly text: string;

@@ -1,5 +1,5 @@
-// Kernel trace events have no timestamps and packet IDs change at each link, so the path is reconstructed
-// from which events can follow each other.
+// Reconstructs a packet's path by working out which events can follow each other. Kernel trace events have no
+// timestamps, and packet IDs change at each link.
 
 import type { TraceEvent } from "../evidence.ts";
 import {

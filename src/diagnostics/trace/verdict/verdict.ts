@@ -253,7 +253,7 @@ function lastHop({ nodes, container }: TraceContext, { last, failure }: Stop, is
   return { ...locationOf(last), Step, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
 }
 
-/** For a probe lost in transit, also reports if the target isn't listening on the port. */
+/** If the probe was lost in transit, also checks that the target is listening on the port. */
 function laterProblems(ctx: TraceContext, forward: readonly PathStep[]): readonly string[] {
   const last = forward.findLast(({ layer }) => layer === "inner");
   const target = last && !hasArrived(last) ? netnsWith(ctx, last.ns, last.destination) : undefined;

@@ -197,8 +197,8 @@ export class MemoryKernel implements Kernel {
   }
 
   /**
-   * Moves all objects from namespace path `from` to `to`. An externally created namespace outlives weft's
-   * mount, after which its objects must be reachable through the original path.
+   * Moves all objects from namespace path `from` to `to`. When weft unmounts an externally created namespace,
+   * its objects must remain reachable through the original path.
    */
   #rename(from: NetnsRef, to: NetnsRef): void {
     for (const { object, marked } of this.all()) {

@@ -137,7 +137,7 @@ function checkLink(
   return checkParent(inventory, spec);
 }
 
-/** Checks for conflicts on the parent link, which can serve only one of bridge, macvlan or ipvlan. */
+/** Checks for conflicts on the parent link. Bridge, macvlan and ipvlan are mutually exclusive on one link. */
 function checkParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undefined {
   if (spec.type !== "vlan" && spec.type !== "macvlan" && spec.type !== "ipvlan") return undefined;
   const siblings = childrenOf(inventory, hostNetns, spec.parent);

@@ -85,8 +85,9 @@ function isSpecific(chain: string, rulesOf: RulesOf): boolean {
 }
 
 /**
- * Returns the helper chains, such as a shared log-and-drop chain: those that conditional rules jump to and
- * that never accept a packet. Adding an accept rule to a helper would defeat every rule that jumps to it.
+ * Returns the helper chains, such as a shared log-and-drop chain. A helper is the target of a conditional
+ * jump and never accepts a packet. Adding an accept rule to a helper would defeat every rule that jumps to
+ * it.
  */
 function helperChains(base: string, rulesOf: RulesOf): ReadonlySet<string> {
   const specific = rulesFrom(base, rulesOf).filter((rule) => !matchesAll(rule));

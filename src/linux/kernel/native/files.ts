@@ -103,7 +103,7 @@ export function readFile(path: string): string | undefined {
   });
 }
 
-/** Removes a file, and its directory if that leaves it empty. Throws KernelError. */
+/** Removes a file, then removes its directory if no other files remain. Throws KernelError. */
 export function removeFile(path: string): void {
   attempt("unlink", path, () => {
     rmSync(path, { force: true });

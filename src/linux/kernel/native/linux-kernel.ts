@@ -244,7 +244,7 @@ export class LinuxKernel implements Kernel {
     return failed;
   }
 
-  /** Sends requests, from another thread if a deletion is holding the rtnl lock. */
+  /** Sends requests. Uses another thread if a deletion is holding the rtnl lock. */
   async #send(socket: NetlinkSocket, requests: readonly NetlinkRequest[]): Promise<RequestResult[]> {
     return this.#deletions > 0 ? await socket.requestAsync(requests) : socket.request(requests);
   }

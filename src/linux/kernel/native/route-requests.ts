@@ -65,8 +65,8 @@ export type RouteFamilyObject =
 export type RouteFamilyOperation = Operation & { readonly object: RouteFamilyObject };
 
 /**
- * Returns the namespace in which to send an operation's requests. To move a host link or create a
- * subinterface, that is the host namespace.
+ * Returns the namespace in which to send an operation's requests. Requests that move a host link or create a
+ * subinterface go to the host namespace.
  */
 export function netnsOfRequest({ op, object }: RouteFamilyOperation): NetnsRef {
   if (object.kind !== "link" || op !== "create") return object.netns;

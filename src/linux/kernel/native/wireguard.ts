@@ -23,7 +23,7 @@ type WireguardObject = WireguardDeviceObject | WireguardPeerObject | WireguardRo
 /** An operation that is applied over WireGuard's generic netlink family. */
 export type WireguardOperation = Operation & { readonly object: WireguardObject };
 
-/** Keeps NAT mappings alive, which often expire after 30 s (https://www.wireguard.com/quickstart/). */
+/** Keepalive interval. NAT mappings often expire after 30 s (https://www.wireguard.com/quickstart/). */
 const keepaliveSeconds = 25;
 const ENODEV = 19;
 

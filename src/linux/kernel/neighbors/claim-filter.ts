@@ -84,7 +84,10 @@ function instruction(code: number, k: number, ifTrue = 0, ifFalse = 0): Buffer {
 const pass = instruction(bpf.return, wholeFrame);
 const reject = instruction(bpf.return, 0);
 
-/** Accepts the frame on a match. Uses its own return, as BPF can only jump 255 instructions. */
+/**
+ * Accepts the frame on a match. Each check has its own return instruction, because BPF can jump at most 255
+ * instructions.
+ */
 function passIf(value: number): readonly Buffer[] {
   return [instruction(bpf.jumpIfEqual, value, 0, 1), pass];
 }

@@ -42,7 +42,9 @@ export function openListener(
   }
 }
 
-/** Empties a socket's queue. After an overrun, the kernel silently drops messages until it is drained. */
+/**
+ * Empties a socket's queue. After an overrun, the kernel silently drops messages until the queue is empty.
+ */
 export function discardAll(fd: number): void {
   const scratch = Buffer.alloc(1); // recv() also drops the rest of each datagram
   for (;;) {

@@ -29,7 +29,7 @@ interface Watched {
   paused: boolean;
   /** Earliest time of the next read, as a performance.now() value. */
   nextReadAt: number;
-  /** Whether the kernel dropped messages and the overrun has yet to be reported. */
+  /** True if the kernel has dropped messages and we have not reported the overrun yet. */
   overrun: boolean;
   failed: boolean;
 }

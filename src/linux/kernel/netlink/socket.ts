@@ -140,7 +140,7 @@ export class NetlinkSocket {
   /**
    * Runs a dump and returns the decoded messages, skipping those that decode to undefined. Retries if the
    * kernel flags the dump as inconsistent (NLM_F_DUMP_INTR), the receive buffer overflows, or `isComplete`
-   * returns false. Throws KernelError if the dump is rejected or never consistent.
+   * returns false. Throws KernelError if the kernel rejects the request or the retries run out.
    */
   dump<T>(
     request: NetlinkRequest,

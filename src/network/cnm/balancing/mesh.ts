@@ -65,7 +65,10 @@ export function portsOnHost(
   return [...service.ports, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
 }
 
-/** Returns the owner ID for a port's sockets. It is per port, so sockets survive a network change. */
+/**
+ * Returns the owner ID for a port's sockets. The ID doesn't depend on the network, so the sockets stay open
+ * when the service moves to another network.
+ */
 function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
   return `mesh ${selectorPrefix(hostAddress)}${hostPort}/${protocol}` as Id; // holders are only compared
 }
@@ -97,7 +100,7 @@ export function putService({ tables, store }: CnmContext, service: HostServiceRe
 export interface MeshReservation {
   /** Whether the reservations changed, so that the service's rules must be recomputed. */
   readonly isChanged: boolean;
-  /** One error per port in use by another process or sandbox. */
+  /** One error for each port that another process or sandbox is using. */
   readonly errors: readonly WeftError[];
 }
 
@@ -178,7 +181,10 @@ function reservedForwards(
   );
 }
 
-/** Binds a port's sockets and returns any conflicts. A newly published port is all-or-nothing. */
+/**
+ * Binds a port's sockets and returns any conflicts. For a newly published port, either all of the sockets are
+ * bound or none are.
+ */
 function reserve(
   { hostPorts, lostPorts }: CnmContext,
   id: Id,
@@ -236,8 +242,8 @@ export function meshPlan(
       forwards: reservedForwards(context, [port]),
       keepsConnections: true,
     });
-    // The reserved-port entry is shared by all addresses, so for an address-bound port, flush conntrack when
-    // its sockets change instead.
+    // If the port is bound to a specific address, flush conntrack when its sockets change. The reserved-port
+    // entry can't trigger the flush, because all addresses share that entry.
     const isBound = port.hostAddress !== undefined;
     return [
       { object: sockets, ...(isBound && flows) },

@@ -25,7 +25,9 @@ export interface ServingEndpoint {
 /** An owner and its new desired objects. */
 export type PlanChange = readonly [OwnerId, readonly Wanted[]];
 
-/** Computes the desired state of services on the host and in sandboxes (empty if removed). */
+/**
+ * Computes the desired state of services on the host and in sandboxes. A removed service gets an empty plan.
+ */
 export function servicePlans(context: CnmContext, services: readonly VirtualService[]): PlanChange[] {
   return byNetwork(services).flatMap((group) => [
     ...hostPlans(context, group),
@@ -147,7 +149,10 @@ export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint 
   return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
 }
 
-/** Lists a network's backends by service. Weight is 0 while a conntrack flush is pending for the IP. */
+/**
+ * Lists a network's backends by service. A backend has weight 0 while a conntrack flush is pending for its
+ * address.
+ */
 export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
   const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
   const backends = new Map<Id, ServingEndpoint[]>();
@@ -166,15 +171,18 @@ function isReady({ backend, silent }: ServingEndpoint): boolean {
   return backend?.weight !== 0 && silent !== true;
 }
 
-/** Whether a task is listed in `peers.` DNS. Starting tasks are, so that they can form a cluster. */
+/**
+ * Whether a task is listed under its service's `peers.` DNS name. Tasks that are still starting are included,
+ * so that they can find each other and form a cluster.
+ */
 function isPeer(endpoint: ServingEndpoint): boolean {
   return isReady(endpoint) || (endpoint.backend?.isStarting === true && endpoint.silent !== true);
 }
 
 /**
- * Selects the backends for new connections. Prefers ready tasks on hosts with a running daemon, which is
- * needed to set up return paths to new clients. If no task is ready, fails open: a draining task still
- * responds, and an unresponsive host may only have lost its daemon.
+ * Selects the backends for new connections. Prefers ready tasks on hosts whose daemon is running, because the
+ * daemon sets up the return paths to new clients. If no task is ready, falls back to tasks that may still
+ * work: a draining task still responds, and an unresponsive host may only have lost its daemon.
  */
 export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTarget[] {
   const backends = all.filter(({ backend }) => backend?.isStarting !== true);
@@ -188,7 +196,10 @@ export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTar
   );
 }
 
-/** Returns a service's DNS names, even with no addresses, so that nothing else can answer for them. */
+/**
+ * Returns a service's DNS names. They are registered even if the service has no addresses, so that nothing
+ * else can answer queries for them.
+ */
 function namesPlan(
   { id, network, name, aliases, stack, vips }: VirtualService,
   backends: readonly ServingEndpoint[],
@@ -222,8 +233,9 @@ function clientPlan(
     !join.backend.secondary &&
     !join.backend.isStarting && // `secondary` is not known yet
     join.ifname !== "";
-  // Newer kernels reject the mesh return-path rules in a user namespace. Services with NET_ADMIN can't
-  // publish mesh ports for that reason, but tasks from before an update may still have one.
+  // Newer kernels reject the mesh return-path rules in a user namespace, which is why services with NET_ADMIN
+  // can't publish mesh ports. However, a task that started before the service was updated may still be
+  // running in a user namespace.
   const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
   const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
   const objects: readonly KernelObject[] = [

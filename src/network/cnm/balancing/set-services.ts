@@ -75,7 +75,10 @@ async function openPorts(
   return results.flatMap(({ service, errors }) => errors.map((error) => ({ service, error })));
 }
 
-/** Returns the service records for networks that a still-published service no longer publishes on. */
+/**
+ * Finds services that have stopped publishing ports on one network but still publish on another. Returns
+ * their records for the old network.
+ */
 function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]): readonly VirtualService[] {
   const ids = new Set(published.map(({ id }) => id));
   const names = new Set(published.map(({ name }) => name));

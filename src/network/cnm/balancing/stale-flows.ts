@@ -2,8 +2,8 @@ import type { Id, IpAddress } from "../../../core/index.ts";
 
 /**
  * Tracks the addresses of dead tasks while their conntrack entries are being flushed. A new task that reuses
- * one of these addresses gets no traffic until the flush ends, or it would lose its own connections. Kept in
- * memory only, since no flush outlives the process.
+ * one of these addresses gets no traffic until the flush ends, because the flush would break the new task's
+ * connections too. This state is kept in memory only, since no flush outlives the process.
  */
 export class StaleFlows {
   /** Number of pending flushes per service and address. Flushes can overlap if an address is reused. */

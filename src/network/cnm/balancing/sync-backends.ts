@@ -130,8 +130,8 @@ export async function applyServices(context: CnmContext, services: readonly Virt
 }
 
 /**
- * Applies changes without rolling back on failure (hence takeDown(), even for additions), so that one broken
- * sandbox can't block the rest. Failures are emitted as events.
+ * Applies changes without rolling back on failure, so that one broken sandbox can't block the rest. This is
+ * why it uses takeDown() even to add objects. Failures are emitted as events.
  */
 async function apply(context: CnmContext, changes: readonly PlanChange[]): Promise<void> {
   const { removed } = await takeDown(context, new Map(changes));

@@ -8,7 +8,7 @@ import { connectionLimitObjects } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { findOffenders, listSources, owns } from "./sources.ts";
 
-/** Conntrack table usage at which heavy users are blocked, and at which their entries are evicted. */
+/** How full the conntrack table must be before we block heavy users, and before we evict their entries. */
 const blockAt = 0.8;
 const evictAt = 0.95;
 /** Maximum share of conntrack entries that one container or network can hold without being blocked. */

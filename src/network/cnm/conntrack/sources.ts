@@ -3,7 +3,10 @@ import type { TrafficSource } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 
-/** Lists traffic sources: containers, then networks, which catch addresses spoofed within a subnet. */
+/**
+ * Lists traffic sources: containers first, then networks. Networks are included to account for traffic from
+ * spoofed addresses within their subnets.
+ */
 export function listSources({ tables, drivers, facts }: CnmContext): readonly TrafficSource[] {
   const containers = [...tables.sandboxes.all()].map(({ id, containerId }) => {
     const leases = tables.endpointsIn(id).flatMap(({ addresses }) => addresses);

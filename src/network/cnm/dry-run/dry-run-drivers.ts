@@ -25,7 +25,8 @@ export function dryRunDriver(driver: Driver): Driver {
     revokeExternalConnectivity: noop,
     discover: noop,
   };
-  const cluster = driver.cluster && withOverrides(driver.cluster, { enterMesh: unsupported, leaveMesh: noop });
+  const cluster =
+    driver.cluster && withOverrides(driver.cluster, { enterMesh: unsupported, leaveMesh: noop });
   return withOverrides(driver, { ...changes, cluster });
 }
 

@@ -14,7 +14,10 @@ import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/re
 import { allocateAddress } from "./allocate-address.ts";
 import { releaseAddresses } from "./remove-endpoint.ts";
 
-/** Reply timeout per probe round. RFC 5227 waits for seconds, too slow for container startup. */
+/**
+ * How long each probe round waits for replies. RFC 5227 calls for several seconds, which is too slow for
+ * container startup.
+ */
 const windowMs = 200;
 /** Total time budget for all of an endpoint's probe rounds. */
 const budgetMs = 300;
@@ -81,7 +84,9 @@ export async function assertHostAddressesFree(
   );
 }
 
-/** Detects IP conflicts for an endpoint between the address probe and its interface coming up. */
+/**
+ * Detects IP conflicts that arise after an endpoint's addresses are probed but before its interface comes up.
+ */
 export interface EndpointGuard {
   /** Throws ADDRESS_CONFLICT if another machine has claimed one of the addresses since the probe. */
   readonly check: () => void;

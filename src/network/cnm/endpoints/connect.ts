@@ -334,8 +334,8 @@ async function detach(
 
 /**
  * Precomputes a value while the caller awaits something else. `work` runs on the next event-loop iteration.
- * The returned function yields its result or throws its error, running it immediately if needed. `work` must
- * have no side effects, because the result may never be used.
+ * Returns a getter that returns the value or throws the error from `work`. If `work` hasn't run yet, the
+ * getter runs it immediately. `work` must have no side effects, because the result may never be used.
  */
 export function computeAhead<T>(work: () => T): () => T {
   let outcome: { readonly result: T } | undefined;

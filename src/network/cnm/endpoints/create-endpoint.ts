@@ -44,7 +44,10 @@ export function createEndpoint(
   });
 }
 
-/** An endpoint with its resources allocated. Only persisted so far if its driver has side effects. */
+/**
+ * An endpoint whose resources have been allocated. It has not been persisted yet, unless its driver has side
+ * effects.
+ */
 export interface PreparedEndpoint {
   readonly record: EndpointRecord;
   /** Discards the endpoint. Failures are reported as events. */

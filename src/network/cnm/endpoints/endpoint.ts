@@ -146,7 +146,10 @@ export class Endpoint {
     );
   }
 
-  /** Deletes the endpoint. `force` disconnects it first. Throws ENDPOINT_JOINED, ENDPOINT_NOT_FOUND. */
+  /**
+   * Deletes the endpoint, disconnecting it first if `force` is set. Throws ENDPOINT_JOINED or
+   * ENDPOINT_NOT_FOUND.
+   */
   async delete({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
     await this.#context.operations.run(async () => {
       const endpoint = endpointOf(this.#context, this.id);

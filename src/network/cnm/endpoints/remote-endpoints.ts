@@ -46,7 +46,10 @@ function isGlobalNonOverlay({ scope, driver }: NetworkRecord): boolean {
   return scope === "global" && driver !== "overlay";
 }
 
-/** Saves remote endpoints in the background, one write each, so a bad record can't block others. */
+/**
+ * Saves remote endpoints in the background. Each is written separately, so that one bad record can't block
+ * the others.
+ */
 function saveLater({ store, tables }: CnmContext, ids: Iterable<Id>): void {
   for (const id of ids) store.transactLater((transaction) => tables.remotes.save(transaction, id));
 }

@@ -105,8 +105,9 @@ export function withConfig<T>(
 }
 
 /**
- * Throws NETWORK_CONFIG if a config-only network's subnets differ from the cluster network's, which must be
- * the same on every node. A mismatch usually means it was meant for another network segment.
+ * Throws NETWORK_CONFIG if a config-only network's subnets differ from those of the cluster network. The
+ * subnets must be the same on every node. A mismatch usually means that the config-only network was meant for
+ * another network segment.
  */
 function assertSameSubnets(
   { name, ipv4, ipv6, subnets = [] }: NetworkRecord,

@@ -83,7 +83,10 @@ export class Network {
     return driverOf(this.#context, record.driver).ports?.publishing(driverNetwork(record));
   }
 
-  /** Whether ports can be published on this network. Always true for plugins, which may handle ports. */
+  /**
+   * Whether ports can be published on this network. Always true for plugin networks, because the plugin may
+   * publish ports itself.
+   */
   get publishesPorts(): boolean {
     if (driverOf(this.#context, this.driver).capabilities.imperative) return true;
     const publishing = this.publishing();

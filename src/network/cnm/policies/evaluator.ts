@@ -184,7 +184,10 @@ export class PolicyEvaluator {
     };
   }
 
-  /** Whether ingress policy is bypassed: from the local host, or from a node to a routing mesh port. */
+  /**
+   * Whether a connection is exempt from ingress policies. It is exempt if it comes from the local host, or if
+   * it goes from a node to a routing mesh port.
+   */
   #isExempt(client: ResolvedEnd, server: ResolvedEnd, port: Port | undefined): boolean {
     const { local } = server.kind === "container" ? server.member : {};
     if (client.kind !== "host" || local === undefined) return false;

@@ -16,7 +16,10 @@ import type { CnmContext } from "../context.ts";
 import { containerOf } from "./members.ts";
 import type { SandboxLookups } from "./policy-state.ts";
 
-/** Per-sandbox caps on allowed IPs, names per IP, and denied names. The oldest entry is evicted. */
+/**
+ * Limits on how many allowed IPs, names per IP, and denied names are remembered for each sandbox. When a
+ * limit is exceeded, the oldest entry is evicted.
+ */
 const limits = { addresses: 1000, names: 8, refused: 200 } as const;
 
 /** Ranges that DNS-based rules never allow, such as cloud metadata, since DNS answers are untrusted. */

@@ -17,7 +17,10 @@ export interface NetworkMember extends PolicyContainer {
 /** A container on this host. */
 export type LocalMember = NetworkMember & Required<Pick<NetworkMember, "local">>;
 
-/** Returns a task container's service name, taken from its name and verified against its labels. */
+/**
+ * Returns the name of the service that a task container belongs to. It is derived from the container's name
+ * and verified against the container's labels.
+ */
 export function serviceOf({ name, labels }: NetworkMember): string | undefined {
   const prefixes = [...name.matchAll(/\./g)].map(({ index }) => name.slice(0, index));
   return prefixes.find((service) => selects(digestsOf({ service }), labels));

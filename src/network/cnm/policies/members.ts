@@ -60,7 +60,10 @@ export const containerOf = memoize(
   }),
 );
 
-/** Parses a sandbox's allowed-addresses label. An invalid label yields none, and gaps.ts reports it. */
+/**
+ * Parses a sandbox's allowed-addresses label. Returns an empty list if the label is invalid. Invalid labels
+ * are reported by gaps.ts.
+ */
 export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
   try {
     return extraAddresses(labels?.given ?? {});

@@ -10,7 +10,10 @@ export interface PolicyState {
   readonly watchers: Map<Id, number>;
   /** Keyed by sandbox ID. */
   readonly lookups: Map<Id, SandboxLookups>;
-  /** Recently disconnected containers, oldest first, kept to attribute their lingering connections. */
+  /**
+   * Recently disconnected containers, oldest first. They are kept so that lingering connections can still be
+   * attributed to them.
+   */
   departed: readonly (LocalMembership & { readonly left: number })[];
   /** Reconciler owner IDs of the policy rules that are currently installed. */
   readonly owners: Set<OwnerId>;
@@ -40,7 +43,7 @@ export interface LocalMembership {
 export interface SandboxLookups {
   /** The names that resolved to each address. */
   readonly names: Map<IpAddress, readonly string[]>;
-  /** Per denied name, the count and the time of the first denial (Unix time in ms). */
+  /** How often each name was denied, and when it was first denied (Unix time in ms). */
   readonly denied: Map<string, { readonly count: number; readonly first: number }>;
   /** The number of denials that were not recorded. */
   lost: number;

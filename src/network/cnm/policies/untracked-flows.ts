@@ -85,7 +85,10 @@ function tupleOf({ address, port, peer, peerPort, isServer }: ConnectedSocket): 
   return { source, sourcePort, destination, destinationPort, protocol: protocolNumbers.tcp };
 }
 
-/** Returns a lookup of a peer's conntrack zone, which is undefined for the host and external peers. */
+/**
+ * Returns a function that maps a peer's address to its conntrack zone. The function returns undefined for the
+ * host and for peers outside the network.
+ */
 function zonesIn({ facts }: CnmContext, network: NetworkRecord): (peer: IpAddress) => number | undefined {
   const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
   return (peer) => {

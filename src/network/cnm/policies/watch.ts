@@ -32,7 +32,8 @@ export async function startWatch(
 export async function stopWatch(context: CnmContext, network: NetworkRecord): Promise<void> {
   countWatcher(context, network.id, -1);
   await applyPolicies(context);
-  // Once tracking is off, flush the entries. Conntrack won't see them close and would keep them for days.
+  // Flush the entries once tracking is off. Conntrack won't see the connections close, so it would keep their
+  // entries for days.
   if (!isTracked(context, network)) await replaceFlows(context, network, async () => []);
 }
 

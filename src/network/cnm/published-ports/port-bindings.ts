@@ -119,7 +119,7 @@ function shareAddress(a: PortRequest, b: PortRequest): boolean {
   );
 }
 
-/** Ranges with a lower upper bound are allocated first, because they have fewer choices. */
+/** Ranges that end at a lower port are allocated first, because they have fewer ports to choose from. */
 function allocationRank({ hostPorts }: PortSpec): number {
   if (hostPorts === undefined) return Number.MAX_SAFE_INTEGER;
   return hostPorts.first === hostPorts.last ? 0 : hostPorts.last;

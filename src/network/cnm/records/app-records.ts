@@ -11,8 +11,8 @@ import type { Operations } from "../operations.ts";
 import type { LazyStore } from "./lazy-store.ts";
 
 /**
- * Application data kept under a key prefix in the controller's store, and backed up and purged along with the
- * controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
+ * Application data stored under a key prefix in the controller's store. It is backed up and purged along with
+ * the controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
  * characters.
  */
 export class AppRecords implements StoreReader {

@@ -88,7 +88,10 @@ export type Handover = z.infer<typeof Handover>;
 /** An endpoint's attachment to a sandbox. */
 const JoinRecord = recordOf({
   sandbox: IdText,
-  /** The interface name in the sandbox. If a container engine sets it up, empty until it is up. */
+  /**
+   * The interface name in the sandbox. If a container engine configures the interface, the name is empty
+   * until the interface is up.
+   */
   ifname: z.string(),
   handover: Handover.optional(),
   /** Per-sandbox join sequence number. Determines the order of entries in /etc/hosts. */
@@ -190,7 +193,7 @@ export const PolicyRecord = recordOf({
 });
 export type PolicyRecord = z.infer<typeof PolicyRecord>;
 
-/** A container's labels, split into user-supplied and inherited from the image. */
+/** A container's labels, split into those set by the user and those inherited from the image. */
 const ContainerLabels = recordOf({ given: mapOf(z.string()), ofImage: mapOf(z.string()) });
 export type ContainerLabels = z.infer<typeof ContainerLabels>;
 

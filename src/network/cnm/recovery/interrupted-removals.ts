@@ -137,7 +137,10 @@ function networkRemoval(context: CnmContext, network: NetworkRecord): Interrupte
   };
 }
 
-/** Recomputes an old plan. If planning fails, it was never applied, so there is nothing to remove. */
+/**
+ * Recomputes an old plan. Returns an empty plan on failure: a plan that can't be computed was never applied,
+ * so there is nothing to remove.
+ */
 function planOrEmpty(plan: () => readonly Wanted[]): readonly Wanted[] {
   try {
     return plan();

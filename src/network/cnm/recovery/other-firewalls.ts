@@ -43,11 +43,12 @@ function uplinkBridgesOf(context: CnmContext): readonly string[] {
  * Plans the host-wide objects needed to coexist with other firewalls while the host forwards traffic for any
  * network:
  *
- * - An accept rule ahead of each catch-all forward rule. Each has its own owner, since a chain may reject
- *   changes.
+ * - An accept rule ahead of each catch-all forward rule. Each accept rule has its own owner, because
+ *   updating one of the chains may fail.
  * - The host's uplink bridges. The accept rules allow no new connections to any other bridge.
  * - The bridges that older Docker versions leave open.
- * - bridge-nf-call-iptables=0, unless another firewall might need it. weft's own isolation does not.
+ * - bridge-nf-call-iptables=0, unless another firewall might need this sysctl enabled. weft does not need
+ *   it to isolate networks.
  */
 export function firewallChange(context: CnmContext): Changes {
   const { chains, uplinkBridges, idleBridgeNetfilter, owners } = context.otherFirewalls;

@@ -136,7 +136,10 @@ export class SelfRepair {
     this.#stopped.abort();
   }
 
-  /** Redetects other firewalls, then repairs weft's tables and its accept rules in their chains. */
+  /**
+   * Detects other firewalls again, then repairs weft's tables and the accept rules that weft adds to those
+   * firewalls' chains.
+   */
   async #repairRules(): Promise<boolean> {
     detectFirewalls(this.#context);
     await applyFirewallChange(this.#context);
@@ -147,7 +150,10 @@ export class SelfRepair {
     return this.#report(repaired, failures, by);
   }
 
-  /** Repairs rules only if the uplinks changed, since other engines add a link for every container. */
+  /**
+   * Repairs the rules if the host's uplinks have changed. Other link changes are ignored, because container
+   * engines add a link for every container.
+   */
   async #checkUplinks(): Promise<boolean> {
     if (haveUplinksChanged(this.#context)) this.#rules.schedule();
     return false;

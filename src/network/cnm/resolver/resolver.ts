@@ -233,7 +233,8 @@ export function nameHandlers(
     {
       type: listenerType,
       rank: heldRanks.listener,
-      // Safe because the sockets are opened synchronously and queue queries until the worker is ready.
+      // Safe because the sockets are opened synchronously. Queries wait in the socket buffers until the
+      // worker is ready.
       concurrent: true,
       acquire: async ({ spec }) => {
         const listener = spec as ListenerSpec; // always built by resolverPlan

@@ -28,8 +28,9 @@ export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
 }
 
 /**
- * Finds the container's port on Docker's gateway bridge. The addresses seen first are kept for as long as the
- * port exists, because a container with NET_ADMIN can change its own.
+ * Finds the container's port on Docker's gateway bridge. The port's initial addresses are kept for as long as
+ * the port exists. Later values can't be trusted, because a container with NET_ADMIN can change its
+ * addresses.
  */
 function gatewayPortOf(
   { facts }: CnmContext,

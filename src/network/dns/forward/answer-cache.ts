@@ -9,7 +9,7 @@ export interface CacheLimits {
 
 export const defaultCacheLimits: CacheLimits = { entries: 20_000, bytes: 16 << 20 };
 
-/** Maximum TTLs for positive answers, and for negative answers and failures. */
+/** Maximum TTLs: one for positive answers, and another for negative answers and failures. */
 const maxTtlSeconds = 3600;
 const maxNegativeTtlSeconds = 300;
 /** Estimated size of an entry without its message, TTL offsets and key. */
@@ -126,7 +126,7 @@ export class AnswerCache<Owner> {
     if (oldest !== undefined) this.#drop(oldest);
   }
 
-  /** Finds the owner with the most bytes, or with the most entries if the byte limit isn't exceeded. */
+  /** Finds the largest owner: by bytes if the cache is over its byte limit, otherwise by entry count. */
   #largest(): Share | undefined {
     const tooManyBytes = this.#bytes > this.#limits.bytes;
     let largest: Share | undefined;

@@ -54,8 +54,8 @@ export interface ExchangeDeps {
 }
 
 /**
- * After this many mismatched UDP responses, assume spoofing and retry over TCP. The same number over TCP
- * fails the exchange.
+ * After this many mismatched UDP responses, assume spoofing and retry over TCP. If just as many arrive over
+ * TCP, the exchange fails.
  */
 const maxStrayMessages = 16;
 

@@ -29,7 +29,7 @@ export interface ForwardLimits {
 /**
  * With these defaults, one sandbox can use at most half the lookups (1,024), matching Docker's per-container
  * limit (moby: daemon/libnetwork/resolver.go, maxConcurrent). An unresponsive server can tie up at most half
- * the sockets (1,536), and one sandbox's queries to one server at most a third (1,024).
+ * the sockets (1,536). A single sandbox can use at most a third of the sockets (1,024) for any one server.
  */
 export const defaultForwardLimits: ForwardLimits = {
   lookups: 2048,

@@ -124,7 +124,9 @@ export class Lookup {
     this.#attempts.push(attempt);
     attempt.timer = startTimer(attemptTimeoutMs, () => this.#handleTimeout(attempt));
     const isLast = this.#sentInRound === this.#round.length;
-    this.#nextQueryTimer = startTimer(isLast ? attemptTimeoutMs : upstream.fallbackDelayMs, () => this.#continue());
+    this.#nextQueryTimer = startTimer(isLast ? attemptTimeoutMs : upstream.fallbackDelayMs, () =>
+      this.#continue(),
+    );
     attempt.exchange = new Exchange(upstream, this.#question, isRetry, this.#deps, (outcome) =>
       this.#handleOutcome(attempt, outcome),
     );
@@ -208,8 +210,8 @@ export class Lookup {
   }
 
   /**
-   * Completes the lookup. `rank` is the position of the server that answered. Servers ahead of it that are
-   * overdue get a timeout recorded.
+   * Completes the lookup. `rank` is the position of the server that answered. Records a timeout for each
+   * earlier server whose response is overdue.
    */
   #finish(result: LookupResult, rank: number | undefined): void {
     if (this.#finished) return;

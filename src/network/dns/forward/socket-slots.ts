@@ -8,9 +8,9 @@ export interface ServerSlots<Server> {
 }
 
 /**
- * Shares a fixed number of socket slots among servers, and each server's slots among its users. Neither an
- * unresponsive server nor a user whose queries go unanswered can exhaust them. One user gets at most a third
- * of all slots for a given server, leaving room for new servers and users.
+ * Divides a fixed number of socket slots among servers, then divides each server's share among its users.
+ * This keeps unanswered queries to one server, or from one user, from using up every slot. One user gets at
+ * most a third of all slots for a given server, leaving room for new servers and users.
  */
 export class SocketSlots<Server, User> {
   readonly #servers: FairShare<Server>;

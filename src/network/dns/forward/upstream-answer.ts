@@ -89,7 +89,7 @@ interface ParseState {
   readonly ttlOffsets: number[];
   /** End offset of the last record to forward. */
   end: number;
-  /** Set at the first OPT or TSIG record. It and all later records are dropped. */
+  /** Set once an OPT or TSIG record is found. That record and all later ones are dropped. */
   skipRest: boolean;
   optSeen: boolean;
   /** The upper bits of the response code, from the OPT record (RFC 6891 §6.1.3). */

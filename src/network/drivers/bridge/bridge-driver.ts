@@ -228,7 +228,9 @@ export class BridgeDriver extends NativeDriver {
    * network takes this snapshot, and later networks copy it.
    */
   #guardedBridges(others: readonly DriverNetwork[]): readonly string[] {
-    const known = others.find(({ internal, answer: state }) => !internal && state.guardedBridges !== undefined);
+    const known = others.find(
+      ({ internal, answer: state }) => !internal && state.guardedBridges !== undefined,
+    );
     return known === undefined ? this.#facts.bridgesInUse() : bridgeStateOf(known).guardedBridges;
   }
 
@@ -247,7 +249,7 @@ export class BridgeDriver extends NativeDriver {
   }
 }
 
-/** Adds the parent interface to the bridge's port list, even if it doesn't currently exist. */
+/** Adds the parent interface to the bridge's port list, even if the interface is currently missing. */
 function withParent(ports: readonly string[], parent: ParentState | undefined): readonly string[] {
   return parent === undefined ? ports : [...new Set([...ports, parent.link])].sort();
 }
@@ -313,8 +315,8 @@ function checkLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: B
 }
 
 /**
- * Updates the list of links whose MTU is too small for IPv6, checking only links whose MTU weft doesn't set.
- * Linux has no IPv6 sysctls for these links, so plans skip them until the MTU is raised.
+ * Updates the list of links whose MTU is too small for IPv6. Linux has no IPv6 sysctls for these links, so
+ * plans omit those sysctls until the MTU is raised. A link isn't checked if weft sets its MTU.
  */
 function withSmallLinks(
   { smallLinks: _previous, ...state }: BridgeState,

@@ -18,7 +18,10 @@ export interface BridgeFacts {
    * entry for new links. Linux overwrites these when the global setting changes. Excludes weft's links.
    */
   forwardingLinks(family: Family): readonly string[];
-  /** Returns links with `force_forwarding` (Linux 6.17), which forward IPv6 even if it's globally off. */
+  /**
+   * Returns links with `force_forwarding` set (Linux 6.17). They forward IPv6 even when global forwarding is
+   * off.
+   */
   forcedLinks(): readonly string[];
   /** Returns the host's bridges that have ports weft didn't create. */
   bridgesInUse(): readonly string[];

@@ -30,7 +30,7 @@ const acceptManagers = [
   [match(payload("ip6 saddr"), "in", set("managers6")), accept],
 ] as const;
 
-/** Lets only managers connect to etcd, which can spend half a second rejecting a bogus certificate. */
+/** Lets only managers connect to etcd, because etcd can take half a second to reject a bad certificate. */
 export const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   "to-own-etcd": { rules: rules("inet", [...acceptManagers, [drop]]) },
   // Filter outbound too: local users and containers would reach etcd from a trusted manager address.

@@ -26,7 +26,7 @@ export interface TrafficSource {
   readonly subnets?: readonly Prefix[];
 }
 
-/** Plans the table that drops new connections from `blocked`. No table is created if it is empty. */
+/** Plans the table that drops new connections from `blocked`, or no table if nothing is blocked. */
 export function connectionLimitObjects(blocked: readonly TrafficSource[]): readonly KernelObject[] {
   const subnets = blocked.flatMap(({ subnets = [] }) => subnets);
   const addresses = blocked

@@ -65,7 +65,8 @@ function portTable(port: number): KernelObject {
     clear: {
       hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },
       rules: rules("inet", [
-        // Local processes may use this port to reach non-cluster hosts. overlay-guard.ts filters them.
+        // Local processes may use this port to reach non-cluster hosts. overlay-guard.ts filters that
+        // traffic.
         [...isFromHostProcess, accept],
         // Never send cleartext: a newly discovered peer may not have an IPsec policy yet.
         [toIpsecPort, ...hasNoIpsec, drop],

@@ -27,8 +27,8 @@ const {
 const userChain = "user";
 
 /**
- * Docker's gateway bridge. Containers that publish ports get a second interface on it, which must not expose
- * their unpublished ports to other weft networks.
+ * Docker's gateway bridge. Containers that publish ports get a second interface on this bridge. Other weft
+ * networks must not be able to reach unpublished ports through that interface.
  */
 export const dockerGatewayBridge = "docker_gwbridge";
 
@@ -106,7 +106,8 @@ const forward: nftables.ChainDefinition = {
       accept,
     ],
     [toOurs, drop],
-    // All that remains is new connections from a sandbox to a non-weft link, not via a published port.
+    // The remaining packets are new connections from a sandbox to a non-weft link that don't use a published
+    // port.
     [match(oifname, "==", dockerGatewayBridge), drop],
     [toOpenDockerBridge, drop],
     // Clear the accept mark for other software's bridges, which may rely on a default drop policy.

@@ -81,7 +81,8 @@ const table: NftTableObject = {
     sets,
     chains: {
       forward: hookChain("forward", "from-sandbox"),
-      // Limit the host too, per tunnel: a sandbox can make it flood by triggering replies to an unknown MAC.
+      // The host also gets a per-tunnel limit, because a sandbox can make it reply to an unknown MAC, and
+      // those replies are flooded.
       output: hookChain("output", "from-host"),
       "from-sandbox": limitChain(meta("iifname")),
       "from-host": limitChain(meta("oifname")),

@@ -69,7 +69,8 @@ export const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark
 const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
 /**
  * Matches packets sent directly by a host process. An encapsulated packet keeps the inner packet's socket, so
- * it is excluded by its mark. Sandbox sockets are in other namespaces and have no owner here.
+ * the rule checks the mark to exclude it. Sandbox packets don't match, because their sockets are in other
+ * namespaces and have no owner in this one.
  */
 export const isFromHostProcess = [
   match(meta("skuid"), ">=", 0),
@@ -348,7 +349,10 @@ export interface GuardedNetwork {
   readonly port: number;
 }
 
-/** Plans an overlay network's firewall entries and their table, so no tunnel is left unprotected. */
+/**
+ * Plans an overlay network's firewall entries. Includes their table, so that a tunnel is never left
+ * unprotected.
+ */
 export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
   return [
     guardTable(tunnelPorts(port)),
@@ -363,8 +367,8 @@ export const blockHostAccess = (bridge: string): KernelObject => element("intern
 
 /**
  * Returns the set element that accepts overlay traffic from the node at `vtep`. Use it only for nodes that
- * have announced an endpoint. Other nodes may not know about this host yet, so their firewalls wouldn't stop
- * forged packets to it.
+ * have announced an endpoint. Other nodes may not know about this host yet, so their firewalls would let
+ * forged packets through to this host.
  */
 export function allowedPeer(vtep: IpAddress): KernelObject {
   return element(`peers${familyOf(vtep)}`, [vtep]);

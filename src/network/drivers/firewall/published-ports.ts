@@ -26,8 +26,8 @@ export function planBridgePorts(
 ): readonly Wanted[] {
   const wanted = portsOf(translated);
   if (!options.icc) wanted.push(...translated.flatMap((port) => proxiedPort(bridge, port)));
-  // Connections to 127.0.0.1 need `route_localnet` on the bridge to reach a sandbox. The `raw` chain stops
-  // other machines from exploiting it.
+  // Connections to 127.0.0.1 can reach a sandbox only if the bridge has `route_localnet` set. The `raw` chain
+  // stops other machines from exploiting this setting.
   if (translated.some((port) => familyOf(port.hostAddress) === 4 && isTranslated(port)))
     wanted.push({ object: routeLocalnet(bridge) });
   return [...wanted, ...open.flatMap((port) => directPort(options, port))];

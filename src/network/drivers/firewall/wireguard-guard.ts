@@ -31,9 +31,9 @@ const toLink = match(meta("oifname"), "==", wireguardLink);
 const [source, destination] = [payload("ip saddr"), payload("ip daddr")];
 
 /**
- * Returns the table that allows `subnet` traffic only over WireGuard, and no other traffic over it. A source
- * address in the subnet therefore authenticates a node, and no node can reach another's LAN. `nodes` is the
- * range of primary node addresses, and `own` is this node's address.
+ * Returns the table that confines `subnet` traffic to the WireGuard link and keeps all other traffic off that
+ * link. A source address in the subnet therefore authenticates a node, and no node can reach another's LAN.
+ * `nodes` is the range of primary node addresses, and `own` is this node's address.
  */
 export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): NftTableObject {
   const [fromSubnet, toSubnet] = [match(source, "==", subnet), match(destination, "==", subnet)];
@@ -53,7 +53,7 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
         [drop],
       ]),
     },
-    // From outside the tunnel, only local containers may send, and only to primary node addresses.
+    // Traffic from outside the tunnel must come from a local container and go to a primary node address.
     "from-elsewhere": {
       rules: rules("inet", [
         [fromSubnet, drop],

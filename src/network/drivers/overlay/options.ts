@@ -63,8 +63,8 @@ export function isClosed({ options }: Pick<DriverNetwork, "options">): boolean {
 }
 
 /**
- * Returns the network's VNI. 0 is reserved for the links that keep the tunnel ports bound, and the highest
- * VNI for probes. Throws INVALID_OPTION.
+ * Returns the network's VNI. Two VNIs are reserved: 0 is for the links that keep the tunnel ports bound, and
+ * the highest is for probes. Throws INVALID_OPTION.
  */
 export function vniOf(options: DriverOptions): number {
   const text = options[overlayOption.vni] ?? "";
@@ -92,8 +92,8 @@ function withoutEsp(bytes: number): number {
 }
 
 /**
- * Returns the network's MTU, clamped to the minimum for its IP version even if the underlay can't carry that.
- * See {@link checkOverlayMtu}.
+ * Returns the network's MTU. The result is never below the minimum for the network's IP version, even if the
+ * underlay can't carry packets that large. See {@link checkOverlayMtu}.
  */
 export function overlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay): number {
   const { available, min } = sizesOf(network, node);

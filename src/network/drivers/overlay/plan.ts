@@ -44,7 +44,7 @@ export function asBridgeNetwork<N extends Omit<DriverNetwork, "answer">>(
   };
 }
 
-/** Plans a network's VXLAN tunnel and firewall rules, and announces this host's addresses on it. */
+/** Plans a network's VXLAN tunnel and firewall rules, and announces this host's overlay addresses. */
 export function planTunnel(
   network: DriverNetwork,
   hostAddresses: readonly InterfaceAddress[],
@@ -91,8 +91,9 @@ export function planTunnel(
 }
 
 /**
- * Plans the static entries for a remote endpoint, since MAC learning is off. The bridge FDB points its MAC at
- * the tunnel, the tunnel FDB points it at the remote host, and ARP and NDP are answered locally.
+ * Plans the static entries for a remote endpoint, since MAC learning is off. The bridge FDB maps the
+ * endpoint's MAC to the tunnel, and the tunnel FDB maps that MAC to the remote host. ARP and NDP are answered
+ * locally.
  */
 export function planRemote(
   network: DriverNetwork,

@@ -5,9 +5,9 @@ import { type TunnelEnds, tunnelPorts } from "../firewall/overlay-guard.ts";
 const unusedVni = 0;
 
 /**
- * Reserves each tunnel port with a placeholder VXLAN link. Otherwise any user could bind the port while the
- * host has no tunnels and prevent them from coming up. The kernel keeps these sockets open while the daemon
- * is down and shares them with the real tunnels.
+ * Reserves each tunnel port with a placeholder VXLAN link. Otherwise any user could bind the port while it is
+ * unused, which would stop tunnels from coming up later. The kernel shares the placeholders' sockets with the
+ * real tunnels, and keeps them open even while the daemon is down.
  */
 export function planPortHolders({ port, own }: TunnelEnds): readonly KernelObject[] {
   return Object.values(tunnelPorts(port)).flatMap((udpPort: number): readonly KernelObject[] => {

@@ -125,8 +125,8 @@ export function checkParentMtu(
 }
 
 /**
- * Throws INVALID_OPTION if the network has IPv6 and the parent's MTU is too small for it. Also checked on
- * join, because the parent's MTU may have been lowered since. A join doesn't recheck the configured MTU,
+ * Throws INVALID_OPTION if the network uses IPv6 and the parent's MTU is below the IPv6 minimum. This check
+ * also runs on join, in case the parent's MTU has been lowered. A join doesn't recheck the configured MTU,
  * which is simply capped at the parent's.
  */
 export function checkIpv6Mtu(

@@ -75,8 +75,8 @@ export class PoolTable {
   }
 
   /**
-   * Allocates the lowest predefined subnet that overlaps no allocated pool and nothing in `exclude` or
-   * `avoid`. If there is none, it picks a smaller subnet inside an `avoid` prefix, trying the broadest first.
+   * Allocates the lowest predefined subnet that doesn't overlap an allocated pool, `exclude` or `avoid`. If
+   * there is none, falls back to a smaller subnet inside an `avoid` prefix, trying the broadest prefix first.
    * `size` is the prefix length, and defaults to each block's configured size. Throws POOLS_EXHAUSTED if no
    * subnet is free, or INVALID_POOL if no block is large enough for `size`.
    */

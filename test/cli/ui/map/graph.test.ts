@@ -128,7 +128,7 @@ test("collapses the cards on a large map, except for pinned and failing ones", (
   assert.deepEqual(groupsOf(draw({ fold })), groupsOf(draw({})));
 });
 
-test("keeps selected, denied and high-traffic edges when there are too many to draw", () => {
+test("when there are too many edges to draw, keeps the selected, denied and busiest ones", () => {
   const line = (from: string, fields: Partial<Line> = {}): Line => ({
     from,
     to: "server",

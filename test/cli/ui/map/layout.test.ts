@@ -63,7 +63,7 @@ function picture(graph: Graph, { cells }: Layout): readonly string[] {
   return Array.from(rows, (row = []) => Array.from(row, (title = ".") => title).join(" "));
 }
 
-test("cards stay inside their group's frame, never overlap and keep their position across updates", () =>
+test("cards stay inside their group's frame, keep their position across updates, and never overlap", () =>
   forEachLayout(({ graph, layout, before, grid, width }) => {
     for (const { id, group } of graph.cards) {
       const cell = layout.cells.get(id) ?? assert.fail(id);
@@ -92,7 +92,7 @@ test("cards stay inside their group's frame, never overlap and keep their positi
       }
   }));
 
-test("routes each edge from client to server within the window without crossing a card", () =>
+test("edges run from client to server, stay inside the window and never cross a card", () =>
   forEachLayout(({ graph, layout, grid, width }) => {
     const boxes = new Map(Array.from(layout.cells, ([id, cell]) => [id, grid.card(cell)]));
     const touches = (id: string, [x, y]: Point = [0, 0]) =>

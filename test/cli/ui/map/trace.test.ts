@@ -22,7 +22,7 @@ test("converts the trace form to a request or returns a validation error", () =>
     assert.match(String(traceRequestOf({ ...ends, port: "" })), /Enter a source and a destination/);
 });
 
-test("suggests a port the client has used, falling back to one allowed for other clients", () => {
+test("suggests a port that the client has used, or else a port that other clients are allowed to use", () => {
   const cluster = sampleCluster();
   const flows = cluster.flows.map((flow) => ({
     ...flow,

@@ -52,7 +52,7 @@ for (const size of [
 ]) {
   const cluster = withFaults(sampleCluster(size));
   const { length } = cluster.tasks;
-  test(`no labels overlap or are clipped with ${length} containers`, () =>
+  test(`labels do not overlap or get clipped on a map with ${length} containers`, () =>
     withMapOf(
       daemonOf(() => cluster),
       async (map) => {
@@ -199,7 +199,7 @@ test("keeps long names distinct and readable, and lets the user hide the tables"
   });
 });
 
-test("expands a service's tasks without moving other cards, and filters them from the menu", () =>
+test("expanding a service does not move other cards, and the filter menu applies to its tasks", () =>
   withMapOf(daemonOf(sampleCluster), async (map) => {
     const positions = await map.positions();
     await map.card("shop_db").click();

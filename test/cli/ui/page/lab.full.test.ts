@@ -149,8 +149,8 @@ async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterFixture):
 }
 
 /**
- * Puts the XSS payload in a label because weft rejects it as a name. appearance.full.test.ts covers names using a
- * fake daemon.
+ * Puts the XSS payload in a label because weft rejects it as a name. appearance.full.test.ts covers names
+ * using a fake daemon.
  */
 async function escapesHtml(map: MapPage, { nodes: [, two] }: ClusterFixture): Promise<void> {
   const script = "<img src=x onerror=alert(1)>";
@@ -211,7 +211,7 @@ async function survivesRestart(map: MapPage, { lab, nodes: [, two] }: ClusterFix
   await lab.ok("start", "node1");
   await timed("the page is live again", map.page.getByRole("alert").waitFor(detached));
   await two.run("newcomer", "--network", "shop_front");
-  // Retry, because flow monitoring resumes shortly after the restart and misses earlier connections.
+  // Retry, because connections go unrecorded until flow monitoring resumes after the restart.
   await until("the new container's flows appear", async () => {
     await lab.run(..."exec node2 weft exec newcomer wget -qO- http://proxy/".split(" "));
     return (await map.line("allowed", "newcomer", "shop_proxy").count()) > 0;

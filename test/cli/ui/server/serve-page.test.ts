@@ -47,7 +47,7 @@ function withPage(
 
 const form = { From: "web", To: "db", Port: 80, Protocol: "tcp" };
 
-test("rejects every request without the token and never calls the daemon", () =>
+test("rejects any request that has no token before it reaches the daemon", () =>
   withPage({}, async ({ send, path, origin, calls }) => {
     assert.match(path, /^\/[0-9a-f]{32}\/$/);
     for (const wrong of [
@@ -133,7 +133,7 @@ test("exposes only the trace and matrix calls of the daemon API", () =>
     ]);
   }));
 
-test("forwards daemon errors with bidi control characters replaced", () =>
+test("replaces bidi control characters in daemon errors before forwarding them", () =>
   withPage(
     { trace: () => Promise.reject(new WeftError("CONTAINER_NOT_FOUND", "no \u202ebew")) },
     async ({ send, path, origin }) => {
@@ -205,7 +205,7 @@ test("pipelined requests on one connection start only one watch", (context) =>
     assert.equal(sleep.mock.calls.filter(({ arguments: [ms] }) => ms === 1500).length, 1);
   }));
 
-test("forwards daemon responses with bidi control characters replaced", () =>
+test("replaces bidi control characters in daemon responses before forwarding them", () =>
   withPage(
     { matrix: async () => ({ Network: "app", Groups: [], Ports: [], Warnings: ["\u202ebew"] }) },
     async ({ send, path }) => {

@@ -27,7 +27,7 @@ test("keeps other nodes' flows intact when one node sends too many or stops resp
   assert.deepEqual([flows.list(), flows.gaps()], [[], []]);
 });
 
-test("excludes bytes transferred before monitoring started from flow rates", async () => {
+test("flow rates do not count bytes that were transferred before monitoring started", async () => {
   const flows = new ClusterFlows({ monotonic: () => 60_000 });
   await flows.follow(
     toAsync<FlowReport>([{ Type: "complete", Node: "east" }, sampleFlow, { ...sampleFlow, Node: "west" }]),

@@ -73,7 +73,7 @@ test("makes only read-only calls and refreshes immediately on an event", () =>
     await shows("events", /policy.*container/);
     assert.equal(
       [...new Set(calls.map(([name]) => name))].sort().join(" "),
-      "clusterDoctor clusterContainers clusterTasks events flows info networks nodes pingNodes policies services",
+      "clusterContainers clusterDoctor clusterTasks events flows info networks nodes pingNodes policies services",
     );
     assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
   }));

@@ -156,7 +156,7 @@ test("omits commands and environment variables, and truncates long labels", () =
   });
 });
 
-test("a container cannot pose as a task through image labels or from another node", () => {
+test("a container cannot use image labels to pose as a task, nor pose as another node's task", () => {
   for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
     assert.doesNotMatch(
       JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...taskSummary, Name }] }] })),

@@ -104,7 +104,7 @@ test("aggregates flows by service when there are many tasks, and shows a notice"
   assert.deepEqual(fabricOf(cluster).gaps, []);
 });
 
-test("drops the lowest-traffic flows and their servers when over the limit, and shows a notice", () => {
+test("when there are too many flows, drops the quietest ones and their servers and shows a notice", () => {
   const flows = Array.from(
     { length: 2001 },
     (_, Bytes): Flow => ({

@@ -7,9 +7,9 @@ import { familyOf } from "../../../../src/core/index.ts";
  * Opens sockets in the network namespace that `enter` switches to. A socket stays in the namespace where it
  * was created.
  *
- * Node only creates a socket synchronously, and thus inside `enter`, if it doesn't have to wait for a DNS
- * lookup. So lookups here complete synchronously, and the TCP server listens on the wildcard address and
- * closes connections to any address but the requested one.
+ * Each socket must be created before `enter` returns, but Node delays creating it while a DNS lookup is
+ * pending. To avoid that delay, lookups here complete synchronously and the TCP server listens on the
+ * wildcard address. The server closes any connection that was not made to the requested address.
  */
 export function socketsWithin(enter: <T>(work: () => T) => T): SocketSource {
   return {

@@ -24,7 +24,7 @@ export function forgeEntry(fixture: Fixture, { value, ...entry }: ForgedEntry): 
   send(fixture, Buffer.concat([Buffer.of(messageType.user), message]));
 }
 
-/** Returns a version that beats any real one, since the clock in ms outpaces the nodes' counters. */
+/** Returns a version higher than any real one. The time in ms grows faster than the nodes' counters. */
 function winningVersion({ cluster }: Fixture): number {
   return Math.floor(cluster.time.monotonic());
 }

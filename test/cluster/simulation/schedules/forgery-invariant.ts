@@ -5,9 +5,9 @@ import type { Fixture } from "./fixture.ts";
 import { overlaysOn } from "./network-steps.ts";
 
 /**
- * Checks that no host accepts a forged endpoint. The attacker's endpoints must use its own tunnel address,
- * and may only be backends (with weight at most 1) of services scheduled on it. Stopped tasks still count,
- * because a partitioned host may not know that they stopped.
+ * Checks that no host accepts a forged endpoint. The attacker's endpoints must use the attacker's own tunnel
+ * address. They may be backends only for services that have a task on that node, and their weight must not
+ * exceed 1. Stopped tasks still count, because a partitioned host may not know that they stopped.
  */
 export function noForgeryAccepted(fixture: Fixture): () => void {
   const { attacker } = fixture;

@@ -56,7 +56,7 @@ function held(spec: Announcement) {
   return { kind: "held", type: "announcement", id: spec.id, spec, within: [] } as const;
 }
 
-/** The attacker's daemon keeps announcing the endpoint until {@link stopAttacks} or until it exits. */
+/** The attacker's daemon announces the endpoint until it exits or {@link stopAttacks} is called. */
 async function announceForged(fixture: Fixture): Promise<void> {
   const endpoint = forgeEndpoint(fixture);
   if (endpoint === undefined) return;

@@ -27,7 +27,7 @@ interface HostTimes {
 export class LivenessOracle {
   readonly #fixture: Fixture;
   readonly #times = new Map<MemoryHost, HostTimes>();
-  /** The last time that quorum was lost, and that a single manager was cut off from all workers. */
+  /** When quorum was last lost, and when the sole manager was last cut off from all workers. */
   #noQuorumAt = never;
   #isolatedAt = never;
   /** When a manager could last reach any other host. */

@@ -7,8 +7,8 @@ import { fileURLToPath } from "node:url";
 const heapFlags = ["--min-semi-space-size=64", "--max-semi-space-size=64"];
 
 /**
- * Runs the simulations for a seed range such as "2-63", unless overridden by WEFT_SEED or WEFT_SEEDS. Uses a
- * child process, because node:test tracks every promise and would slow them down.
+ * Runs the simulations for a seed range such as "2-63". WEFT_SEED or WEFT_SEEDS overrides the range. Uses a
+ * child process, because node:test tracks every promise, which would slow the simulations down.
  */
 export async function checkSeeds(range: string): Promise<void> {
   const { WEFT_SEED: seed, WEFT_SEEDS: seeds = range } = process.env;

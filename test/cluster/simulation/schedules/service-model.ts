@@ -13,8 +13,8 @@ interface Change {
   /** Undefined for a removal. */
   readonly config: ServiceConfig | undefined;
   /**
-   * When the command completed, in ms since the Unix epoch. Infinity if it is pending or failed, since it may
-   * still take effect.
+   * When the command completed, in ms since the Unix epoch. Infinity for a pending or failed command, because
+   * either may still take effect.
    */
   until: number;
 }

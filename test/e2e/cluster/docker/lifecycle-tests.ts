@@ -1,4 +1,4 @@
-// Tests starts, stops and crashes of Docker and weft in every order.
+// Tests that start, stop and crash Docker and weft in every order.
 import assert from "node:assert/strict";
 import { until } from "../../until.ts";
 import { addDocker, addPodman, shell, startDocker, stopDocker } from "../engines.ts";

@@ -165,7 +165,7 @@ export const networkTests: DockerTests = {
     await fromOutside(9100);
     assert.match(await sh("docker exec both ip -6 route"), /^default via .* metric 2048/m);
 
-    // A port conflict fails the start, including between Docker and weft containers.
+    // A container fails to start if its port is taken, whether by a Docker or a weft container.
     const taken = /already (allocated|in use)/;
     await assert.rejects(sh(`docker run -d --network app -p 9100:80 -p 9150:80 ${serve}`), taken);
     assert.match(await one.fails("run", "--rm", "-p", "9100:80", "--rootfs", "/", "busybox", "true"), /9100/);

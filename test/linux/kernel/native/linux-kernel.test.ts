@@ -35,7 +35,7 @@ const bridge = (name: string, more: Partial<LinkObject> = {}): LinkObject => ({
 const veth = (netns: string, mtu?: number): LinkObject =>
   bridge("veth0", { spec: { type: "veth", peer: { netns, name: "eth0" } }, mtu });
 
-test("updates a file in place and removes its directory along with the last file", async () => {
+test("updates a file in place, and removes a directory when its last file is deleted", async () => {
   await onLinux(async ({ kernel, fileDir }) => {
     const file = (name: string, content: string): KernelObject => ({
       kind: "file",

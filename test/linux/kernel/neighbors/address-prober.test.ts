@@ -81,7 +81,7 @@ async function untilInUse(fixture: Fixture, addresses: AddressProbe["addresses"]
   }
 }
 
-test("finds the owners of IPv4 and IPv6 addresses from a link that has no address", async () => {
+test("finds the owners of IPv4 and IPv6 addresses even if the probing link has no address", async () => {
   await withLink(async (fixture) => {
     const held = await untilInUse(fixture, [v4, v6]);
     assert.deepEqual(
@@ -309,7 +309,7 @@ test("guard() reports no conflicts after its link is deleted", async () => {
   });
 });
 
-test("aborting a probe stops it immediately and leaks no socket, multicast group or link flag", async () => {
+test("an aborted probe stops immediately and leaves no socket, multicast membership or link flag behind", async () => {
   await withLink(async ({ host, probe }) => {
     const group = "3333ff000077"; // solicited-node group of free6
     const groups = () => host.run(() => readFileSync("/proc/thread-self/net/dev_mcast", "utf8"));

@@ -32,7 +32,7 @@ test("drain() returns the messages since the last call", async () => {
   });
 });
 
-test("a listener socket fails with ENOBUFS once after an overrun, then receives again", async () => {
+test("after an overrun, a listener socket throws ENOBUFS once and then resumes receiving", async () => {
   await withNetns(1, ([ns]) => {
     const fd = ns.run(() => openListener(NETLINK_ROUTE, [RTNLGRP_LINK], 4096));
     try {

@@ -213,7 +213,7 @@ test("drains a dump even if a message fails to decode", async () => {
   });
 });
 
-test("times out on a missing reply and ignores it if it arrives later", async () => {
+test("times out while waiting for a reply, and ignores the reply if it arrives later", async () => {
   await withScriptedKernel(({ socket, answer }) => {
     assert.throws(
       () => socket.request([bridge("a")]),

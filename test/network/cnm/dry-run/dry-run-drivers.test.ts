@@ -69,7 +69,7 @@ test("a dry run never allocates or releases IPAM or cluster addresses", async ()
   await overlay.leaveNetwork(network, endpoint.id);
 });
 
-test("a dry run never probes or watches the real host, or closes its resources", async () => {
+test("a dry run does not probe the real host, watch it or close its resources", async () => {
   const real = withOverrides(new FixedFacts(), {
     addressesInUse: forbidden,
     guardAddresses: forbidden,

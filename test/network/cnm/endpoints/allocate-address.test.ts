@@ -56,7 +56,10 @@ test("allocates from avoidedAddresses only when no other address is free", async
 test("allocates a requested address from the pool that contains it", async () => {
   const allocate = await setUp();
   const requested = parseAddress("10.0.1.2");
-  assert.deepEqual(await allocate(4, requested), { poolId: "LocalDefault/10.0.1.0/30", address: "10.0.1.2/30" });
+  assert.deepEqual(await allocate(4, requested), {
+    poolId: "LocalDefault/10.0.1.0/30",
+    address: "10.0.1.2/30",
+  });
   await assert.rejects(allocate(4, requested), errorWith("ADDRESS_IN_USE", "Address already in use"));
 });
 

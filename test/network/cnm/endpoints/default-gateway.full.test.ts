@@ -109,13 +109,13 @@ for (const [what, { both, verbs, run: action }] of Object.entries(actions)) {
   }
   for (const kind of ["crash before", "crash after"] as const) {
     for (const part of ["kernel", "store"] as const) {
-      test(`plugin state recovers from a ${kind} any ${part} operation when the default gateway ${what} (in memory)`, async () => {
+      test(`when the default gateway ${what}, plugin state recovers from a ${kind} any ${part} operation (in memory)`, async () => {
         const one = { inWorld: inMemory, part, setUp: setUp(both), action, expectedErrors };
         assert.ok((await eachFault(one, kind, restart)) > 0);
       });
     }
   }
-  test(`plugin state recovers from a crash after any transaction when the default gateway ${what} (Linux)`, async () => {
+  test(`when the default gateway ${what}, plugin state recovers from a crash after any transaction (Linux)`, async () => {
     const one = { inWorld: onLinux, part: "store", setUp: setUp(both), action, expectedErrors } as const;
     assert.ok((await eachFault(one, "crash after", restart)) > 0);
   });

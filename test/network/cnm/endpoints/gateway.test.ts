@@ -44,7 +44,7 @@ test("picks the first network that has a gateway for the address family", () => 
   assert.equal(gatewayFor([], 4), undefined);
 });
 
-test("router advertisements override lower-priority gateways of the same address family only", () => {
+test("router advertisements override a lower-priority gateway only if it has the same address family", () => {
   const both: Shape = { name: "both", gateways: ["10.9.0.1", "fd00::1"] };
   const listens: Shape = { name: "listens", gateways: [], advertised: [6] };
   const egress = (family: Family, ...shapes: readonly Shape[]) =>

@@ -36,7 +36,7 @@ const drivers: Readonly<
 };
 
 for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
-  test(`hands only the endpoint's own ${driver} link to Docker, and announces its addresses once it is in the container`, () => {
+  test(`hands only the endpoint's own ${driver} link to Docker, and announces the addresses once the link is in the container`, () => {
     const planAt = (netns: string, name: string): Wanted[] => [
       { object: link(hostNetns, "br0", { type: "bridge" }) },
       { object: { kind: "up", netns: hostNetns, link: "br0" } },

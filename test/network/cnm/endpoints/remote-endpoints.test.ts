@@ -88,7 +88,10 @@ onBoth(
     });
 
     const other = await again.createSandbox("other", { endpoints: [{ network, ipv4Address: "10.7.0.5" }] });
-    assert.deepEqual(await remoteState(world), { tunnels: [db], names: ["box: 10.7.0.9", "other: 10.7.0.5"] });
+    assert.deepEqual(await remoteState(world), {
+      tunnels: [db],
+      names: ["box: 10.7.0.9", "other: 10.7.0.5"],
+    });
     await again.updateRemotes([update(network.id, 5, 3, "new")]);
     assert.deepEqual((await remoteState(world)).tunnels, [db], "a local endpoint owns the address");
 
@@ -241,7 +244,7 @@ for (const [vips, rounds] of [
     }));
 
 for (const change of ["starts", "leaves", "is deleted"] as const)
-  test(`when a task ${change}, the load balancer update does not block new containers or free the task's address early`, () =>
+  test(`when a task ${change}, the load balancer update neither blocks new containers nor frees the task's address early`, () =>
     withService(async ({ controller }, network) => {
       const run = (i: number) =>
         controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
@@ -331,7 +334,7 @@ test("sends no traffic to a reused task address until its stale conntrack entrie
     assert.deepEqual([wasTarget, isTarget()], [false, true]);
   }));
 
-test("stops rejecting traffic to a service's port once another process releases it", () =>
+test("stops rejecting traffic to a service's port once the conflicting process releases the port", () =>
   withService(async (world, network) => {
     const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
     const vips = [parseAddress("10.7.0.200")];

@@ -110,7 +110,7 @@ test("deleting an exposed network cleans up its host state", () =>
     assert.deepEqual(await linesWith(world, /^(link|nft|address|held (?!names))/), before);
   }, inCluster));
 
-test("rejects exposing a network that the host cannot reach or whose name is invalid in DNS", () =>
+test("refuses to expose a network if the host cannot reach it or if its name is not a valid DNS name", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const options = { "com.docker.network.bridge.gateway_mode_ipv4": "isolated" };
@@ -164,7 +164,7 @@ test("a service cannot take over the resolver port across a restart", () =>
     await world.controller.setServices([]);
   }, inCluster));
 
-test("the resolver binds its port once a conflicting process releases it", () =>
+test("the resolver binds its port once the conflicting process releases the port", () =>
   withLinux(async (world) => {
     await (await world.controller.createNetwork("bridge", "app")).expose();
     let fds: readonly number[] = [];

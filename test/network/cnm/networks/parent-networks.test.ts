@@ -27,7 +27,7 @@ test("creates only one network when incompatible networks race for the same pare
     assert.equal(controller.networks().length, 1);
   }));
 
-test("concurrently created networks share a VLAN link until the last one is deleted", () =>
+test("concurrently created networks share a VLAN link, which is kept until the last network is deleted", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -52,7 +52,7 @@ test("concurrently created networks share a VLAN link until the last one is dele
     assert.deepEqual(world.events, []);
   }));
 
-test("fails instead of recreating an administrator's VLAN link that was deleted while in use", () =>
+test("fails if an administrator's VLAN link is deleted while in use, and does not recreate the link", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");

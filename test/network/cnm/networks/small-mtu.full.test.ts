@@ -146,7 +146,7 @@ onBoth("a bridge can inherit an MTU below 1280 from its ports", async (world) =>
   await shrinkAndGrow(world, "br0", [[hostNetns, "br0"]]);
 });
 
-test("tolerates an IPv6-enabled uplink's MTU dropping below 1280", () =>
+test("keeps working when the MTU of an IPv6-enabled uplink drops below 1280", () =>
   withLinux(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");

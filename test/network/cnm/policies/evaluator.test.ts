@@ -88,7 +88,7 @@ test("allows host traffic to local containers, but not forwarded packets with th
   );
 });
 
-test("evaluates DNS lookups, and connections to recently removed containers, against the policy", () => {
+test("evaluates DNS lookups against the policy, as well as connections to recently removed containers", () => {
   const fixture = new RecordFixture();
   const network = fixture.network("app");
   const { id } = fixture.container("db", { app: "10.1.0.2" });

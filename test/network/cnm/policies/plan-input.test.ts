@@ -30,7 +30,7 @@ function summarize({ context, tables }: RecordFixture, ...names: string[]) {
   });
 }
 
-test("filters a container's docker_gwbridge traffic under its first non-internal network that has policies", () => {
+test("docker_gwbridge traffic is filtered by the container's first non-internal network that has policies", () => {
   const fixture = new RecordFixture();
   fixture.network("inner", { internal: true });
   for (const name of ["bare", "first", "second"]) fixture.network(name);
@@ -50,7 +50,7 @@ test("filters a container's docker_gwbridge traffic under its first non-internal
   ]);
 });
 
-test("filters a container's published ports under its gateway network, and a service's under the service's network", () => {
+test("a published port follows the policies of its container's gateway network or of its service's network", () => {
   const fixture = new RecordFixture();
   for (const name of ["a", "b"]) fixture.setPolicy(fixture.network(name).name);
   fixture.container(

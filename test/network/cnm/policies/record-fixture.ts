@@ -137,7 +137,7 @@ export class RecordFixture {
     });
   }
 
-  /** Sets a network's only policy: deny all, unless overridden by `more`. */
+  /** Gives a network a single policy, which denies all traffic unless `more` overrides it. */
   setPolicy(network: string, more: Partial<Policy> = {}): void {
     const { scope } = this.tables.findNetwork(network);
     const policies = [{ name: network, network, select: {}, ingress: [], egress: [], ...more }];

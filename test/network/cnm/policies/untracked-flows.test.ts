@@ -82,7 +82,7 @@ test("lists connections from container sockets when bridge traffic bypasses conn
   assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
 });
 
-test("tracks an ambiguous connection in both directions, starting with the one the policy denies", async () => {
+test("tracks both directions of a connection if either end could be the server, starting with the denied direction", async () => {
   const fixture = new RecordFixture();
   const network = fixture.network("app");
   fixture.container("web", { app: "10.1.0.2" });

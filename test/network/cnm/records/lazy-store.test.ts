@@ -34,7 +34,7 @@ test("keeps deferred writes when a transaction throws", async () => {
   assert.deepEqual(keysOf(store), ["deferred"]);
 });
 
-test("closes on a full disk without leaving a timer that keeps the process alive", async (t) => {
+test("leaves no timer keeping the process alive when the store is closed on a full disk", async (t) => {
   const disk = new MemoryStore();
   t.mock.method(disk, "transact", () => Promise.reject(new Error("the disk is full")));
   const errors: unknown[] = [];

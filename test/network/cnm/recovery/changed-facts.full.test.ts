@@ -100,7 +100,7 @@ test("recreates child links with the current MTU when their parent reappears", (
     { selfRepair: true },
   ));
 
-test("gives all networks on a VLAN the new MTU, even one created before the change is detected", () =>
+test("applies a new MTU to every network on a VLAN, including a network created before weft detects the change", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 2000);
@@ -442,7 +442,7 @@ onBoth("an endpoint that joins after its parent's MTU was reduced gets the new M
   assert.deepEqual(await controller.drift(), []);
 });
 
-test("corrects a VLAN link's MTU on join if it differs from the parent's", () =>
+test("a join corrects a VLAN link whose MTU differs from its parent's", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 1300);

@@ -7,7 +7,7 @@ import { withFakeHost } from "../world.ts";
 
 const subnets = [{ subnet: "10.5.0.0/29" }];
 
-/** Fails the route creation during a join, and then the link deletion during its rollback. */
+/** Makes a join fail to create its route, and then makes the rollback fail to delete the link. */
 function failJoinAndRollback({ op, object }: Operation): KernelError | undefined {
   const join = op === "create" && object.kind === "route";
   const rollback = op === "delete" && object.kind === "link";

@@ -13,7 +13,7 @@ async function settled(world: World): Promise<readonly string[]> {
   return dumpState(world);
 }
 
-/** Fails each operation of each step in turn and checks the rollback. Returns the failure count. */
+/** Makes each operation fail in turn and checks that its step rolls back. Returns the failure count. */
 async function failEach(world: World, fault: Fault, steps: readonly LifecycleStep[]): Promise<number> {
   let failures = 0;
   for (const { name, run } of steps) {
@@ -53,7 +53,7 @@ onBoth(
   { kernel: (kernel) => new FaultyKernel(kernel, kernelFault) },
 );
 
-test("a create throws and rolls back if any transaction fails", async () => {
+test("creating an object throws and rolls back if any transaction fails", async () => {
   const fault = new Fault();
   await withFakeHost(
     async (world) => {

@@ -137,7 +137,7 @@ test("backs off when a link keeps being deleted, without delaying firewall repai
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("waits four times the duration of a slow repair before the next one", () =>
+test("after a slow repair, delays the next repair by four times as long as the slow one took", () =>
   withNetwork(async (world) => {
     const bridge = `br-${world.controller.network("n1").id.slice(0, 12)}`;
     const { kernel } = world.bare;
@@ -169,7 +169,7 @@ test("defers changes seen during controller startup until the host is restored",
     assert.deepEqual(world.events.slice(events), []);
   }));
 
-test("adds an accept rule to a third-party firewall, and removes it when the last network is deleted", () =>
+test("adds an accept rule to a third-party firewall, and removes the rule when the last network is deleted", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;

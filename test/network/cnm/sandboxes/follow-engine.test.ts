@@ -162,7 +162,7 @@ for (const [what, ipv6Route, ipv6] of [
       assert.equal(engine.box.exec("ip", "-6", "route", "show", "default"), "");
     }));
 
-test("installs VIP rules when a task's namespace appears, and routing mesh rules when its interface appears", () =>
+test("installs VIP rules once a task's namespace exists, and installs routing mesh rules once the task's interface exists", () =>
   withEngine(async (world, engine) => {
     const { controller } = world;
     const network = await controller.createNetwork("bridge", "app", { ipv6: true, ipam: { subnets } });

@@ -103,7 +103,7 @@ test("caches negative answers for the SOA minimum TTL", async () => {
   rig.forwarder.close();
 });
 
-test("caches upstream failures for one second but never local errors", async () => {
+test("caches upstream failures for one second but never caches local errors", async () => {
   const rig = new ForwardRig([a]);
   const first = rig.ask();
   rig.sockets.last.answer({ rcode: 2 });
@@ -149,7 +149,7 @@ test("returns the truncated response without caching it if the TCP retry fails",
   assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
 });
 
-test("ignores spoofed responses and switches to TCP after too many", async () => {
+test("ignores spoofed responses and switches to TCP if too many of them arrive", async () => {
   const rig = new ForwardRig([a]);
   const reply = rig.ask();
   const sent = rig.sockets.last;
@@ -226,7 +226,7 @@ test("removing a sandbox cancels its lookups unless another sandbox shares them"
   assert.equal(rig.forwarder.upstreamsOf(neighbor), undefined);
 });
 
-test("returns SERVFAIL immediately to a sandbox over its limit while still serving others", async () => {
+test("a sandbox that exceeds its limit gets SERVFAIL immediately, while other sandboxes are still served", async () => {
   const rig = new ForwardRig([a], { lookups: 64, waiting: 1000, sockets: 500 });
   rig.forwarder.set(neighbor, { servers: servers(a) });
   const flood = Array.from({ length: 100 }, (_, i) => rig.ask(queryFor(`n${i}.example.org`)));

@@ -72,7 +72,7 @@ test("returns the last error if all upstreams fail, or SERVFAIL if none is reach
   assert.deepEqual([sockets.open, timers.running, dead.timers.running], [0, 0, 0]);
 });
 
-test("races the next upstream against a slow one and uses the first answer", async () => {
+test("also queries the next upstream when one is slow, and uses whichever answer arrives first", async () => {
   for (const winner of [0, 1]) {
     const { sockets, timers, ask } = rig(a, b);
     const reply = ask();

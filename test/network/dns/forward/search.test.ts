@@ -77,7 +77,7 @@ test("truncates a large answer to the client's size limit", async () => {
   assert.deepEqual([flag_tc, answers.length < 60, answers.length > 20], [true, true, true]);
 });
 
-test("skips the search for non-address queries or an empty search list", async () => {
+test("skips the search if the query is not for an address or there are no search domains", async () => {
   const queried: string[] = [];
   await search("nobody", "MX", queried);
   assert.deepEqual(queried, ["nobody"]);

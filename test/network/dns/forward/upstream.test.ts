@@ -15,7 +15,7 @@ function recordFailures(upstream: Upstream, times: number): void {
   for (let i = 0; i < times; i++) upstream.recordFailure();
 }
 
-test("marks an upstream suspect after three consecutive failures", () => {
+test("marks an upstream as suspect after three consecutive failures", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   for (const markAlive of [() => upstream.recordAnswer(0, 10, true), () => upstream.markAlive(0)]) {
@@ -30,7 +30,7 @@ test("marks an upstream suspect after three consecutive failures", () => {
   }
 });
 
-test("marks an upstream down only after a failed probe, and up after any response", () => {
+test("marks an upstream as down only after a probe fails, and marks it as up after any response", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   recordFailures(upstream, 100);

@@ -9,7 +9,7 @@ import { allNodes, broadcastMac, frame, packet, RawLink, udp } from "../../../su
 
 const [known, unknown] = [parseMac("02:00:00:00:00:01"), parseMac("02:00:00:00:00:02")];
 
-/** The small burst exceeds only the frame limit, and the large burst only the byte limit. */
+/** The small burst exceeds only the frame limit. The large burst exceeds only the byte limit. */
 const small = { count: 15_000, bytes: 18 };
 const large = { count: 900, bytes: 60_000 };
 
@@ -26,7 +26,7 @@ const links = [
   ]),
 ];
 
-test("rate-limits each sender's flooded tunnel traffic, but not known unicast or local traffic", () =>
+test("rate-limits the frames each sender floods into a tunnel, but does not limit known unicast or local traffic", () =>
   withNetns(["host"], async ({ host }) => {
     // Disable IPv6 so that the links generate no background traffic.
     host.exec(
@@ -55,7 +55,7 @@ test("rate-limits each sender's flooded tunnel traffic, but not known unicast or
       );
     const opened: RawLink[] = [];
 
-    /** Sends frames from rotating source MACs until one is dropped. Returns how many passed. */
+    /** Sends frames with varying source MACs until a frame is dropped. Returns how many got through. */
     const passing = (
       sender: Sender,
       to: MacAddress,

@@ -24,7 +24,7 @@ function states(own: EncryptingHost, other: EncryptingHost, sends: boolean) {
     );
 }
 
-test("installs one inbound IPsec SA per secret, and the first matches the peer's outbound SA", () => {
+test("each secret gets an inbound IPsec SA, and the first SA matches the peer's outbound SA", () => {
   const [one, two] = [host(1, "b"), host(2)];
   for (const [from, to] of [[one, two] as const, [two, one] as const]) {
     const sent = states(from, to, true);

@@ -264,7 +264,7 @@ test("underlay() describes how a network attaches to the physical segment", asyn
   assert.equal(await underlayOf({ options: { parent: "" } }), undefined);
 });
 
-test("skips gateway allocation and makes a network without a parent internal", () => {
+test("skips gateway allocation, and marks a network as internal if it has no parent", () => {
   for (const make of Object.values(drivers)) {
     const needs = (options: Readonly<Record<string, string>>) =>
       make(facts).checkNetwork({ options, ipv4: true, ipv6: false });

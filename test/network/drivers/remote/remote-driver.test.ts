@@ -10,7 +10,7 @@ import { type Id, parseAddress, parsePrefix } from "../../../../src/core/index.t
 import { RemoteDriver } from "../../../../src/network/drivers/index.ts";
 import { Plugin } from "../../../../src/network/plugin-client/index.ts";
 
-/** Runs `work` against a stub plugin that serves `responses` and logs all other requests in `calls`. */
+/** Runs `work` against a stub plugin. Requests with no entry in `responses` are logged in `calls`. */
 async function withPlugin(
   responses: Readonly<Record<string, object>>,
   work: (driver: RemoteDriver, calls: unknown[]) => Promise<void>,

@@ -11,7 +11,7 @@ import { addressIn } from "../arbitraries.ts";
 
 const bases = [parsePrefix("10.0.0.0/24"), parsePrefix("fd00::ff00/120")];
 
-/** Generates prefixes in `base` that are at most `spread` bits longer, so that they overlap often. */
+/** Generates prefixes inside `base`. Each adds at most `spread` bits, so overlaps are common. */
 function within(base: Prefix, spread: number): fc.Arbitrary<Prefix> {
   const length = Number(base.slice(base.indexOf("/") + 1));
   return fc

@@ -119,8 +119,8 @@ const destinationNumbers = [2, 4] as const;
 
 /**
  * Returns an allocation-free predicate over raw messages, for picking a few flows out of a table that may
- * have 100,000. It has no false negatives, but false positives are possible because only the last four bytes
- * of each address are compared.
+ * have 100,000 entries. The predicate has no false negatives, but false positives are possible because only
+ * the last four bytes of each address are compared.
  */
 export function flowPrefilter({ addresses, ports }: FlowHints): (payload: Buffer) => boolean {
   const suffixes = new Set<number>();

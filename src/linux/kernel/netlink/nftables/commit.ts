@@ -48,9 +48,9 @@ export interface CommitErrors {
 /**
  * Commits `changes` atomically in one transaction. Does nothing if the list is empty.
  *
- * Throws KernelError for the first rejected change, including the kernel's message, the object name and, for
- * element lists, the offending element. If the whole transaction is rejected, for example because of a stale
- * generation, the error refers to the first message in the batch.
+ * Throws KernelError for the first rejected change. The error includes the kernel's message, the object name
+ * and, for element lists, the offending element. If the whole transaction is rejected, for example because of
+ * a stale generation, the error refers to the first message in the batch.
  */
 export function commit(socket: NetlinkSocket, changes: readonly Change[], options: CommitOptions = {}): void {
   const errors = tryCommit(socket, changes, options);

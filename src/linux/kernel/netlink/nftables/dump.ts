@@ -82,7 +82,10 @@ export function listRules(
   );
 }
 
-/** Returns a table's sets and maps, including anonymous ones. Throws KernelError (ENOENT if no table). */
+/**
+ * Returns a table's sets and maps, including anonymous ones. Throws KernelError (ENOENT if the table doesn't
+ * exist).
+ */
 export function listSets(socket: NetlinkSocket, name: TableName): readonly NftSet[] {
   const call = request({
     call: "NFT_MSG_GETSET",

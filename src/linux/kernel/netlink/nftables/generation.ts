@@ -60,7 +60,10 @@ export interface GenerationsFilter {
   readonly exceptThread: number;
 }
 
-/** Drops one thread's nftables notifications. Buffers each transaction until its sender is known. */
+/**
+ * Drops the nftables notifications caused by one thread. A transaction's notifications are buffered until the
+ * kernel reports which thread committed it.
+ */
 export class GenerationFilter {
   readonly #exceptThread: number;
   #held: Uint8Array[] = [];

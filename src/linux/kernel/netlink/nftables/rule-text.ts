@@ -79,7 +79,10 @@ function load(
 
 const unknownValue: Loaded = { name: "<value>", type: { integer: 32, order: "host" } };
 
-/** Identifies the header field being loaded. Subnet matches may load only an address's leading bytes. */
+/**
+ * Identifies the header field being loaded. A rule that matches a subnet might load just the first few bytes
+ * of an address.
+ */
 function headerField({ base, offset, length }: PayloadLoad): Loaded {
   const candidates = Object.entries(headerFields).filter(
     ([, field]) => field.base === base && field.offset === offset,

@@ -117,7 +117,10 @@ function ruleRequest(
 /** The most recent anonymous set ID. IDs only need to be unique within a batch, so wraparound is safe. */
 let lastSetId = 0;
 
-/** Converts a rule step to a kernel expression. Requests to create anonymous sets go in `sets`. */
+/**
+ * Converts a rule step to a kernel expression. If the step uses an anonymous set, the requests that create
+ * the set are appended to `sets`.
+ */
 function lowerStep(table: TableName, step: RuleStep, sets: Change[]): Expression {
   if (step.kind !== "lookup-anonymous") return step;
   lastSetId = (lastSetId + 1) >>> 0;

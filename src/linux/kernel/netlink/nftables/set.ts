@@ -37,7 +37,10 @@ export interface SetType {
   readonly timeoutMs?: number | true;
   /** How often the kernel removes expired elements, in milliseconds. */
   readonly gcIntervalMs?: number;
-  /** Lets rules add elements. Requires `size`, or the kernel's default would be reported as drift. */
+  /**
+   * Allows rules to add elements. `size` must also be set, because otherwise the kernel fills in a default
+   * size, which would be reported as drift.
+   */
   readonly dynamic?: true;
   /** Makes the set immutable once a rule references it. */
   readonly constant?: true;

@@ -38,7 +38,7 @@ export interface TableDefinition extends TableName {
 
 /**
  * Builds the changes that create a table and its sets, chains and rules, in dependency order. If the table
- * exists, the rules are appended to it, or with `exclusive` the commit fails with EEXIST. Use
+ * already exists, the rules are appended to it. Set `exclusive` to fail with EEXIST instead. Use
  * {@link rebuildTable} to replace a table.
  */
 export function createTable(definition: TableDefinition, options?: CreateOptions): readonly Change[] {
@@ -114,7 +114,11 @@ function definitionOf(socket: NetlinkSocket, { family, table, flags, comment }: 
   };
 }
 
-function toRuleDefinition(socket: NetlinkSocket, rule: Rule, anonymous: ReadonlyMap<string, NftSet>): RuleDefinition {
+function toRuleDefinition(
+  socket: NetlinkSocket,
+  rule: Rule,
+  anonymous: ReadonlyMap<string, NftSet>,
+): RuleDefinition {
   const steps = rule.expressions.map((one) => toRuleStep(socket, one, anonymous));
   return { steps, ...compact({ comment: rule.comment }) };
 }

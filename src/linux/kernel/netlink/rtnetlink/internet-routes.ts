@@ -4,8 +4,8 @@ import type { NetlinkSocket } from "../socket.ts";
 import { RTM_DELROUTE, RTM_NEWROUTE } from "./protocol.ts";
 import { decodeRoute, type Route, RTM_F_CLONED, routeQuery } from "./route.ts";
 
-// Filters out Internet routes, of which a router may have a million, without fully decoding them. An Internet
-// route is one that was learned over BGP and has a public destination.
+// Filters out Internet routes, meaning routes to public destinations that were learned over BGP. A router may
+// have a million of them, so they are skipped without being fully decoded.
 
 /** RTPROT_ZEBRA, RTPROT_BIRD and RTPROT_BGP from include/uapi/linux/rtnetlink.h. */
 const bgpProtocols = [11, 12, 186];

@@ -66,7 +66,10 @@ export const bridgeOptions = attributes({
 
 export type BridgeOptions = Attributes<typeof bridgeOptions>;
 
-/** The peer end of a new veth pair. It must start out down (else ENOTCONN) and without a master. */
+/**
+ * The peer end of a new veth pair. The peer can't be given a master or brought up at creation time. Trying to
+ * bring it up fails with ENOTCONN.
+ */
 export interface VethPeer {
   readonly name?: string | undefined;
   /** Interface index in the peer's namespace. Ignored unless the primary end's index is also set. */

@@ -163,8 +163,9 @@ export function createLink(link: NewLink): NetlinkRequest {
 }
 
 /**
- * Builds a request that updates a link. A request by name can share a datagram with the one that creates the
- * link. Updates aren't atomic: if the kernel rejects one setting, those already applied remain in effect.
+ * Builds a request that updates a link. If it identifies the link by name, it can be sent in the same
+ * datagram as the request that creates the link. Updates aren't atomic: if the kernel rejects one setting,
+ * those already applied remain in effect.
  */
 export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
   const { up, kind, port, addrGenMode: mode, ...rest } = change;
@@ -261,7 +262,10 @@ export interface LinkFilter {
   /** The kernel's link type name, such as `veth`. */
   readonly kind?: string | undefined;
   readonly group?: number | undefined;
-  /** Lists the namespace with this netnsid instead of the socket's. Fails with EINVAL if it is unknown. */
+  /**
+   * The netnsid of the namespace whose links to list. Defaults to the socket's namespace. An unknown ID
+   * causes EINVAL.
+   */
   readonly netnsId?: number | undefined;
 }
 

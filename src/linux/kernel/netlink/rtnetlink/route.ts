@@ -179,7 +179,10 @@ export interface Route {
   readonly priority?: number | undefined;
   /** Defaults to RT_TABLE_MAIN. */
   readonly table?: number | undefined;
-  /** Route origin. Defaults to RTPROT_STATIC when adding a route, and matches any when deleting. */
+  /**
+   * Route origin. Defaults to RTPROT_STATIC when adding a route. If it is omitted from a delete request,
+   * routes of any origin match.
+   */
   readonly protocol?: number | undefined;
   /** RT_SCOPE_*. By default, inferred from `type` and the gateway. */
   readonly scope?: number | undefined;
@@ -242,7 +245,10 @@ function attributesOf(route: Route, table: number): Attributes<typeof routeAttri
   };
 }
 
-/** Infers the scope that the kernel expects, or a wildcard for deletions. IPv6 routes have no scope. */
+/**
+ * Returns the scope that the kernel expects for a route, or the wildcard scope if the route is being deleted.
+ * IPv6 routes have no scope.
+ */
 function impliedScope(route: Route, deletes: boolean): number {
   const { destination, type = "unicast", gateway, via, nextHops } = route;
   if (familyOf(destination) === 6) return RT_SCOPE_UNIVERSE;
@@ -253,7 +259,10 @@ function impliedScope(route: Route, deletes: boolean): number {
   return direct ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
 }
 
-/** Builds an RTM_NEWROUTE request. Fails with EEXIST on a duplicate table, destination and metric. */
+/**
+ * Builds an RTM_NEWROUTE request. Fails with EEXIST if the table already has a route with the same
+ * destination and metric.
+ */
 export function addRoute(route: Route): NetlinkRequest {
   return routeRequest("RTM_NEWROUTE", RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, route);
 }
@@ -367,7 +376,10 @@ function hasHop({ nextHops = [] }: Route, link: number): boolean {
 /** Errors that a lookup returns if there is no route or the route rejects traffic. */
 const noRoute = ["ENETUNREACH", "EHOSTUNREACH", "EACCES", "EINVAL", "EOPNOTSUPP", "EAFNOSUPPORT"];
 
-/** Looks up the route to `address`, like `ip route get`. Undefined if unroutable. Throws KernelError. */
+/**
+ * Looks up the route to `address`, like `ip route get`. Returns undefined if the address is unreachable.
+ * Throws KernelError.
+ */
 export function routeTo(socket: NetlinkSocket, address: IpAddress): Route | undefined {
   return socket.get(routeQuery({ family: familyOf(address) }, address), decodeRoute, noRoute);
 }

@@ -91,7 +91,7 @@ for (const [family, names] of [
   });
 }
 
-test("a delete request has the same reply tuple as conntrack(8) sends, plus the flow ID", () => {
+test("a delete request contains the flow ID and the same reply tuple that conntrack(8) sends", () => {
   for (const [command, name] of [
     ["conntrack -D -p tcp --orig-dst 192.0.2.1 --orig-port-dst 80", "tcp"],
     ["conntrack -D -f ipv6 -p udp --orig-dst 2001:db8::1", "udp"],

@@ -90,7 +90,7 @@ test("lists every element while the kernel is resizing the set's hash table", as
     });
 });
 
-test("rejects a batch of 10,000 elements that contains one duplicate, and reports which one", () =>
+test("rejects a batch of 10,000 elements if one is a duplicate, and names that element", () =>
   inNamespace((socket) => {
     commit(socket, [...setup, ...addElements(ports, portsType, [published(7777)])]);
     assert.throws(

@@ -29,14 +29,15 @@ const NETLINK_ADD_MEMBERSHIP = 1;
 function capture(host: TestNetns, work: () => void): readonly Notification[] {
   const fd = host.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_NETFILTER));
   try {
-    // An unbound socket receives no multicasts. Port 0 in struct sockaddr_nl lets the kernel pick one.
+    // An unbound socket receives no multicasts. Binding to port 0 (struct sockaddr_nl) lets the kernel pick a
+    // port.
     sys.bind(fd, Buffer.concat([Uint8Array.of(sys.AF_NETLINK), Buffer.alloc(11)]), "listener");
     sys.setReceiveTimeout(fd, 5000);
     sys.setsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NFNLGRP_NFTABLES);
     work();
     const buffer = Buffer.alloc(1 << 16);
     const received: Notification[] = [];
-    // The kernel sends a transaction's notifications before the ACK, ending with the new generation.
+    // The kernel sends a transaction's notifications before the ACK. The last one reports the new generation.
     while (received.filter(({ event }) => event === "generation").length < 3) {
       const length = sys.recv(fd, buffer, 0, "notifications");
       for (const message of readMessages(Buffer.from(buffer.subarray(0, length)))) {

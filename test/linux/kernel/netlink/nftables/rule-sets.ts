@@ -167,7 +167,7 @@ export const slots: TableDefinition = {
         data: ["ip daddr", "tcp dport"],
       },
     },
-    // nft 1.0.6 crashes when listing a typeof jhash, so use mark, which has the same encoding.
+    // nft 1.0.6 crashes when listing a `typeof jhash` key, so use `mark`, which has the same encoding.
     aff: { key: ["ipv4_addr", "inet_service", "mark"], ...mapOf4 },
     multi: { key: ["ipv4_addr", "inet_proto", "inet_service", "mark"], ...mapOf4 },
   },

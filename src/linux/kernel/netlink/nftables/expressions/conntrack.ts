@@ -36,7 +36,10 @@ export type CtKey = keyof typeof ctKeys;
 /** "original" is the direction of a connection's first packet, and "reply" is the reverse. */
 export type CtDirection = "original" | "reply";
 
-/** Loads a field from the packet's conntrack entry. Some fields, such as addresses, are per direction. */
+/**
+ * Loads a field from the packet's conntrack entry. Some fields, such as addresses, have a separate value for
+ * each direction.
+ */
 export interface CtLoad {
   readonly kind: "ct";
   readonly key: CtKey;

@@ -28,7 +28,7 @@ import {
   payloadCodec,
 } from "./payload.ts";
 import { type Fib, fibCodec, type RouteLoad, routeCodec, type Xfrm, xfrmCodec } from "./routing.ts";
-import { type SetLookup, lookupCodec } from "./sets.ts";
+import { lookupCodec, type SetLookup } from "./sets.ts";
 import { type Immediate, immediateCodec, type Reject, rejectCodec, type VerdictExpr } from "./verdicts.ts";
 
 /** An unsupported expression, or one with unrecognized attributes, preserved as raw bytes. */

@@ -110,7 +110,10 @@ function inRange(left: Term, op: Comparison, { from, to }: FieldRange): readonly
   return [...loaded, { kind: "range", from: 0, op, ...range }];
 }
 
-/** Compiles a CIDR match. For a byte-aligned prefix, loads just those bytes instead of masking. */
+/**
+ * Compiles a CIDR match. If the prefix ends on a byte boundary, only the prefix bytes are loaded, so no mask
+ * is needed.
+ */
 function inPrefix(left: Term, op: Comparison, text: string): readonly Expression[] {
   const field = single(left);
   const { low, high } = boundsOf(field, text);
