@@ -7,7 +7,7 @@ import { npmEnvironment } from "../../support/npm-environment.ts";
 import { cacheDir, cachedDir } from "../../support/vm/cached-dir.ts";
 
 /** The commit that upgrades are tested from. Update it after each release. */
-const commit = "16060ee96e8376191efe6ca46f4482d11ee281f1";
+const commit = "8e0b2e885dd35f47e809a9c3bc8aa367264d7904";
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
