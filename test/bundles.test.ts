@@ -21,7 +21,7 @@ test("keeps zod, which is slow to load, out of the CLI, client and worker bundle
   );
 });
 
-test("the UI bundle loads no native modules and is the only bundle with the network map code", () => {
+test("only the UI bundle contains the network map code", () => {
   const files = ["program.cjs", "plugins.cjs", "lab.js", "daemon.js", "ui.js"];
   assert.deepEqual(
     files.filter((file) => loadedBy(file).includes("digraph weft")),

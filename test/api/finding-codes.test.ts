@@ -8,7 +8,7 @@ for (const [Code, level, isListener] of [
   ["port-unavailable", "problem", false],
   ["no-matching-address", "problem", false],
 ] as const)
-  test(`reports ${Code} as a ${level} regardless of its message`, () => {
+  test(`weft doctor reports the service port error ${Code} as a ${level} regardless of the message text`, () => {
     for (const Message of ["", "it listens elsewhere (UDP)"]) {
       const [finding] = serviceFindings({
         Spec: { Name: "web" },
@@ -27,7 +27,7 @@ test("uses different codes for a node warning and a node outage", () => {
   assert.equal(nodeFinding("node3", "down", "").Code, "cluster-node-state");
 });
 
-test("gives each kind of service finding its own reason code and arguments", () => {
+test("weft doctor uses different reason codes for missing replicas and unevenly spread replicas", () => {
   const findings = serviceFindings({
     Spec: { Name: "web" },
     Problems: ["a", "b"],
@@ -43,7 +43,7 @@ test("gives each kind of service finding its own reason code and arguments", () 
   );
 });
 
-test("truncates a finding's arguments to the schema limits without affecting its message", () => {
+test("truncates oversized arguments of a diagnostic only after formatting the message", () => {
   const finding = defineFindings({
     "disk/test": (a: { text: string; list: readonly string[]; unset: undefined }) => [
       "note",

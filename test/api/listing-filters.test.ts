@@ -46,7 +46,7 @@ suite("list filters", () => {
         message: `invalid filter "${key}": must be one of name, label`,
       });
   });
-  test("validates filter values up front", () => {
+  test("rejects an invalid filter value before filtering any items", () => {
     const read = (value: string) => {
       if (value === "bad") throw new RangeError(value);
       return ({ name }: Thing) => name === value;

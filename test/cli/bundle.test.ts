@@ -7,7 +7,7 @@ import { repositoryDir } from "../support/fixture-file.ts";
 import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])
-  test(`${bundle} excludes zod, hono, age and the routes to keep startup fast`, () => {
+  test(`${bundle} excludes slow-loading libraries and API server code`, () => {
     const map = readFileSync(join(repositoryDir(), "dist/bundle", `${bundle}.map`), "utf8");
     const sources: readonly string[] = JSON.parse(map).sources; // a source map lists the bundled files
     assert.ok(sources.some((file) => file.endsWith("weft-client.ts")));

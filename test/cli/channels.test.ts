@@ -24,7 +24,7 @@ function cat(status: number): FakeProcess {
   return fake;
 }
 
-test("service exec works without root, forwards stdin only with -i, and returns the exit code", async () => {
+test("service exec runs a command in a task and returns the command's exit code", async () => {
   const service = { taskStream: async () => channelTo({ exec: async () => cat(3) }) };
   const options = { service, input: "in", isRoot: false };
   const outcome = await weft(["service", "exec", "-i", "web", "cat", "-n"], options);
@@ -86,13 +86,13 @@ test("exec, run and attach stream over the API when the daemon is remote", async
   assert.deepEqual(starts, [true, false]);
 });
 
-test("exec streams over the API for a local daemon too, without requiring root", async () => {
+test("exec into a local container does not require root", async () => {
   const service = { containerStream: () => channelTo({ exec: async () => cat(3) }) };
   const { status, stdout } = await weft(["exec", "-i", "db", "cat"], { service, isRoot: false, input: "in" });
   assert.deepEqual([status, stdout], [3, "in"]);
 });
 
-test("exec and logs fall back to a remote task only when given a task name", async () => {
+test("exec and logs reach a task on another node when given a task name such as web.2", async () => {
   const service = {
     container: noContainer,
     logs: noContainer,
@@ -139,7 +139,7 @@ async function withForward(
 
 const replyingWith = (t: TestContext, words: string) => serverFor(t, (socket) => socket.resume().end(words));
 
-test("port-forward switches tasks when the current task stops, but not when one connection fails", async (t) => {
+test("port-forward switches to another replica only when the current replica stops", async (t) => {
   const steps = [
     await replyingWith(t, "one"),
     throwing("CONNECTION_FAILED", "it listens on no port"),
@@ -158,7 +158,7 @@ test("port-forward switches tasks when the current task stops, but not when one 
   assert.deepEqual([status, stderr], [0, "weft: cannot forward a connection: it listens on no port\n"]);
 });
 
-test("port-forward falls back to a container when no task matches", async (t) => {
+test("port-forward can target a standalone container", async (t) => {
   const connect = await replyingWith(t, "box");
   const service = {
     taskStream: throwing("NOT_IN_CLUSTER", "alone"),
@@ -236,7 +236,7 @@ test("port-forward doesn't treat a short name as a container ID prefix", async (
   assert.deepEqual([status, stderr], [1, "weft: no such service, task or container: ab\n"]);
 });
 
-test("port-forward keeps existing connections open when it starts a new session after repeated resets", async (t) => {
+test("port-forward keeps existing connections open when many other connections are reset", async (t) => {
   const echo = await serverFor(t, (socket) => socket.on("error", () => {}).pipe(socket));
   let channels = 0;
   const taskStream = async () => {
@@ -259,7 +259,7 @@ test("port-forward keeps existing connections open when it starts a new session 
   assert.deepEqual([channels, stdout.includes("now")], [2, false]);
 });
 
-test("port-forward uses one session per target, propagates half-close, and cleans up on exit", async (t) => {
+test("port-forward still delivers the response after the client half-closes the connection", async (t) => {
   const server = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
   const service = { taskStream: async () => channelTo({ connect: server }) };
   const handlers = process.listenerCount("SIGINT");
@@ -275,7 +275,7 @@ test("port-forward uses one session per target, propagates half-close, and clean
   assert.deepEqual([calls, process.listenerCount("SIGINT")], [[["taskStream", "web"]], handlers]);
 });
 
-test("port-forward binds the same port on 127.0.0.1 and ::1, and works without IPv6", async (t) => {
+test("port-forward listens on the same port on 127.0.0.1 and ::1 when IPv6 is available", async (t) => {
   const other = createServer();
   await once(other.listen(0, "127.0.0.1"), "listening");
   t.after(() => other.close());

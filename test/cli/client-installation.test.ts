@@ -8,7 +8,7 @@ import { installClient } from "./client-installation.ts";
 import { withFakeSsh } from "./ssh/fake-ssh.ts";
 import { WeftProcess } from "./weft-program.ts";
 
-test("works as an SSH client without the native packages koffi and lmdb", () => {
+test("the CLI can control a remote daemon over SSH without any native modules installed", () => {
   const archives: string[] = [];
   const { service } = fakeService({
     importImage: async ({ Path }) => {

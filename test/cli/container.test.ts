@@ -5,7 +5,7 @@ import { WeftError } from "../../src/core/index.ts";
 import { sampleSummary } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
-test("create pulls the image and sends the same request as run, without starting the container", async () => {
+test("weft create behaves like weft run without starting the container", async () => {
   const args = ["--name", "web", "-p", "8080:80", "nginx", "-d"];
   const run = await weft(["run", "-d", ...args]);
   const create = await weft(["create", ...args]);
@@ -25,7 +25,7 @@ for (const [line, status] of [
     assert.deepEqual([outcome.status, outcome.calls], [status, []]);
   });
 
-test("sandbox ls lists only bare namespaces", async () => {
+test("sandbox ls lists only standalone network namespaces, not containers", async () => {
   const containers = () => [
     sampleSummary,
     { ...sampleSummary, Name: "bare", Command: "" },
@@ -35,7 +35,7 @@ test("sandbox ls lists only bare namespaces", async () => {
   assert.equal(stdout, "bare\n");
 });
 
-test("the API reports sandbox errors as container errors", () => {
+test("the API translates internal SANDBOX_* error codes to CONTAINER_*", () => {
   assert.equal(errorBody(new WeftError("SANDBOX_NOT_FOUND", "gone")).code, "CONTAINER_NOT_FOUND");
   assert.equal(errorBody(new WeftError("SANDBOX_EXISTS", "taken")).code, "CONTAINER_EXISTS");
 });

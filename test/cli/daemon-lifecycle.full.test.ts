@@ -100,7 +100,7 @@ test("rejects a second daemon with the same socket or data directory", () =>
     assert.match(other.stderr, /^weft: root directory \S+ is in use by another controller \(pid \d+\)/);
   }));
 
-test("backs up, restores and checks the store", () =>
+test("backs up and restores the daemon's database", () =>
   withHost(async ({ host, dir, dirs, weft }) => {
     const up = ["up", ...dirs, "--netns", host.path];
     const backup = path.join(dir, "store.bak");

@@ -90,7 +90,7 @@ test("rejects a tcp:// daemon URL", async () => {
   assert.equal((await weftAt("/not/there", ["__complete", "--", "network", "rm", ""], { env })).status, 0);
 });
 
-test("continues with the remaining arguments after an error, then exits 1", async () => {
+test("network rm removes the remaining networks after one removal fails", async () => {
   const removeNetwork = async (name: string) => {
     if (name === "db") throw notFound;
   };
@@ -101,7 +101,7 @@ test("continues with the remaining arguments after an error, then exits 1", asyn
   );
 });
 
-test("inspect prints the objects it finds and an error for each missing one", async () => {
+test("network inspect still prints the other networks when one does not exist", async () => {
   const network = async (name: string) => {
     if (name === "db") throw notFound;
     return sampleNetwork;
@@ -151,7 +151,7 @@ test("shell-quotes an IPv6 address in the printed join command", async () => {
   assert.match(stdout, / weft cluster join --token T '\[fd00::1\]:2377'\n$/);
 });
 
-test("plan reports the error that the command would fail with", async () => {
+test("a dry run with weft plan reports the same error as the real command", async () => {
   const plan = async () => ({
     Status: 404,
     Response: { message: "network db not found", code: "X" },
@@ -161,7 +161,7 @@ test("plan reports the error that the command would fail with", async () => {
   assert.deepEqual([status, stdout, stderr], [1, "", "weft: network db not found\n"]);
 });
 
-test("drift exits 1 and lists differences, or exits 0 silently if there are none", async () => {
+test("weft drift exits 1 only if the kernel's network state differs from the desired state", async () => {
   const clean = await weft(["drift"], { service: { drift: async () => [] } });
   assert.deepEqual([clean.status, clean.stdout], [0, ""]);
   const { status, stdout, stderr } = await weft(["drift"]);
@@ -170,7 +170,7 @@ test("drift exits 1 and lists differences, or exits 0 silently if there are none
   assert.equal(stderr, "");
 });
 
-test("drift summarizes differences briefly even for large values", async () => {
+test("weft drift summarizes a changed nftables table instead of printing the whole table", async () => {
   const table = { kind: "nft-table", definition: { chains: "x".repeat(20_000) } };
   const drift = async () => [
     { Drift: "missing" as const, Object: "nft-table host inet weft", UsedBy: [], Expected: table },
@@ -294,7 +294,7 @@ test("foreground run and attach check for root before sending any request", asyn
   assert.equal(detached.status, 0);
 });
 
-test("down doesn't kill a local process that has the same PID as a daemon in another container", async () => {
+test("weft down doesn't kill an unrelated process when the daemon is in another PID namespace", async () => {
   const sleeping = spawn("sleep", ["1000"]);
   try {
     const info = {
@@ -324,7 +324,7 @@ test("down doesn't kill a local process that has the same PID as a daemon in ano
   }
 });
 
-test("plan deduplicates steps when an argument is repeated", async () => {
+test("a dry run of rm lists each step once when a container is named twice", async () => {
   const Steps = [{ Step: "signal", Object: "process 7", Value: { signal: "SIGKILL" } }] as const;
   const plan = async () => ({ Status: 204, Response: null, Steps: [...Steps] });
   const { stdout } = await weft(["plan", "-f", "{{.Object}}", "rm", "-f", "web", "web"], {
@@ -334,13 +334,13 @@ test("plan deduplicates steps when an argument is repeated", async () => {
 });
 
 for (const subnets of ["0.0.0.0/24 0.0.0.0/24", "0.0.0.0/0 10.7.0.0/24", "fd07::/64 ::/0", "0::0/64 ::/80"])
-  test(`doesn't treat ${subnets} as overlapping, since an all-zero subnet is auto-allocated`, async () => {
+  test(`network create accepts subnets ${subnets}, since an all-zero address means auto-allocate`, async () => {
     const options = subnets.split(" ").flatMap((subnet) => ["--subnet", subnet]);
     const { status, stderr } = await weft(["network", "create", ...options, "web"]);
     assert.equal(status, 0, stderr);
   });
 
-test("network expose prints each domain and deduplicates warnings", async () => {
+test("network expose prints the DNS domain of each network", async () => {
   const exposeNetwork = async (name: string) => ({
     Domain: `${name}.weft.internal`,
     Warnings: ["no dnsmasq"],

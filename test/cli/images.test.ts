@@ -117,7 +117,7 @@ async function loggedIn(t: TestContext) {
   return env;
 }
 
-test("login saves verified credentials privately, and pull sends them only to the matching registry", async (t) => {
+test("pull sends saved login credentials only to the matching registry", async (t) => {
   const env = await loggedIn(t);
   const file = join(env.HOME, ".config/weft/auth.json");
   const checkAuth = () => Promise.reject(new WeftError("LOGIN_FAILED", "no"));
@@ -175,7 +175,7 @@ test("stack deploy shares credentials only with --with-registry-auth", async (t)
   assert.match((await deployed("--with-registry-auth ", anonymous)).stderr, /no credentials for example.org/);
 });
 
-test("rewrites the Docker socket mount only with --discovery-socket, leaving other mounts alone", async () => {
+test("stack deploy --discovery-socket replaces a docker.sock mount with weft's own socket", async () => {
   const sources = async (options: string) =>
     (await deployed(options, anonymous)).Services[0]?.Container.Command.Mounts.map(({ Source }) => Source);
   assert.deepEqual(await sources(""), ["/var/run/docker.sock", "/srv"]);
@@ -208,7 +208,7 @@ test("service update suggests --force when the image name is unchanged", async (
     );
 });
 
-test("service create suggests --rootfs only for image-related failures", async () => {
+test("service create suggests running a host binary with --rootfs only after an image error", async () => {
   const suggests = async (service: NonNullable<CliTestOptions["service"]>, flag = "-q") => {
     const image = () => {
       throw new WeftError("IMAGE_NOT_FOUND", "x");

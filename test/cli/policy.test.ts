@@ -10,7 +10,7 @@ import { weft } from "./cli-fixture.ts";
 const input = "name: db\nnetwork: app\nselect: {}\ningress: []\ntests:\n  - { expect: deny }\n";
 const apply = ["policy", "apply", "-f", "-"];
 
-test("policy apply rejects an invalid file and maps daemon errors to line numbers", async () => {
+test("policy apply reports errors in a policy file with line numbers", async () => {
   const invalid = await weft(apply, { input: `${input}mode: on\nother: 1` });
   assert.deepEqual(
     [invalid.status, invalid.calls, invalid.stderr.match(/stdin:\d+/g)],
@@ -24,7 +24,7 @@ test("policy apply rejects an invalid file and maps daemon errors to line number
   assert.deepEqual([status, stderr], [1, `weft: stdin:6: ${problems[0]}\nweft: ${problems[1]}\n`]);
 });
 
-test("policy apply warns about unreachable nodes, and --dry-run lists connections it would drop", async () => {
+test("policy apply --dry-run lists the connections that the new policy would drop", async () => {
   const report = {
     Changes: [{ Name: "db", Action: "updated" as const }],
     Warnings: ["policy db: select: nobody"],
@@ -63,7 +63,7 @@ test("policy ls, policy matrix and flows print tables", async () => {
     );
 });
 
-test("flows warns about missing records and sanitizes control characters in names", async () => {
+test("weft flows warns when a node's traffic data is incomplete", async () => {
   const reports: FlowReport[] = [
     { ...sampleFlow, To: { Kind: "external", Name: "a\u001b[2J\nb", Address: "" } },
     { Type: "lost", Node: "east", Source: "web", Count: 9 },
@@ -147,7 +147,7 @@ test("policy suggest rejects a network that doesn't support policies", async () 
   );
 });
 
-test("maps a daemon error to a policy file line using the error's details, not its message", async () => {
+test("policy apply finds an error's line number from structured details rather than message text", async () => {
   const fail = (): never => {
     throw new WeftError("INVALID_REQUEST", "policy db: select: invalid");
   };

@@ -9,7 +9,7 @@ const sample = (Node: string, second: number, count: number) => ({
   ...{ CpuSeconds: count / 100, RxBytes: count },
 });
 
-test("computes rates from two samples on the same node, and omits them after a container restart", () => {
+test("computes a container's CPU and network rates from two consecutive samples", () => {
   const rates = withRates(
     [sample("a", 0, 100), sample("b", 0, 100)],
     [sample("a", 2, 200), sample("b", 2, 50), sample("c", 2, 50)],
@@ -21,7 +21,7 @@ test("computes rates from two samples on the same node, and omits them after a c
   );
 });
 
-test("merges identical findings across nodes and reports an unchecked node as a problem", () => {
+test("merges identical weft doctor results from different nodes", () => {
   const finding = (Found: string) =>
     ({
       Code: "disk",

@@ -17,7 +17,7 @@ const finding = (
 const statusWith = (Items: Finding[]) =>
   weft(["status"], { service: { clusterDoctor: async () => [{ Node: "east", Items }] } });
 
-test("status lists problems first, deduplicates advice and exits 1", async () => {
+test("status lists problems before warnings", async () => {
   const { status, stdout } = await statusWith([
     finding("note", "swap"),
     finding("warning", "disk", "free it"),
@@ -34,7 +34,7 @@ test("status lists problems first, deduplicates advice and exits 1", async () =>
   ]);
 });
 
-test("status exits 0 if there are only warnings, and truncates a long list of warnings", async () => {
+test("status exits 0 if there are only warnings", async () => {
   const { status, stdout } = await statusWith(
     Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "fix it")),
   );
@@ -58,7 +58,7 @@ for (const [code, Scope] of [
     assert.deepEqual([status, stdout.includes("Showing this node only")], [1, Scope === "node"]);
   });
 
-test("prefixes a cluster problem with the worker's name if only that worker reported it", async () => {
+test("status names the worker when only one worker reports a cluster problem", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
   const report = (Node: string, Check: string) => ({
     Node,
@@ -76,7 +76,7 @@ test("prefixes a cluster problem with the worker's name if only that worker repo
   ]);
 });
 
-test("text from a remote node can't inject lines or widen other rows", async () => {
+test("text from a remote node cannot break the layout of CLI output", async () => {
   const Items = [{ ...sampleSummary, Id: "a\nb", Status: "x".repeat(5000) }, sampleSummary];
   const event = { ...sampleEvent(1), Action: "a\nb" };
   const service = {

@@ -28,7 +28,7 @@ for (const [line, filters] of [
     assert.deepEqual(calls.find(([name]) => name === "clusterTasks")?.[1], filters);
   });
 
-test("the client filters a list by its columns if the daemon doesn't filter that list", async () => {
+test("engine ls applies --filter on the client side", async () => {
   const names = async (filter: string) => {
     const { stdout, stderr } = await weft(["engine", "ls", "-f", "{{.Name}}", "--filter", filter]);
     return stdout + stderr;
@@ -117,7 +117,7 @@ for (const [code, isPrinted] of [
   ["NO_QUORUM", true],
   ["NOT_A_MANAGER", false],
 ] as const)
-  test(`cluster join ${isPrinted ? "warns" : "does not warn"} if the follow-up inspect fails with ${code}`, async () => {
+  test(`cluster join ${isPrinted ? "warns" : "does not warn"} if reading the cluster status after joining fails with ${code}`, async () => {
     const service = { inspect: () => Promise.reject(new WeftError(code, "the reason")) };
     const { stdout, stderr } = await weft(["cluster", "join", "--token", "t", "192.0.2.1"], { service });
     assert.match(stdout, /joined the cluster as node/);

@@ -24,7 +24,7 @@ function withUi(
   });
 }
 
-test("serves the page and its assets without putting the token on the browser's command line", () =>
+test("weft ui keeps the auth token off the browser's command line", () =>
   withUi([], { DISPLAY: ":0" }, async ({ url }, opened) => {
     await until("the browser has started", () => existsSync(opened) && readFileSync(opened).length > 0);
     const address = readFileSync(opened, "utf8").trim();
@@ -50,14 +50,14 @@ for (const [env, warning] of [
   test(`ui warns with ${warning} when it can't open a browser`, () =>
     withUi([], env, ({ errors }) => until("the warning is printed", () => warning.test(errors()), errors)));
 
-test("ui honors --listen and --no-open, and reports a port conflict", () =>
+test("weft ui reports an error when the --listen port is in use", () =>
   withUi(["--no-open", "--listen", "127.0.0.2:0"], {}, async ({ url, errors }) => {
     const { stderr } = await weft(["ui", "--listen", new URL(url).host]);
     assert.match(stderr, /cannot listen on 127.0.0.2 port \d+: address already in use/);
     assert.equal(errors(), "");
   }));
 
-test("rejects a non-loopback ui --listen address and an invalid graph --for duration", async () => {
+test("weft ui and weft graph exit 2 on invalid option values", async () => {
   const invalid = [
     ..."0.0.0.0:80 [::]:80 192.0.2.1:80 127.example.org:80 :80 127.0.0.1 65536"
       .split(" ")
@@ -75,7 +75,7 @@ test("ui and graph print only an error when the daemon is unreachable", async ()
   }
 });
 
-test("graph prints the topology, warns about missing data, and prints no graph on error", async () => {
+test("weft graph prints the cluster topology as Graphviz DOT or Mermaid", async () => {
   const service = daemonOf(sampleCluster);
   const fail = () => Promise.reject(new WeftError("NODE_UNREACHABLE", "not now"));
   assert.match(

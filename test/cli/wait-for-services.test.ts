@@ -69,7 +69,7 @@ for (const [what, states, error] of cases)
     assert.deepEqual([status, stderr, remaining], [error === "" ? 0 : 1, error, []]);
   });
 
-test("waits for every service to converge, then warns about problems and closed ports", async () => {
+test("service scale prints warnings after every service has converged", async () => {
   const unsettled = new Set(["web", "db"]);
   const service = async (name: string) =>
     unsettled.delete(name)

@@ -18,7 +18,7 @@ async function clusterWith(features: readonly ClusterFeature[]) {
   return { cluster, manager, one, two };
 }
 
-test("the example feature replicates notes to all nodes and expires them on the leader", async () => {
+test("the example cluster extension replicates records to all nodes", async () => {
   const { cluster, manager, one, two } = await clusterWith([noteFeature]);
   const post = (host: MemoryHost, Text: string) =>
     cluster.during(host.node.managers.call(postNote, { Text }));
@@ -45,7 +45,7 @@ test("the example feature replicates notes to all nodes and expires them on the 
   }, /posts notes too often/);
 });
 
-test("replicates a feature's table only to the intended nodes and runs their jobs when it changes", async () => {
+test("replicates each record only to the nodes that need it", async () => {
   const table = (name: string, audience: Audience) =>
     new ClusterTable({ name, schema: z.number(), audience });
   const [secret, perNode] = [table("secret", "managers"), table("own", "one node")];
@@ -87,7 +87,7 @@ test("replicates a feature's table only to the intended nodes and runs their job
   );
 });
 
-test("rejects duplicate table names", () => {
+test("rejects two cluster extensions that use the same key prefix in the store", () => {
   assert.throws(() => tablesWith([noteFeature, noteFeature]), /duplicate table prefix notes\//);
 });
 
@@ -97,7 +97,7 @@ test("the example in CONTRIBUTING.md matches example-feature.ts", () => {
   assert.ok(read("CONTRIBUTING.md").includes(example.slice(example.indexOf("const lifetimeMs"))));
 });
 
-test("src/cluster contains no references to services", () => {
+test("the code in src/cluster does not reference the service orchestration layer", () => {
   const dir = join(repositoryDir(), "src/cluster");
   const files = readdirSync(dir, { recursive: true, encoding: "utf8" }).filter((file) =>
     file.endsWith(".ts"),

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { containerLabel } from "../../src/api/index.ts";
 import { engineOf } from "../../src/containers/container-engine.ts";
 
-test("reports an engine only for containers attached by Docker, Podman or CNI", () => {
+test("detects whether a container was attached by Docker, Podman or CNI", () => {
   const attached = { [containerLabel]: "1f" };
   for (const [Labels, Netns, hasHandover, engine] of [
     [attached, "/run/docker/netns/1f", true, "docker"],

@@ -109,7 +109,7 @@ suite("while the disk is full", () => {
     assert.deepEqual(fixture.sandboxNames(), []);
   });
 
-  fullDiskTest("SIGKILL still prevents restarts", async (fixture, disk) => {
+  fullDiskTest("a container that the user kills is not restarted", async (fixture, disk) => {
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });

@@ -24,7 +24,7 @@ function healthOf(exitCodes: number[], fields: Partial<HealthCheck>, output: rea
   return { clock, health: new HealthChecker({ exec }, check, clock) };
 }
 
-test("the delay between health checks grows during startup, except while StartInterval is in effect", async () => {
+test("health checks back off during container startup unless StartInterval applies", async () => {
   for (const [fields, failures, elapsedMs] of [
     [{}, 3, 500 + 750 + 1125],
     [{}, 8, 10_390.625 + 2 * 5000],

@@ -51,7 +51,7 @@ const cases: readonly (readonly [request: ContainerCreateInput, field: string, v
   [{ Health: { Args: [] } }, "Health.Args", []],
 ];
 
-test("fills in unset request fields from the image config", () => {
+test("uses the image's defaults for container options that are not set", () => {
   for (const [request, field, value] of cases) {
     const merged = withImage(ContainerCreate.parse({ Command: {}, ...request }), image);
     const found = field.split(".").reduce((part, key) => part[key], JSON.parse(JSON.stringify(merged)));
@@ -59,7 +59,7 @@ test("fills in unset request fields from the image config", () => {
   }
 });
 
-test("requires a command if the image has none, and warns about an architecture mismatch", () => {
+test("requires a command if the image has no default command", () => {
   assert.throws(
     () => withImage(ContainerCreate.parse({ Command: { Image: "bare" } }), imageWith({})),
     /image bare has no default command/,

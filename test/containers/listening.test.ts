@@ -50,7 +50,7 @@ test("flags an IPv6-only listener on an IPv4-only network", () => {
   assert.equal(check("80", ["tcp :: 80 !"], ["10.0.0.2/24"]), "listens on [::]:80 only, not on IPv4");
 });
 
-test("skips the listener check for a container with no IP address", () => {
+test("treats a container with no IP address as ready without checking its listening ports", () => {
   assert.equal(check("80", [], []), "; ready");
 });
 

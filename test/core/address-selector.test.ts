@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseSelector, selectorsMayOverlap } from "../../src/core/index.ts";
 
-test("parses an address, subnet or interface selector into canonical form", () => {
+test("parses a bind address given as an IP, a subnet or an interface name", () => {
   const texts = ["127.0.0.1", "FD00:0::1", "fd00:0::/64", "0.0.0.0/0", "eth0.7", "0.0.0.0", "0::"];
   assert.deepEqual(texts.map(parseSelector), [
     ...["127.0.0.1", "fd00::1", "fd00::/64", "0.0.0.0/0", "eth0.7"],
@@ -13,7 +13,7 @@ test("parses an address, subnet or interface selector into canonical form", () =
     assert.throws(() => parseSelector(text), { code: "INVALID_PORT" }, text);
 });
 
-test("two selectors overlap if they could match the same address on some node", () => {
+test("detects when two bind addresses (IP, subnet or interface) could refer to the same IP", () => {
   for (const [one, other, expected] of [
     [undefined, "127.0.0.1", true],
     ["eth0", "eth0", true],

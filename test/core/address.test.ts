@@ -151,7 +151,7 @@ test("IPv6 formatting matches the WHATWG URL serializer", () => {
   );
 });
 
-test("addToAddress() rejects overflow and underflow", () => {
+test("IP address arithmetic throws on overflow and underflow", () => {
   assert.equal(addToAddress(parseAddress("10.0.0.255"), 1), "10.0.1.0");
   assert.equal(addToAddress(parseAddress("fd00::"), -1n), "fcff:ffff:ffff:ffff:ffff:ffff:ffff:ffff");
   assert.throws(() => addToAddress(parseAddress("255.255.255.255"), 1), isInvalid);

@@ -6,7 +6,7 @@ const failing = (message: string) => () => {
   throw new Error(message);
 };
 
-test("WeftError looks up its kind in the error catalog by code", () => {
+test("an error's category, such as Forbidden, is derived from its error code", () => {
   const cause = new Error("why");
   const error = new WeftError("ADDRESS_IN_USE", "10.0.0.1 is taken", {
     cause,
@@ -24,7 +24,7 @@ test("WeftError looks up its kind in the error catalog by code", () => {
   );
 });
 
-test("runAll() runs every step and aggregates the errors", async () => {
+test("runAll() continues after a cleanup step fails and reports all the errors", async () => {
   const ran: number[] = [];
   const step = (n: number) => async () => {
     ran.push(n);

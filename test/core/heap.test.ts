@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { Heap } from "../../src/core/index.ts";
 
-test("the heap matches a sorted list for any sequence of pushes and pops", () => {
+test("pop always returns the smallest item, for any sequence of pushes and pops", () => {
   const steps = fc.array(fc.option(fc.nat(20), { freq: 3 }), { maxLength: 100, size: "max" });
   fc.assert(
     fc.property(steps, (numbers) => {

@@ -20,7 +20,7 @@ function fixture(randomByte = 0) {
   return { time, log, stop, runner, jobs, job: jobs.add("keys"), runs, state, work };
 }
 
-test("a job repeats at its interval until its group is stopped", async () => {
+test("a background job repeats at a fixed interval until stopped", async () => {
   const { time, job, runs, work, stop } = fixture();
   const ended = job.repeat({ delayMs: 100 }, work);
   await time.run(250);
@@ -36,7 +36,7 @@ for (const [schedule, randomByte, expected] of [
   [{ delayMs: 2000, maxDelayMs: 3000 }, 0, [0, 2000, 5000, 8000, 11_000]],
   [{ delayMs: 5000 }, 0, [0, 5000, 10_000]],
 ] as const)
-  test(`a failing job backs off: ${JSON.stringify(schedule)}, random byte ${randomByte}`, async () => {
+  test(`a failing job retries with backoff ${JSON.stringify(schedule)} and jitter ${randomByte}/256`, async () => {
     const { time, job, runs, work, state } = fixture(randomByte);
     state.reason = "no quorum";
     void job.repeat(schedule, work);
@@ -44,7 +44,7 @@ for (const [schedule, randomByte, expected] of [
     assert.deepEqual(runs, expected);
   });
 
-test("a successful run stops retrying and resets the backoff", async () => {
+test("a job's retry backoff resets after a successful run", async () => {
   const { time, job, runs, work, state } = fixture();
   state.reason = "no quorum";
   const ended = job.retry({ delayMs: 100 }, work);
@@ -58,7 +58,7 @@ test("a successful run stops retrying and resets the backoff", async () => {
   assert.deepEqual(runs, [0, 100, 300, 700, 1400, 1500]);
 });
 
-test("logs once for each distinct failure and once when the job recovers", async () => {
+test("logs a background job's repeated identical failures only once", async () => {
   const { job, log, work, state } = fixture();
   await job.attempt(work);
   for (const reason of ["a", "a", "b", "b"]) {
@@ -71,7 +71,7 @@ test("logs once for each distinct failure and once when the job recovers", async
   assert.deepEqual(log, ["keys: failed, retrying: a", "keys: failed, retrying: b", "keys: recovered"]);
 });
 
-test("lists a job as failing until it succeeds or its group is stopped", async () => {
+test("lists a background job as failing until it succeeds or is stopped", async () => {
   const { runner, job, stop, log } = fixture();
   const error = new Error("no quorum");
   job.fail(error);
@@ -103,7 +103,7 @@ test("suppresses a job's failure while the job it depends on is failing", () => 
   assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed, retrying: b"]);
 });
 
-test("wake() reruns a job immediately, and several calls during a run cause only one rerun", async () => {
+test("waking a running job several times causes only one extra run", async () => {
   const { time, job, runs, work } = fixture();
   void job.repeat({ delayMs: 1000 }, () => {
     work();
@@ -115,7 +115,7 @@ test("wake() reruns a job immediately, and several calls during a run cause only
   assert.deepEqual(runs, [0, 10, 10, 1010]);
 });
 
-test("runAgainIn() shortens only the next delay", async () => {
+test("a repeating job can schedule one early run without changing its regular interval", async () => {
   const { time, job, runs, work } = fixture();
   const limits = [30, 5000];
   void job.repeat({ delayMs: 1000 }, () => {

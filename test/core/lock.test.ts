@@ -21,7 +21,7 @@ test("serializes tasks with the same key and runs different keys concurrently", 
   assert.deepEqual(log, ["b1", "a1", "a2"]);
 });
 
-test("a failed task rejects without blocking the next task", async () => {
+test("a task that throws releases the lock for the next task", async () => {
   const lock = new KeyedLock();
   const failing = lock.run("a", async () => {
     throw new Error("first");
@@ -55,7 +55,7 @@ test("tasks with the same key never overlap", async () => {
   );
 });
 
-test("ConcurrencyLimit starts queued tasks in order as slots free up, even after a failure", async () => {
+test("tasks over the concurrency limit start in FIFO order as running tasks finish", async () => {
   const limit = new ConcurrencyLimit(2);
   const started: number[] = [];
   const ends: (() => void)[] = [];
@@ -81,7 +81,7 @@ test("ConcurrencyLimit starts queued tasks in order as slots free up, even after
   await Promise.all(tasks.slice(1));
 });
 
-test("items added during a batch go into the next batch, even after a failure", async () => {
+test("items added while a batch is being processed go into the next batch", async () => {
   const batches = new KeyedBatches<number>();
   const log: string[] = [];
   const add = (key: string, item: number) =>

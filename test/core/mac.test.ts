@@ -43,7 +43,7 @@ test("parseMac() rejects malformed, multicast and all-zero addresses", () => {
   );
 });
 
-test("MACs round-trip through bytes, and random MACs are locally administered unicast", () => {
+test("random MAC addresses are locally administered and unicast", () => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 6, maxLength: 6 }), (bytes) => {
       assert.deepEqual(Uint8Array.from(macToBytes(macFromBytes(bytes))), bytes);
@@ -57,6 +57,6 @@ test("macFromIpv4() returns 02:42 followed by the IPv4 address bytes", () => {
   assert.equal(macFromIpv4(parseIpv4("172.17.0.2")), "02:42:ac:11:00:02");
 });
 
-test("macFromIpv6() is deterministic", () => {
+test("always derives the same MAC address from a given IPv6 address", () => {
   assert.equal(macFromIpv6(parseIpv6("fd88::3")), "06:c3:5a:db:db:2e");
 });

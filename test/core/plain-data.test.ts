@@ -16,7 +16,7 @@ test("values of different types are never equal", () => {
     for (const [j, b] of values.entries()) assert.equal(deepEqual(a, b), i === j, `${i} and ${j}`);
 });
 
-test("secret keys compare by content and cannot be serialized", () => {
+test("deepEqual() compares cryptographic keys by content", () => {
   const key = (fill: number) => ({ key: createSecretKey(Buffer.alloc(36, fill)) });
   assert.ok(deepEqual(key(1), key(1)));
   for (const other of [key(2), { key: {} }, { key: Buffer.alloc(36, 1) }]) {
@@ -39,7 +39,7 @@ test("deepEqual() agrees with isDeepStrictEqual() on JSON values", () => {
   );
 });
 
-test("deepEqual() agrees with canonicalJson(), even for non-JSON values", () => {
+test("two values are deeply equal exactly when their canonical JSON is identical", () => {
   const leaf = fc.constantFrom<unknown>(
     undefined,
     null,

@@ -60,7 +60,7 @@ test("parsePrefix() canonicalizes valid prefixes and explains how to fix invalid
   }
 });
 
-test("an interface address keeps its host bits and yields its network prefix", () => {
+test("splits an address such as 10.1.2.3/20 into IP, prefix length and subnet", () => {
   const one = parseInterfaceAddress("10.1.2.3/20");
   assert.equal(addressPart(one), "10.1.2.3");
   assert.equal(lengthOf(one), 20);
@@ -88,7 +88,7 @@ test("a prefix contains its first and last address and nothing outside that rang
   );
 });
 
-test("contains() agrees with Node's BlockList", () => {
+test("subnet membership checks give the same results as Node's net.BlockList", () => {
   fc.assert(
     fc.property(interfaces, address, (one, other) => {
       const list = new BlockList();

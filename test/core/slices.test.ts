@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { inSlices } from "../../src/core/index.ts";
 import { turnsDuring } from "../support/event-loop-turns.ts";
 
-test("inSlices() preserves order and yields to the event loop only between slices", async () => {
+test("iterates over a list in chunks, yielding to the event loop between chunks", async () => {
   for (const [items, expected, turns] of [
     ["", "", 0],
     ["ab", "ab", 0],

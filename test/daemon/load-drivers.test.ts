@@ -6,7 +6,7 @@ import { NativeDriver } from "../../src/network/drivers/index.ts";
 
 const pathOf = (relative: string) => fileURLToPath(new URL(relative, import.meta.url));
 
-test("loads a driver module that extends the daemon's NativeDriver class", () => {
+test("loads a custom network driver from a JavaScript file", () => {
   const [driver] = loadDrivers([pathOf("../../examples/flat-driver.js")]);
   assert.ok(driver instanceof NativeDriver);
   assert.equal(driver.name, "flat");

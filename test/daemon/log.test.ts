@@ -24,7 +24,7 @@ test("captures library console output as single-line JSON log entries", () => {
   assert.deepEqual([second.component, second.msg, rest], ["library", "3 pages", []]);
 });
 
-test("rotates a full log file while it is open, and keeps one old file", (t) => {
+test("rotates the daemon log at its size limit, keeping one old file", (t) => {
   const path = join(temporaryDir(t), "daemon.log");
   rotateDaemonLog(path); // under systemd there is no file
   const fd = openSync(path, "a");

@@ -47,7 +47,7 @@ async function createCustomNetwork(daemon: TestDaemon): Promise<string> {
 const purge = (daemon: TestDaemon) =>
   daemon.weft("down", "--purge", "-f", ...daemon.dirs, "--netns", daemon.netns.path);
 
-test("purge calls a JavaScript driver to delete its networks", () =>
+test("purge deletes networks that were created by a custom JavaScript driver", () =>
   withDaemon(
     async (daemon) => {
       await createCustomNetwork(daemon);
@@ -71,7 +71,7 @@ test("purge prints a warning and exits with code 1 if a driver cannot clean up",
     { started: false },
   ));
 
-test("warns about each Docker container that a purge would disconnect, excluding service tasks", async (t) => {
+test("warns about each standalone Docker container that a purge would disconnect", async (t) => {
   const Socket = join(temporaryDir(t), "docker.sock");
   const engines = [{ Name: "docker", Socket }] as const;
   assert.match((await networkLossWarnings(engines, [])).join(), /^cannot list the containers in docker/);
@@ -107,7 +107,7 @@ test("warns about each Docker container that a purge would disconnect, excluding
   );
 });
 
-test("purge stops and removes every task container, even if one fails", async () => {
+test("purge continues removing service containers after one removal fails", async () => {
   const calls: string[] = [];
   const find = async (task: string) => {
     const step = (name: string) => async () => {

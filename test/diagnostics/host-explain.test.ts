@@ -42,7 +42,7 @@ async function threeHosts() {
   return { cluster, hosts, manager, worker, losses };
 }
 
-test("cluster-wide doctor reports unresponsive nodes and is available only on managers", async () => {
+test("cluster-wide diagnostics report nodes that do not respond", async () => {
   const { cluster, hosts, manager, worker } = await threeHosts();
   await hosts[2].powerOff();
   const lists = await cluster.during(manager.clusterDoctor());
@@ -57,7 +57,7 @@ test("cluster-wide doctor reports unresponsive nodes and is available only on ma
   await assert.rejects(worker.clusterDoctor(), { code: "NOT_A_MANAGER" });
 });
 
-test("cluster-wide doctor includes probe failures that occur while it is running", async () => {
+test("cluster-wide diagnostics include a blocked port that is detected mid-run", async () => {
   const { cluster, hosts, manager, losses } = await threeHosts();
   const lists = manager.clusterDoctor();
   const [from, to] = [hosts[1].node.questions.own, hosts[2].node.questions.own];
@@ -68,7 +68,7 @@ test("cluster-wide doctor includes probe failures that occur while it is running
   );
 });
 
-test("emits events-missing for an unreachable node, even before it is marked down", async () => {
+test("the cluster event stream warns that events from an unreachable node are missing", async () => {
   const { cluster, hosts, manager } = await threeHosts();
   await hosts[2].powerOff();
   for (const reason of [/has not responded yet/, /^node is down$/]) {
@@ -80,7 +80,7 @@ test("emits events-missing for an unreachable node, even before it is marked dow
   }
 });
 
-test("explains why a trace cannot start", async () => {
+test("a packet trace fails with a clear error if the source container is unknown or ambiguous", async () => {
   const { cluster, hosts, manager, worker } = await threeHosts();
   const traceError = (explain: HostExplain, From: string, To = "db") =>
     cluster.during(explain.trace(TraceRequest.parse({ From, To })).then(() => "", String));

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { truncateSummary } from "../../src/diagnostics/truncate-summary.ts";
 import { sampleSummary } from "../api/fake-service.ts";
 
-test("truncates oversized commands and labels, and leaves a normal summary unchanged", () => {
+test("truncates oversized commands and labels in a container listing", () => {
   const huge = "x".repeat(600_000);
   const many = Object.fromEntries(Array.from({ length: 9000 }, (_, at) => [`label${at}`, ""]));
   for (const fields of [{ Command: huge }, { Labels: { [huge]: "" } }, { Labels: many }])

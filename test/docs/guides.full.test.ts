@@ -8,7 +8,7 @@ import { type DocCommand, parseCommands, patternOf } from "./console-blocks.ts";
 import type { ConsoleSession } from "./console-session.ts";
 import { withHost } from "./docs-host.ts";
 
-test("extracts commands and expected output from console blocks only", () => {
+test("extracts example commands and expected output only from Markdown console blocks", () => {
   const text =
     "$ not typed\n```console\n$ a b\n…\nx … y\nother$ c \\\n  d\nz\n```\n\n    $ nor this\n```sh\n$ nor that\n```\n";
   assert.deepEqual(parseCommands(text), [
@@ -97,7 +97,7 @@ for (const [page, lab] of [
   ["docs/guides/managers.md", "weft lab up"],
   ["docs/guides/troubleshooting.md", "weft lab up"],
 ] as const)
-  test(`the examples in ${page} produce the documented output on lab nodes`, () =>
+  test(`the examples in ${page} produce the documented output on a local test cluster`, () =>
     withHost(async ({ "": host }) => {
       assert.equal((await host?.type(lab))?.status, 0);
       assert.ok(host !== undefined);

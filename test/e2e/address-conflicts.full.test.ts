@@ -82,7 +82,7 @@ const addressesOf = (network: Network): readonly string[] =>
     .flatMap((endpoint) => endpoint.record().addresses.map(({ address }) => addressPart(address)))
     .sort();
 
-test("rejects an address in use by an external machine, reports its MAC and leaks nothing", async () => {
+test("rejects a static IP that another machine on the LAN is using", async () => {
   await withLan(async ({ controller, network, machine, events }) => {
     assign(machine, "10.9.0.50/24");
     assign(machine, "fd00:9::50/64");
@@ -114,7 +114,7 @@ test("rejects an address in use by an external machine, reports its MAC and leak
   });
 });
 
-test("automatic allocation skips addresses in use by an external machine and emits an event", async () => {
+test("automatic IP allocation skips addresses that another machine on the LAN is using", async () => {
   await withLan(async ({ controller, network, machine, events }) => {
     for (let i = 2; i < 12; i++) assign(machine, `10.9.0.${i}/24`);
     assign(machine, "fd00:9::2/64");
@@ -136,7 +136,7 @@ test("automatic allocation skips addresses in use by an external machine and emi
   });
 });
 
-test("50 concurrent joins get unique addresses that no external machine uses", async () => {
+test("50 containers connecting at once get unique IPs that no other machine on the LAN uses", async () => {
   await withLan(async ({ host, controller, network, machine }) => {
     for (let i = 10; i < 20; i++) assign(machine, `10.9.0.${i}/24`);
     const names = Array.from({ length: 50 }, (_, i) => `c${i}`);
@@ -152,7 +152,7 @@ test("50 concurrent joins get unique addresses that no external machine uses", a
   });
 });
 
-test("sends no conflict probes in a dry run, on restart or when probing is disabled", async () => {
+test("skips duplicate IP detection in a dry run, on restart or when disabled", async () => {
   const asked = async (machine: TestNetns, work: () => Promise<unknown>) => {
     const raw = RawLink.open(machine.path, "wire0");
     try {
@@ -195,7 +195,7 @@ function isProbe(frame: Buffer, address: string): boolean {
   );
 }
 
-test("aborting a connect during the conflict probe leaves nothing behind", async () => {
+test("canceling a network connect during duplicate IP detection leaves nothing behind", async () => {
   await withLan(async ({ controller, network }) => {
     const sandbox = await controller.createSandbox("c1");
     const abort = new AbortController();
@@ -212,7 +212,7 @@ test("aborting a connect during the conflict probe leaves nothing behind", async
   });
 });
 
-test("deleting a sandbox during the conflict probe leaves no endpoint", async () => {
+test("deleting a container during duplicate IP detection leaves no network endpoint behind", async () => {
   await withLan(async ({ controller, network }) => {
     const sandbox = await controller.createSandbox("c1");
     const rejected = assert.rejects(sandbox.connect(network), { code: "SANDBOX_NOT_FOUND" });

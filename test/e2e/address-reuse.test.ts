@@ -56,7 +56,7 @@ async function receiveUntil({ link }: Station, label: string): Promise<readonly 
 
 suite("address reuse", () => {
   for (const [name, options, replyTo] of table) {
-    test(`replies meant for a deleted sandbox do not reach the sandbox that reuses its IP (${name})`, () =>
+    test(`replies meant for a deleted container do not reach a new container with the same IP (${name})`, () =>
       withHost(async (host) => {
         await joinToHost(host);
         const network = await host.controller.createNetwork("bridge", "net", {

@@ -5,7 +5,7 @@ import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { withHost } from "./test-host.ts";
 
 suite("a bridge", () => {
-  test("keeps its MAC address as sandboxes are added and removed", () =>
+  test("a bridge keeps its MAC address as containers are added and removed", () =>
     withHost(async ({ controller, netns }) => {
       const network = await controller.createNetwork("bridge", "net");
       const address = () => linkOf(netns.path, bridgeNameOf(network)).mac;

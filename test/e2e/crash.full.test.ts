@@ -112,7 +112,7 @@ async function assertStoreClean(host: TestHost): Promise<void> {
 }
 
 suite("controller recovery after SIGKILL", () => {
-  test("removes an orphaned namespace file that was never mounted", () =>
+  test("crash recovery removes an orphaned network namespace file that was never mounted", () =>
     withHost(async (host) => {
       const sandbox = await host.controller.createSandbox("box");
       await host.controller.close();
@@ -123,7 +123,7 @@ suite("controller recovery after SIGKILL", () => {
       assert.deepEqual(await controller.drift(), []);
     }));
 
-  test("removes the leftover namespace file of a half-deleted sandbox", () =>
+  test("crash recovery removes the network namespace file of a half-deleted container", () =>
     withHost(async (host) => {
       const { id, key } = await host.controller.createSandbox("box");
       await host.controller.close();
@@ -138,7 +138,7 @@ suite("controller recovery after SIGKILL", () => {
       assert.deepEqual(controller.sandboxes(), []);
     }));
 
-  test("recreates a sandbox namespace whose file exists but is not mounted", () =>
+  test("crash recovery recreates a container's network namespace if it is no longer mounted", () =>
     withHost(async (host) => {
       const sandbox = await host.controller.createSandbox("box");
       await host.controller.close();
@@ -148,7 +148,7 @@ suite("controller recovery after SIGKILL", () => {
       assert.match(await host.output(sandbox, "ip", "link", "show", "lo"), /UP/);
     }));
 
-  test(`keeps every acknowledged operation and leaks nothing across ${killCount} kills`, () =>
+  test(`no completed network operation is lost across ${killCount} crashes`, () =>
     withHost(
       async (host) => {
         const lanes = Array.from(

@@ -65,7 +65,7 @@ suite("DNS forwarding", () => {
       }
     }));
 
-  test("queries user-specified DNS servers from inside the sandbox", () =>
+  test("queries custom DNS servers from the container's network namespace", () =>
     withServers(async (host) => {
       const network = await host.controller.createNetwork("bridge", "net");
       const sandbox = await host.controller.createSandbox("box", {
@@ -84,7 +84,7 @@ suite("DNS forwarding", () => {
       assert.deepEqual(await (await host.agent(own)).name("www.example.org"), resolved("203.0.113.4"));
     }));
 
-  test("returns SERVFAIL for external names while the sandbox is only on internal networks", () =>
+  test("returns SERVFAIL for external names while a container is only on internal networks", () =>
     withServers(async (host) => {
       const inner = await host.controller.createNetwork("bridge", "inner", { internal: true });
       const outer = await host.controller.createNetwork("bridge", "outer");

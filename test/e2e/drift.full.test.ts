@@ -166,7 +166,7 @@ suite("drift detection and repair", () => {
       await assertRepaired(fixture);
     }));
 
-  test("brings a bridge and a sandbox interface back up", () =>
+  test("brings a bridge and a container's eth0 back up after someone sets them down", () =>
     withFixture(async (fixture) => {
       fixture.host.netns.exec("ip", "link", "set", fixture.bridge, "down");
       await fixture.host.output(fixture.client, "ip", "link", "set", "eth0", "down");
@@ -199,7 +199,7 @@ suite("drift detection and repair", () => {
       await assertRepaired(fixture);
     }));
 
-  test("recreates an unmounted sandbox namespace, with working DNS", () =>
+  test("recreates a container's network namespace after someone unmounts it", () =>
     withFixture(async (fixture) => {
       const { host, client, web } = fixture;
       execFileSync("umount", ["--lazy", client.key]);

@@ -13,7 +13,7 @@ function linkNames(netns: TestNetns): readonly string[] {
   return lines.map((line) => line.split(": ")[1] ?? "");
 }
 
-test("uses an externally created namespace and restores it when the sandbox is deleted", async () => {
+test("cleans up a user-supplied network namespace when the container is deleted", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     const endpoints = [{ network }];
@@ -49,7 +49,7 @@ test("DNS works in a network namespace owned by another user namespace", async (
   });
 });
 
-test("rejects the host's namespace as a sandbox and leaves the host intact", async () => {
+test("refuses to use the host's network namespace as a container's namespace path", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     await host.controller.createSandbox("web", { endpoints: [{ network }] });
@@ -66,7 +66,7 @@ test("rejects the host's namespace as a sandbox and leaves the host intact", asy
   });
 });
 
-test("rejects a second sandbox in the same namespace, even via a symlink", async () => {
+test("rejects a second container in the same user-supplied network namespace", async () => {
   await withHost(async (host) => {
     await host.controller.createSandbox("own", { netnsPath: host.far.path });
     const alias = join(host.dir, "alias");
@@ -85,7 +85,7 @@ test("rejects a second sandbox in the same namespace, even via a symlink", async
   });
 });
 
-test("when several sandboxes are created concurrently in the same namespace, only one succeeds", async () => {
+test("only one of several containers racing for the same network namespace is created", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
     const create = (name: string, endpoints: readonly { network: typeof network }[]) =>
@@ -115,7 +115,7 @@ test("when several sandboxes are created concurrently in the same namespace, onl
   });
 });
 
-test("rejects a second sandbox in a namespace that weft created, even via a symlink", async () => {
+test("rejects the path of a network namespace that weft created for another container", async () => {
   await withHost(async (host) => {
     const own = await host.controller.createSandbox("own");
     const alias = join(host.dir, "alias");
@@ -132,7 +132,7 @@ test("rejects a second sandbox in a namespace that weft created, even via a syml
   });
 });
 
-test("removes a sandbox after a reboot without touching a new namespace at the same path", async () => {
+test("cleanup after a reboot leaves alone an unrelated namespace at a container's old namespace path", async () => {
   await withHost(async (host) => {
     const path = join(host.dir, "runtime");
     symlinkSync(host.far.path, path);

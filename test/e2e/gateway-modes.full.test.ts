@@ -245,7 +245,7 @@ const egressModes: Readonly<Record<string, Readonly<Record<string, string>>>> = 
 };
 
 suite("a port published by a sandbox on multiple networks", () => {
-  test("is reachable from each of the sandbox's networks, regardless of egress mode", () =>
+  test("a published port is reachable from each of the container's networks, regardless of NAT settings", () =>
     withHost(async (host) => {
       await joinToHost(host);
       const create = (name: string, options: Readonly<Record<string, string>>) =>
@@ -285,7 +285,7 @@ suite("a port published by a sandbox on multiple networks", () => {
 });
 
 suite("a port published on a specific host address", () => {
-  test("is not reachable on the host's other addresses", () =>
+  test("a port published on one host address is not reachable on the others", () =>
     withHost(async (host) => {
       await joinToHost(host);
       await joinFarToHost(host);

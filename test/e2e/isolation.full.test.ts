@@ -163,7 +163,7 @@ async function leakedPackets({ agents, addresses }: Topology): Promise<string[]>
 
 suite("network isolation", () => {
   for (const bridgeNetfilter of ["0", "1"] as const) {
-    test(`enforces the reachability matrix with bridge-nf-call-iptables=${bridgeNetfilter}`, () =>
+    test(`allows only the intended traffic within and between networks (bridge-nf-call-iptables=${bridgeNetfilter})`, () =>
       withHost(async (host) => {
         setBridgeNetfilter(host.netns, bridgeNetfilter);
         const topology = await build(host);

@@ -163,7 +163,7 @@ async function blocksMacSpoofing(fixture: OverlayFixture): Promise<void> {
   assert.equal(entriesOn(two, madeUp).length, madeUp.length);
 }
 
-test("confines a malicious container on an overlay network with the `lan` option", (t) =>
+test("confines a malicious container on an overlay network that forwards broadcasts", (t) =>
   withOverlay(
     "ipv4",
     async (fixture) => {
@@ -173,8 +173,9 @@ test("confines a malicious container on an overlay network with the `lan` option
           `flooded frames reach neither a remote host's sockets nor other networks (br_netfilter=${value})`,
           () => floodsStayInside(fixture),
         );
-        await t.test(`flooded frames cannot inject nested VXLAN packets (br_netfilter=${value})`, () =>
-          dropsNestedVxlan(fixture),
+        await t.test(
+          `a container cannot smuggle VXLAN packets inside frames flooded to other hosts (br_netfilter=${value})`,
+          () => dropsNestedVxlan(fixture),
         );
       }
       await t.test("hosts ignore a container's router advertisements", () => hostsIgnoreRas(fixture));

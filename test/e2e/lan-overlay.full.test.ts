@@ -15,7 +15,7 @@ needsKernel("vxlan", "nftables bridge", "macvlan");
 for (const underlay of families) {
   lanOverlayTest(underlay);
 
-  test(`an overlay with the lan option accepts ${underlay} VXLAN traffic only from cluster nodes`, () =>
+  test(`a broadcast-enabled overlay accepts ${underlay} VXLAN traffic only from cluster nodes`, () =>
     withTunnelFixture(
       underlay,
       async (fixture) => {

@@ -163,7 +163,7 @@ suite("forwarding", () => {
       assert.deepEqual(values(), ["0", "0"]);
     }));
 
-  test("preserves per-interface forwarding, and restores it when the last network is removed", () =>
+  test("restores per-interface forwarding sysctls when the last network is removed", () =>
     withHost(
       async (host) => {
         const values = () => [...forwarding, ...perLink].map((key) => sysctl(host.netns, key));
@@ -208,7 +208,7 @@ suite("forwarding", () => {
       );
     }));
 
-  test("keeps a default route learned from router advertisements", () =>
+  test("enabling IPv6 forwarding keeps the default route that the host learned from router advertisements", () =>
     withHost(async (host) => {
       await joinToHost(host);
       const acceptRa = "net/ipv6/conf/up0/accept_ra";

@@ -60,7 +60,7 @@ suite("coexistence with third-party bridges", { concurrency: true }, () => {
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
-  test("allows traffic to the host's uplink bridge until the admin appends a REJECT rule", () =>
+  test("an admin's iptables REJECT rule blocks container traffic through the host's LAN bridge", () =>
     withOtherBridge(dropPolicy, "br0", async ({ host, box, sh }) => {
       sh(`ip route add default via ${behind}`);
       await until("weft detects the uplink", () => sh("nft list set inet weft uplinks").includes('"br0"'));
@@ -78,7 +78,7 @@ suite("coexistence with third-party bridges", { concurrency: true }, () => {
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
-  test("isolates docker0 from sandboxes and external hosts when an older Docker sets no DROP policy", () =>
+  test("blocks direct access to containers on docker0 when Docker sets no FORWARD DROP policy", () =>
     withOtherBridge("iptables -N DOCKER", "docker0", async ({ host, box, other, sh }) => {
       await joinToHost(host);
       routeTo(host, "172.30.0.0/24");
@@ -99,7 +99,7 @@ suite("coexistence with third-party bridges", { concurrency: true }, () => {
       await other.reach(outsideAddresses.ipv4);
     }));
 
-  test("adds no rule to Docker 29's nftables table, so Docker's internal networks stay isolated", () =>
+  test("weft containers cannot reach Docker 29's internal networks", () =>
     withOtherBridge(
       `nft '${docker29Rules([{ bridge: "br-in", internal: true }])}'`,
       "br-in",

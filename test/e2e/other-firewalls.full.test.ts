@@ -75,7 +75,7 @@ suite("coexistence with other firewalls", () => {
     ["firewalld 2", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"], version: 2 })],
     ["firewalld", (host: TestHost) => loadFirewalld(host.netns.path, { uplinks: ["up0"] })],
   ] as const) {
-    test(`adds only an accept rule to existing ${name} rules, and removes it on purge`, async () => {
+    test(`leaves existing ${name} rules unchanged apart from adding an accept rule`, async () => {
       let before: readonly string[] = [];
       await withFixture(
         async (fixture) => {
@@ -110,7 +110,7 @@ suite("coexistence with other firewalls", () => {
       }));
   }
 
-  test("restores flushed rules, and counts and reports each repair", () =>
+  test("automatically restores weft's nftables rules after a flush", () =>
     withFixture(async (fixture) => {
       const { host } = fixture;
       await repairedAfter(fixture, () => host.netns.exec("nft", "flush", "ruleset"));
@@ -141,7 +141,7 @@ suite("coexistence with other firewalls", () => {
       await until("weft's table is restored", () => fixture.host.controller.repairs.repairs > 0);
     }));
 
-  test("the user chain takes precedence over weft's rules and survives repairs and restarts", () =>
+  test("an admin's rules in the nftables chain named user override weft's rules", () =>
     withFixture(async (fixture) => {
       const { host, agents } = fixture;
       const { netns } = host;

@@ -35,7 +35,7 @@ interface Attacker {
   readonly host: 1 | 3;
 }
 
-test("with icc disabled, overlay sandboxes can reach each other only through published ports", (t) =>
+test("with inter-container communication disabled, overlay containers reach each other only through published ports", (t) =>
   withOverlay(
     "ipv4",
     (fixture) =>
@@ -56,14 +56,17 @@ test("with icc disabled, overlay sandboxes can reach each other only through pub
           await t.test(`every client can reach the published port (br_netfilter=${value})`, () =>
             assertPortReachable(fixture, attackers),
           );
-          await t.test(`all other packets are dropped (br_netfilter=${value})`, async () => {
+          await t.test(`drops direct traffic between containers (br_netfilter=${value})`, async () => {
             for (const attacker of attackers) assert.deepEqual(await receivedFrom(fixture, attacker), []);
           });
         }
-        await t.test("names on the network do not resolve", async () => {
-          for (const name of ["web", "tasks.web", "box", "box1.net"])
-            assert.equal(await runProgram(key, "dig", ["+short", "@127.0.0.11", name]), "");
-        });
+        await t.test(
+          "container and service names do not resolve when inter-container communication is disabled",
+          async () => {
+            for (const name of ["web", "tasks.web", "box", "box1.net"])
+              assert.equal(await runProgram(key, "dig", ["+short", "@127.0.0.11", name]), "");
+          },
+        );
         for (const { host } of fixture.hosts) assert.deepEqual(await host.controller.drift(), []);
       }),
     { [overlayOption.icc]: "false" },

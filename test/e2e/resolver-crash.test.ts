@@ -20,7 +20,7 @@ function resolved(address: string): DnsResult {
 }
 
 suite("resolver thread crash", () => {
-  test("restarts the resolver without leaks, and serves names that were added while it was down", () =>
+  test("the DNS resolver restarts after a crash and serves names added during the outage", () =>
     withHost(
       async (host) => {
         const started = startedThreads();

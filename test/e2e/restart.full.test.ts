@@ -69,7 +69,7 @@ async function killProcess(pid: number): Promise<void> {
 }
 
 suite("controller restart after being killed while idle", () => {
-  test("recovers all state without changing anything in the kernel", () =>
+  test("a restart recovers networks and containers without reconfiguring the kernel", () =>
     withHost(
       async (host) => {
         const { inventory, pid } = await populateAndKill(host);
@@ -100,7 +100,7 @@ suite("controller restart after being killed while idle", () => {
       { opened: false },
     ));
 
-  test("resumes DNS and leaves sandbox processes running", () =>
+  test("running containers can resolve names again after weft restarts", () =>
     withHost(
       async (host) => {
         const { pid, output } = await populateAndKill(host);
@@ -127,7 +127,7 @@ suite("controller restart after being killed while idle", () => {
       { opened: false },
     ));
 
-  test("deletes resources created before the restart, even a sandbox with a running process", () =>
+  test("can delete a running container that was created before weft restarted", () =>
     withHost(
       async (host) => {
         const { pid } = await populateAndKill(host);

@@ -11,7 +11,7 @@ function read(agent: Agent, path: string): Promise<string> {
 }
 
 suite("a sandbox's /etc/hosts, /etc/resolv.conf and /etc/hostname", () => {
-  test("writes the sandbox's addresses, resolver and hostname without touching the host's files", () =>
+  test("gives a container its own /etc/hosts, /etc/resolv.conf and /etc/hostname", () =>
     withHost(async (host) => {
       const files = ["/etc/hosts", "/etc/resolv.conf", "/etc/hostname"];
       const before = files.map((file) => readFileSync(file, "utf8"));
@@ -79,7 +79,7 @@ suite("a sandbox's /etc/hosts, /etc/resolv.conf and /etc/hostname", () => {
       assert.equal(await listsIpv6("as-on-host", {}), false);
     }));
 
-  test("updates the files in place as a running sandbox joins and leaves networks", () =>
+  test("updates /etc/hosts as a running container joins and leaves networks", () =>
     withHost(async (host) => {
       const [first, second] = await Promise.all(
         ["first", "second"].map((name) => host.controller.createNetwork("bridge", name, { ipv6: true })),

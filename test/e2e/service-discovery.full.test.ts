@@ -150,7 +150,7 @@ suite("DNS service discovery", () => {
       assert.deepEqual(await agent.name("web"), unknown);
     }));
 
-  test("a link alias is private to its sandbox and resolves once the target exists", () =>
+  test("a --link alias resolves only in the container that defines it", () =>
     withoutUpstream(async (host) => {
       const { network, web } = await webAndClient(host);
       const linked = await host.controller.createSandbox("linked", {
@@ -166,7 +166,7 @@ suite("DNS service discovery", () => {
       assert.deepEqual(await agent.name("later"), resolved((await addressesOf(late)).ipv4));
     }));
 
-  test("serves extra hosts over DNS, but only to the sandbox that defines them", () =>
+  test("an --add-host entry resolves over DNS only in the container that defines it", () =>
     withoutUpstream(async (host) => {
       const { network, client } = await webAndClient(host);
       const hosts = { "host.docker.internal": ["192.0.2.1", "fd00::9"], printer: "192.0.2.7" };
@@ -201,7 +201,7 @@ suite("DNS service discovery", () => {
       }
     }));
 
-  test("non-DNS traffic to the resolver's address reaches the sandbox's own processes", () =>
+  test("the embedded resolver does not intercept non-DNS traffic to 127.0.0.11", () =>
     withoutUpstream(async (host) => {
       const { client } = await webAndClient(host);
       const agent = await host.agent(client);

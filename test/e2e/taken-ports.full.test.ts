@@ -120,7 +120,7 @@ test("a service keeps its published port when another process binds it during a 
   }));
 
 for (const addresses of [[""], [`${uplinkIps.ipv4}:`, `[${uplinkIps.ipv6}]:`, "127.0.0.1:", "[::1]:"]])
-  test(`a sandbox keeps its port on ${addresses.length === 1 ? "all" : "single"} addresses when another process binds it during a restart`, () =>
+  test(`another process cannot steal a container port published on ${addresses.length === 1 ? "all" : "single"} addresses while weft restarts`, () =>
     withTask(
       addresses.flatMap((address) =>
         protocols.map((protocol) => `${address}${taskPort}:${taskPort}/${protocol}`),
@@ -128,7 +128,7 @@ for (const addresses of [[""], [`${uplinkIps.ipv4}:`, `[${uplinkIps.ipv6}]:`, "1
       (host) => assertKeepsPort(host, "sandbox task", async () => {}),
     ));
 
-test("a process keeps a port that it bound before the service was published, even after weft restarts", () =>
+test("publishing a service does not take over a port that another process already uses", () =>
   withTask([], (host, publish) =>
     withIntruder(host, async () => {
       assert.match(await publish(), /address already in use/);

@@ -149,7 +149,7 @@ function probes({ links, macs, addresses }: Fixture) {
 }
 
 for (const icc of ["true", "false"]) {
-  test(`a LAN-attached bridge blocks transit traffic from the LAN and spoofing by sandboxes (enable_icc=${icc})`, () =>
+  test(`a network bridged to the LAN drops spoofed packets and attempts to route through the host (enable_icc=${icc})`, () =>
     withLan(async (lan) => {
       const fixture = await build(lan, icc);
       const { host } = fixture;

@@ -48,7 +48,7 @@ test("resolves an image digest through Docker", async (t) => {
   await assert.rejects(digestViaDocker(api, "box:2", undefined, signal), /image not found in the registry/);
 });
 
-test("distinguishes locally built images from pulled ones, and finds no images if Docker is unavailable", async (t) => {
+test("distinguishes locally built images from pulled ones", async (t) => {
   const { socket } = await engineWith(t, {
     "/images/built/json": { Id: "i1", RepoDigests: [] },
     "/images/pulled/json": { Id: "i2", RepoDigests: ["pulled@sha256:1"] },

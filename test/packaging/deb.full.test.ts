@@ -74,7 +74,7 @@ test("the package contains every file referenced by its systemd unit and docs", 
   rmSync(root, { recursive: true });
 });
 
-test("all files are owned by root, are writable only by root, and have no setuid, setgid or sticky bit", () => {
+test("all packaged files are owned by root and have safe permissions", () => {
   const listing = execFileSync("dpkg-deb", ["--contents", "new.deb"], { cwd: packages, encoding: "utf8" });
   const lines = listing.trimEnd().split("\n");
   const usual = /^(drwxr-xr-x|-rwxr-xr-x|-rw-r--r--|hrw[-x]r-[-x]r-[-x]|lrwxrwxrwx) root\/root /;

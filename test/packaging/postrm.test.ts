@@ -8,7 +8,7 @@ function runIsolated(script: string) {
   return spawnSync("unshare", ["--mount", "sh", "-ec", `${setup}; ${script}`], { encoding: "utf8" });
 }
 
-test("purging the package keeps the volumes and the store and prints their location", () => {
+test("purging the package keeps volumes and daemon state on disk", () => {
   const directories = "/var/lib/weft/volumes/db/_data /var/lib/weft/store";
   const { status, stderr } = runIsolated(
     `mkdir -p ${directories}; sh packaging/debian/postrm purge; ls ${directories}`,

@@ -28,7 +28,7 @@ test("validates a policy change only against the networks it affects", () => {
   assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /duplicate policy name/);
 });
 
-test("rejects a policy on an overlay network in LAN mode", () => {
+test("rejects a policy on an overlay network that has the lan driver option", () => {
   const put = [{ name: "db", network: "app", select: {} }];
   const check = (driver: string, lan: string) =>
     checkPolicySupport(put, [{ name: "app", driver, options: { lan } }]);

@@ -10,7 +10,7 @@ import { dbPolicy, policyFixture } from "./policy-fixture.ts";
 
 const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
 
-test("apply waits for all reachable nodes to enforce the policy and lists the unreachable ones", async () => {
+test("applying a policy waits for enforcement on every reachable node", async () => {
   const { fixture, apply, closedOn, address, during } = await policyFixture();
   const [manager, worker] = [fixture.host(1), fixture.host(2)];
   assert.deepEqual((await apply([dbPolicy], { DryRun: true })).Changes, [{ Name: "db", Action: "created" }]);
@@ -58,7 +58,7 @@ test("apply waits for all reachable nodes to enforce the policy and lists the un
   );
 });
 
-test("rejects the whole change if it breaks a policy test, and lists every failure", async () => {
+test("rejects a change that violates an allow/deny assertion declared in a policy", async () => {
   const { fixture, apply, during } = await policyFixture();
   const { policies } = fixture.host(1);
   const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
@@ -92,7 +92,7 @@ test("rejects the whole change if it breaks a policy test, and lists every failu
   await during(policies.removePolicies(["closed", "guard"]));
 });
 
-test("rejects an unenforceable policy and warns about networks that remain open", async () => {
+test("warns when a protected container is still reachable through another network", async () => {
   const { fixture, apply, during, sandboxes } = await policyFixture();
   const worker = fixture.host(2);
   await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
@@ -128,7 +128,7 @@ test("rejects an unenforceable policy and warns about networks that remain open"
   );
 });
 
-test("keeps a local policy after its network is deleted and the node leaves the cluster", async () => {
+test("keeps a host-local policy after the policy's network is deleted", async () => {
   const { fixture, apply, during, run, closedOn, address } = await policyFixture();
   const worker = fixture.host(2);
   const side = await during(worker.controller.createNetwork("bridge", "side"));
@@ -153,7 +153,7 @@ test("keeps a local policy after its network is deleted and the node leaves the 
   );
 });
 
-test("a cluster policy can reuse a local policy's name only if both policies name the same network", async () => {
+test("rejects a cluster-wide policy with the same name as a host-local policy for another network", async () => {
   const { fixture, apply, during } = await policyFixture();
   const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
@@ -176,7 +176,7 @@ test("a cluster policy can reuse a local policy's name only if both policies nam
   );
 });
 
-test("allows routing mesh traffic to an isolated task only on the task's target port", async () => {
+test("a deny-all policy still allows routing mesh traffic to a service's published port", async () => {
   const { fixture, apply } = await policyFixture();
   await fixture.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
   await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
@@ -197,7 +197,7 @@ test("allows routing mesh traffic to an isolated task only on the task's target 
   assert.deepEqual([port, verdict(80), verdict(81)], [["udp", "80"], "allowed", "denied"]);
 });
 
-test("a dry run lists each open connection that the change would block, and lists it only once", async () => {
+test("a dry run lists the open connections that a new policy would block", async () => {
   const { fixture, apply, flow } = await policyFixture();
   await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
   const flows = [
@@ -222,7 +222,7 @@ test("a dry run lists each open connection that the change would block, and list
   );
 });
 
-test("enforces a stack's policies before its first task starts and removes them with the stack", async () => {
+test("enforces a stack's policies before the stack's first task starts", async () => {
   const { fixture, during, closedOn } = await policyFixture();
   const { node, policies } = fixture.host(1);
   const services = new HostServices(node, fixture.manager.clock, async () => "", policies);

@@ -14,7 +14,7 @@ const rejection = {
   details: { problems: [`policy db: network: ${withAdvice}`], parts: ["policy db: network"] },
 };
 
-test("rejects policies on a LAN-mode network and explains why", async () => {
+test("explains that policies are unsupported on a network with the lan driver option", async () => {
   const fixture = await ServiceFixture.create(1);
   const during = <T>(work: Promise<T>) => fixture.cluster.during(work);
   const { node, policies, controller } = fixture.host(1);

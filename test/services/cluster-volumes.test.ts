@@ -45,7 +45,7 @@ async function threeHosts() {
   };
 }
 
-test("schedules a service on the node that has its volume, and prints each warning once", async () => {
+test("schedules a service on the node that already has the service's volume", async () => {
   const { fixture, services, run, addVolume, update, list } = await threeHosts();
   addVolume(3);
   const { Warnings } = await run(services.createService(specWith("db", [volume()])));
@@ -61,7 +61,7 @@ test("schedules a service on the node that has its volume, and prints each warni
   await assert.rejects(services.releaseVolume("data", {}), /bound to host1, host3/);
 });
 
-test("recreates a missing volume only after the user releases it from its node", async () => {
+test("does not recreate a deleted volume until the user unpins the volume from its node", async () => {
   const { fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await assert.rejects(run(services.releaseVolume("data", {})), { code: "VOLUME_IN_USE" });
@@ -75,7 +75,7 @@ test("recreates a missing volume only after the user releases it from its node",
   assert.match((await list()).join(), /^host\d present db.1$/);
 });
 
-test("releasing a volume from a lost node moves the task to the node that has the restored copy", async () => {
+test("unpinning a volume from a dead node lets the task move to a node with a restored copy", async () => {
   const { fixture, services, run, addVolume, list } = await threeHosts();
   addVolume(2);
   await run(services.createService(specWith("db", [volume()])));
@@ -102,7 +102,7 @@ test("releasing a volume from a lost node moves the task to the node that has th
   assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
-test("a task that uses an NFS volume is moved when its node shuts down, but not when the daemon crashes", async () => {
+test("a daemon crash does not reschedule a task that uses an NFS volume", async () => {
   const { fixture, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
     addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
@@ -118,7 +118,7 @@ test("a task that uses an NFS volume is moved when its node shuts down, but not 
   assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
-test("releasing a volume requires --to if other nodes hold older copies", async () => {
+test("moving a volume requires an explicit destination if other nodes have stale copies", async () => {
   const { fixture, services, run, addVolume, update } = await threeHosts();
   const release = (to?: string) => run(services.releaseVolume("data", { to }));
   const restart = async () => {
@@ -146,7 +146,7 @@ test("releasing a volume requires --to if other nodes hold older copies", async 
   assert.deepEqual(await restart(), [1, 0, 0]);
 });
 
-test("moves a volume back to its original node after the data is copied there again", async (t) => {
+test("a volume can be moved to another node and back", async (t) => {
   const { fixture, services, run, addVolume, update } = await threeHosts();
   const copyTo = (number: number) => {
     const directory = mkdtempSync(join(tmpdir(), "weft-volume-"));
@@ -165,7 +165,7 @@ test("moves a volume back to its original node after the data is copied there ag
   }
 });
 
-test("refuses to release a volume while an unreachable node might hold the new copy", async () => {
+test("refuses to unpin a volume from its node while another node is unreachable", async () => {
   const { fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await update({ Replicas: 0 });

@@ -15,14 +15,14 @@ function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: stri
   );
 }
 
-test("rejects NET_ADMIN with the routing mesh, and warns about ineffective capabilities", () => {
+test("a service without an image cannot combine NET_ADMIN with an ingress-mode port", () => {
   assert.deepEqual(check(["SYS_NICE"], "ingress"), []);
   assert.deepEqual(check(["NET_ADMIN"], "host"), []);
   assert.throws(() => check(["NET_ADMIN"], "ingress"), /Publish the port with mode=host/);
   assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
 });
 
-test("allows NET_ADMIN with the routing mesh for image-based tasks, with a security warning", () => {
+test("warns when an image-based service combines NET_ADMIN with an ingress-mode port", () => {
   assert.deepEqual(check([], "ingress", "pihole"), []);
   assert.match(check(["NET_ADMIN"], "ingress", "pihole").join(), /access every network on their node/);
 });
@@ -54,7 +54,7 @@ test("returns a complete task list even if a service is removed during the listi
   assert.equal((await listing).length, 1001);
 });
 
-test("disambiguates a duplicate hostname the same way in task lists, node info and RPC responses", async () => {
+test("shows a consistent, unique name for a node that has a duplicate hostname", async () => {
   const fixture = await ServiceFixture.create(1);
   const { node } = fixture.host(1);
   const own = node.records.own ?? assert.fail();

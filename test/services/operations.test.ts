@@ -37,7 +37,7 @@ async function twoHosts() {
   };
 }
 
-test("creates, lists, updates, rolls back and removes services, and shows their tasks and logs", async () => {
+test("supports the service lifecycle: create, list, update, roll back and remove", async () => {
   const { fixture, services, onWorker, during } = await twoHosts();
   await assert.rejects(onWorker.createService(specOf("web")), { code: "NOT_A_MANAGER" });
   await services.createService(specOf("web", "front", { Replicas: 2, Labels: { tier: "front" } }));
@@ -82,7 +82,7 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
   await assert.rejects(services.service("web"), { code: "SERVICE_NOT_FOUND" });
 });
 
-test("stack removal waits for its tasks and keeps a network that another service uses", async () => {
+test("removing a stack keeps a network that another service still uses", async () => {
   const { fixture, services, during } = await twoHosts();
   const Networks = ["shop_a", "shop_b"].map((Name) => ({ Name, Driver: "overlay" }));
   await services.deployStack(
@@ -124,7 +124,7 @@ test("stack removal does not wait for the tasks of a concurrent redeploy", async
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
 });
 
-test("filters tasks across services and reports which node runs a given task", async () => {
+test("filters the cluster's task list by criteria such as node and service", async () => {
   const { fixture, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
   await services.createService(specOf("web", "front", { ...on("host2"), Labels: { tier: "front" } }));
@@ -183,7 +183,7 @@ test("lists a task with its image and host-mode ports", async () => {
   assert.deepEqual([task?.Image, task?.Ports], [`nginx:1@${digest}`, [hostPort]]);
 });
 
-test("sorts tasks by service and slot, newest first, and shows why a task is waiting", async () => {
+test("sorts tasks by service, then replica number, then newest first", async () => {
   const { fixture, services } = await twoHosts();
   await services.createService(specOf("web", "front", { Replicas: 2 }));
   await services.createService(specOf("db"));
@@ -204,7 +204,7 @@ test("sorts tasks by service and slot, newest first, and shows why a task is wai
 });
 
 for (const action of ["create", "update", "deploy"] as const)
-  test(`a network auto-created by ${action} does not overlap the addresses of the service's DNS servers or extra hosts`, async () => {
+  test(`a subnet chosen automatically on ${action} avoids the service's DNS server and extra host IPs`, async () => {
     const { fixture, services } = await twoHosts();
     const Container = {
       Command: { Args: ["serve"] },
@@ -254,7 +254,7 @@ test("resolves image digests with the service's stored credentials unless new on
   assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
 });
 
-test("sends a snapshot of a service's tasks, then streams changes until the service is removed", async () => {
+test("streams a service's task changes until the service is removed", async () => {
   const { fixture, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));

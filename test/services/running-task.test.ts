@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { runningTask, Services } from "../../src/services/index.ts";
 import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
 
-test("resolves a service name to the running task with the lowest slot number, skipping unreachable nodes", async () => {
+test("resolves a service name to the lowest-numbered running replica", async () => {
   const fixture = await ServiceFixture.create(3);
   await fixture.serve("web", { Replicas: 2, Constraints: ["node.role==worker"] });
   await fixture.serve("idle", { Replicas: 0 });

@@ -76,7 +76,7 @@ export class WireguardController {
     const { wireguard, clock } = this.#init;
     wireguard.choose();
     await this.reconcile();
-    // Probe after switching paths, so that the peer follows immediately.
+    // Probe after switching paths, so that the peer switches to the new path too.
     for (const peer of wireguard.all.values())
       for (const path of peer.paths.toProbe(wireguard.relaysTo(peer.node), clock.monotonic()))
         this.#probe(peer, path);

@@ -12,7 +12,7 @@ const echo = fakeService({
   taskStream: async () => ({ peer: "task wéb\r\n", take: (connection) => void connection.pipe(connection) }),
 }).service;
 
-test("preserves data sent along with the upgrade request, and closes the stream on shutdown", () =>
+test("preserves data that arrives together with the HTTP upgrade request", () =>
   withServer(echo, async ({ socketPath, server }) => {
     const socket = await connectTo(socketPath);
     let received = "";
@@ -54,7 +54,7 @@ test("aborts a pending upgrade and closes the socket when the client disconnects
   });
 });
 
-test("upgrades a connection only on a stream route with the correct headers", () =>
+test("upgrades a connection only if the route and the Upgrade headers are correct", () =>
   withServer(echo, async ({ socketPath }) => {
     const h2c = { Connection: "Upgrade", Upgrade: "h2c" };
     for (const headers of [{}, h2c, { Upgrade: "weft-channel" }])

@@ -52,7 +52,7 @@ test("an interrupted backup keeps the previous file", async (t) => {
   assert.deepEqual(readdirSync(directory), ["alice", "backup", "bob"]);
 });
 
-test("cluster restore accepts an age-encrypted backup only if it is intact and the key matches", async (t) => {
+test("cluster restore decrypts a backup only if the file is intact and the key matches", async (t) => {
   const { write, alice, bob } = setUp(t);
   const encrypted = execFileSync("age", ["-r", alice.recipient], { input: data });
   const file = write("backup", encrypted);
@@ -73,7 +73,7 @@ test("cluster restore accepts an age-encrypted backup only if it is intact and t
   await assertRestores("-i", alice.identity, file);
 });
 
-test("store restore writes nothing if decryption fails, and never leaves a decrypted copy behind", async (t) => {
+test("store restore never leaves a decrypted copy of the backup on disk", async (t) => {
   const { directory, file, write, alice, bob } = setUp(t);
   const store = await LmdbStore.open({ path: join(directory, "source"), schema });
   await store.backup(file);

@@ -167,7 +167,7 @@ test("doesn't create networks marked external", async () => {
   ]);
 });
 
-test("resolves env_file relative to the Compose file, and gives the environment key precedence", async (t) => {
+test("variables under environment override variables from env_file", async (t) => {
   const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
   t.after(() => rmSync(dir, { recursive: true }));
   writeFileSync(join(dir, "web.env"), "# comment\nA=file\n\nB=file\n");

@@ -166,7 +166,7 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
   ["configs: [{ source: a, mode: 755 }]\nconfigs: { a: { content: b } }", "Services.0.Configs.0.Mode", 0o755],
 ];
 
-test("applies privileged: true and warns once", async () => {
+test("accepts privileged: true with a warning about root access", async () => {
   const { at, remarks } = await read({ "a.yml": web("privileged: true") });
   assert.equal(at(`${command}.Privileged`), true);
   assert.match(remarks, /^.*privileged.*root access to its nodes.*$/);
@@ -290,7 +290,7 @@ test("applies the same merge rules to override files and extends", async () => {
     }
 });
 
-test("lets an override file replace secrets, configs and subnets, and clear ports with !reset", async () => {
+test("an override file can replace a stack's secrets, configs and subnets", async () => {
   const top = "secrets: { s: { file: data }, t: { file: data } }\nconfigs: { s: { file: data } }\n";
   const network = (subnet: string) =>
     `networks: { default: { ipam: { config: [{ subnet: ${subnet} }] } } }\n`;
@@ -313,7 +313,7 @@ test("lets an override file replace secrets, configs and subnets, and clear port
   );
 });
 
-test("resolves paths and reports errors in an extended service relative to the file that defines it", async () => {
+test("resolves paths inherited through extends relative to the base Compose file", async () => {
   const files = (line: string) => ({
     "a.yml": "services:\n  web:\n    extends: { file: lib/b.yaml, service: middle }\n",
     "lib/b.yaml": `${web(line)}  middle:\n    extends: web\n`,

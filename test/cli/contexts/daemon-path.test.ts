@@ -19,7 +19,7 @@ for (const line of [
     assert.match(stderr, /^weft: .*cannot use local path .*site with a remote daemon.*\n$/);
   });
 
-test("warns about an absolute path only if it is under the user's directory", () => {
+test("warns when an absolute path sent to a remote daemon looks like a local user's path", () => {
   const levels = ["/home/me", "/home/me/site", "/home/meg", "/srv"].map(
     (path) => checkRemotePath(path, "/home/me")?.level,
   );

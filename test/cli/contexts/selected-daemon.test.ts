@@ -107,7 +107,7 @@ test("local-only commands reject a remote context and suggest the equivalent ssh
     assert.deepEqual(logins(), []);
   }));
 
-test("the daemon, lab and engine plugin commands ignore the current context", () =>
+test("weft daemon, weft lab and weft cni run locally even when a remote context is selected", () =>
   withContexts(async (weft, { logins, dir }) => {
     assert.match((await weft("daemon --check-config")).stderr, /requires --config/);
     assert.match((await weft("lab ps", { env: { WEFT_LAB: path.join(dir, "lab") } })).stderr, /weft lab up/);
@@ -122,7 +122,7 @@ test("writes the contexts file with mode 0600", () =>
     assert.equal(statSync(path.join(dir, ".config/weft/contexts.json")).mode & 0o777, 0o600);
   }));
 
-test("a running command keeps using the same daemon after weft context use", () =>
+test("switching contexts does not affect a command that is already running", () =>
   withContexts(async (weft, { env }) => {
     const daemon = new SelectedDaemon(Object.create(processEnvironment, { env: { value: env } }));
     const before = daemon.address;

@@ -30,7 +30,7 @@ for (const kind of ["path", "abstract name"]) {
     }));
 }
 
-test("does nothing without NOTIFY_SOCKET, and logs send failures instead of throwing", async () => {
+test("does not throw when NOTIFY_SOCKET is unset or unreachable", async () => {
   for (const [address, expected] of [
     [undefined, undefined],
     ["", undefined],

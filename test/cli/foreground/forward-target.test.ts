@@ -37,7 +37,7 @@ function watched({ peer, take }: UpgradeHandler): UpgradeHandler & { readonly cl
   };
 }
 
-test("reconnects only once when several connections fail together, and closes the old session", async (t) => {
+test("port-forward reconnects only once when several connections fail together", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end("two"));
   const stopped = watched(channelTo({ connect: async () => throwing("TASK_NOT_RUNNING")() }, "task 1"));
   const channels = [stopped, channelTo({ connect }, "task 2")];
@@ -50,7 +50,7 @@ test("reconnects only once when several connections fail together, and closes th
   });
 });
 
-test("retries a missing service instead of falling back to a container with the same name", async (t) => {
+test("port-forward does not switch to a container of the same name when a service disappears", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end());
   const steps = [
     () => channelTo({ connect: async () => throwing("TASK_NOT_RUNNING")() }, "task 1"),
@@ -66,7 +66,7 @@ test("retries a missing service instead of falling back to a container with the 
   });
 });
 
-test("opens a new session after 500 connection resets, and tells the user only if the task changed", async () => {
+test("port-forward reconnects to the daemon after 500 connection resets", async () => {
   const first = watched(channelTo({}, "task 1"));
   const channels = [first];
   const connect = async () => throwing("CONNECTION_FAILED")();

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { DetachFilter, detachSequence } from "../../../src/cli/foreground/input-forwarder.ts";
 
-test("detects the detach keys across chunk boundaries and forwards all other input", () => {
+test("detects the detach key sequence even when split across reads", () => {
   const sequence = detachSequence("ctrl-p,ctrl-p,q");
   const bytes = fc.array(fc.constantFrom(16, 113, 97), { maxLength: 30 });
   fc.assert(

@@ -86,7 +86,7 @@ const daemonOf = (NodeId: string) => ({
 });
 const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
 
-test("checks a new host, installs weft and adds the host to the cluster without leaking the token", async (t) => {
+test("installs weft on a new host and joins the host to the cluster", async (t) => {
   const { stdout, stderr, scripts, changes, calls } = await add(t, `${deb} --advertise-addr eth1`);
   assert.deepEqual(calls.find(([name]) => name === "joinToken")?.slice(1), [
     "worker",
@@ -102,7 +102,7 @@ test("checks a new host, installs weft and adds the host to the cluster without 
   assert.doesNotMatch(scripts.get("check dependencies") ?? "", /etcd/);
 });
 
-test("--init installs etcd, and also advertises the host's SSH address if --wireguard is set", async (t) => {
+test("node add --init advertises the host's SSH address only with --wireguard", async (t) => {
   const advertised = async (options: string) => {
     const { changes, scripts } = await add(t, `${deb} --init ${options}`, {
       answers: { "check dependencies": "etcd-server" },
@@ -179,7 +179,7 @@ for (const [options, fixture, message] of [
     assert.deepEqual([status > 0, scripts.has("install weft"), changes], [true, false, []]);
   });
 
-test("--ignore-problems installs anyway and prints doctor findings as warnings", async (t) => {
+test("--ignore-problems installs weft despite failed preflight checks", async (t) => {
   const { status, stderr } = await add(t, `${deb} --ignore-problems`, {
     finding: problem,
     daemon: { doctor: async () => [problem] },
@@ -188,7 +188,7 @@ test("--ignore-problems installs anyway and prints doctor findings as warnings",
   assert.match(stderr, /^weft: warning: east: cgroups: read-only/m);
 });
 
-test("leaves an existing cluster member unchanged, since its self-reported node ID isn't trusted", async (t) => {
+test("does not reconfigure a host that is already in the cluster", async (t) => {
   const { Id } = sampleNode;
   const fixture = {
     found: member(Id),
@@ -207,7 +207,7 @@ test("leaves an existing cluster member unchanged, since its self-reported node 
   }
 });
 
-test("in a WireGuard cluster, checks kernel support and advertises a new manager's SSH address", async (t) => {
+test("advertises a new manager's SSH address in a WireGuard cluster", async (t) => {
   const Wireguard = { PublicKey: "", Endpoint: "", Relay: true, Path: "" };
   const inspect = async () => ({
     ...(await fakeService().service.cluster.inspect()),

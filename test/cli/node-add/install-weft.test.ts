@@ -80,14 +80,14 @@ async function install(format: WeftPackage["format"], fixture: Fixture = {}, fre
   return shell.commands;
 }
 
-test("installs a .deb, allowing downgrades, even if dpkg recovery or apt-get update fails", async () => {
+test("installs a .deb even if apt-get update fails", async () => {
   assert.match(
     (await install("deb", { failing: "dpkg*|*update" })).join("\n"),
     /^lock\nrm -r \/staging\/root\ndpkg .*\napt_get update\napt_get install .*--no-remove .*--reinstall --allow-downgrades \/staging\/weft.deb\nrm -rf \/staging$/,
   );
 });
 
-test("moves /usr/lib/weft into place last when installing a tarball, and tolerates a failed restart", async () => {
+test("a tarball install moves /usr/lib/weft into place only after copying all other files", async () => {
   const commands = await install("tar.xz", { failing: "*try-restart*" });
   assert.deepEqual(
     commands.filter((line) => !line.endsWith("/staging/old")), // only if weft is installed here
@@ -115,7 +115,7 @@ test("includes the host name in the error when doctor output can't be parsed", a
     });
 });
 
-test("installs only missing dependencies and doesn't disable a preexisting etcd", async () => {
+test("installs only the dependencies that the host is missing", async () => {
   const installed = async (programs: readonly string[], isManager: boolean) => {
     const shell = fakeShell({ programs });
     await installDependencies(context, shell, isManager);
@@ -127,7 +127,7 @@ test("installs only missing dependencies and doesn't disable a preexisting etcd"
   assert.equal(await installed(enough, true), "systemctl disable --now etcd.service");
 });
 
-test("enables and starts the daemon, showing systemctl and journal output on failure", async () => {
+test("shows journalctl output when weft.service fails to start", async () => {
   const starting = fakeShell({ failing: "*reset-failed*" });
   await startDaemon(starting);
   assert.match(starting.commands.join("\n"), /enable weft.service\n.*reset-failed.*$/);

@@ -30,7 +30,7 @@ test("stops a script at the first error and can still run the next script", () =
     assert.equal(await shell.run("read", "cat; echo 'it is \"here\"'"), 'it is "here"');
   }));
 
-test("uploads a large file in chunks and removes the staging directory when the shell exits", () =>
+test("uploads a large file intact to a temporary directory on the remote host", () =>
   withShell(async (shell, { dir }) => {
     const staging = await shell.temporaryDir(`${dir}/staging.XXXXXX`);
     const chunks = [Buffer.alloc(17_000_000, "exit\n"), randomBytes(1000)];

@@ -28,7 +28,7 @@ test("parses the version and architecture from a package filename when present",
     assert.throws(() => packageFile("/no/weft.deb"), /file \/no\/weft\.deb not found/);
   }));
 
-test("builds a tarball of the local weft installation only if it came from a package", () =>
+test("builds a tarball from an installed copy of weft but not from a source checkout", () =>
   withDir(async (dir) => {
     assert.equal(localPackage(weftProgram), undefined);
     mkdirSync(path.dirname(dir + entryPoint), { recursive: true });

@@ -64,7 +64,7 @@ test("rejects update options that would have no effect", () => {
   assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /--image cannot be combined with --rootfs/);
 });
 
-test("an update that specifies a host address matches only the ports published on that address", () => {
+test("updating a port published on one host address leaves the same port on other addresses unchanged", () => {
   const bound = { ...previous, Ports: ["[::1]:80:80", "eth0:80:80", "81:81"].flatMap(publishedPorts) };
   const after = (given: ServiceValues) => portsText(ServiceSpec.parse(changedSpec(bound, [], given)).Ports);
   assert.equal(after({ RemovedPorts: ["eth0:80:80"] }), "[::1]:80->80/tcp, *:81->81/tcp");

@@ -53,7 +53,7 @@ test("multiplexes concurrent requests and file uploads over one SSH session", ()
   );
 });
 
-test("streams support half-close, don't block each other, and report a dropped SSH connection", () =>
+test("streams multiplexed over SSH behave like independent sockets", () =>
   withConnection(undefined, async (connection, socket, ssh) => {
     await assert.rejects(connection.connect(), {
       code: "DAEMON_UNREACHABLE",

@@ -121,7 +121,7 @@ test("disables ControlMaster unless ControlPersist is set", async () => {
     );
 });
 
-test("doesn't trust a remote daemon to pick registry credentials or supply shell-safe completions", (t) => {
+test("a malicious remote daemon cannot steal registry credentials or inject shell commands", (t) => {
   const { service, calls } = fakeService({
     networks: () => ["app", "a$(id)"].map((Name) => ({ ...sampleNetwork, Name })),
   });

@@ -37,7 +37,7 @@ test("rotating one role's join token leaves the other valid", async () => {
   assert.equal(authority.roleOfToken(managerToken), "manager");
 });
 
-test("rejects remote renewal of a manager's certificate, even if the caller has the manager's key", async () => {
+test("a manager's certificate can be renewed only locally", async () => {
   const { authority, first } = await newCluster();
   const holder = { id: first.Node, key: keyFingerprint(first.Certificate) };
   await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REJECTED" });

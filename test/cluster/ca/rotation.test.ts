@@ -144,7 +144,7 @@ test("CA rotation advances only after every node has acknowledged the current st
   );
 });
 
-test("starting a CA rotation doesn't cancel the key rotation scheduled after a node is removed", async () => {
+test("starting a CA rotation doesn't cancel a pending encryption key rotation", async () => {
   const cluster = await newCluster();
   await removeOne(cluster);
   await cluster.rotation.advanceCa(true);
@@ -186,7 +186,7 @@ test("keeps the old CA until every node has a certificate from the new CA", asyn
   assert.equal(await step(), 3);
 });
 
-test("keeps the old CA if a node renews from an unconfirmed address during the last rotation step", async () => {
+test("CA rotation does not finish if a node's certificate is renewed from an unexpected IP address", async () => {
   const cluster = await newCluster();
   const { time, store, rotation, one } = cluster;
   await rotation.advanceCa(true);
@@ -207,7 +207,7 @@ test("keeps the old CA if a node renews from an unconfirmed address during the l
   assert.equal(clusterIn(store).cas.revision, 2);
 });
 
-test("rejects a renewal if the signing CA changes while it is in progress", async () => {
+test("rejects a certificate renewal that races with the switch to a new CA", async () => {
   const cluster = await newCluster();
   const { store, rotation, one, renew } = cluster;
   await rotation.advanceCa(true);

@@ -41,7 +41,7 @@ test("a single-use token admits only one node", () =>
     );
   }));
 
-test("a rejected join does not consume the token, and the token cannot be made reusable", () =>
+test("a rejected join does not consume a single-use token", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
     await assert.rejects(joinCluster(address, token, { ...nodeInfo(1), Address: "127.0.0.1" }), {
@@ -75,7 +75,7 @@ test("admits only one node when a single-use token is sent to three managers con
 });
 
 for (const options of [{}, { wireguardSubnet: "198.19.0.0/16" }])
-  test(`a worker never sees a reusable token: ${JSON.stringify(options)}`, async (t) => {
+  test(`a worker joining with a single-use token never receives a reusable token: ${JSON.stringify(options)}`, async (t) => {
     const { cluster, first, newHost, issue, join } = await setUp(t, options);
     const [host, token] = [await newHost(), await issue()];
     const received: unknown[] = [];
@@ -94,7 +94,7 @@ for (const options of [{}, { wireguardSubnet: "198.19.0.0/16" }])
       );
   });
 
-test("rejects an expired token, and the leader deletes it", async (t) => {
+test("rejects and deletes an expired single-use token", async (t) => {
   const { cluster, first, issue } = await setUp(t);
   const { authority, store } = first.node.manager;
   const [expired, valid] = [await issue(1000), await issue()];

@@ -31,7 +31,7 @@ test("issues a CA-signed certificate containing the node ID, role and cluster ID
   assert.match(key, /^-----BEGIN PRIVATE KEY-----/);
 });
 
-test("issues certificates with the requested lifetime and renews them after two thirds of that time", async () => {
+test("a certificate is due for renewal after two thirds of its lifetime", async () => {
   const now = Date.UTC(2060, 0, 1); // dates from 2050 use GeneralizedTime
   const clock = { ...systemClock, now: () => now };
   const node = { id: newId(systemRandom), role: "worker" } as const;
@@ -60,7 +60,7 @@ test("rejects a CSR that is malformed or has an invalid signature", async () => 
     await assert.rejects(signRequest(ca, text, node, systemClock), { code: "INVALID_REQUEST", message });
 });
 
-test("never passes untrusted text to the library's PEM parser, which can hang on crafted input", async () => {
+test("rejects a CSR crafted to hang the PEM parser", async () => {
   const slow = `-----BEGIN X-----\na: b\n${"    c\n".repeat(8)}!`;
   const inPem = (body: string) =>
     `-----BEGIN CERTIFICATE REQUEST-----\n${body}\n-----END CERTIFICATE REQUEST-----`;

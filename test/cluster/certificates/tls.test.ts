@@ -141,7 +141,7 @@ test("a node that joins with a token gets the token's role", async () => {
   assert.equal(roleIn(node.certificate), "worker");
 });
 
-test("a joining node detects a foreign cluster or an unreachable manager", async () => {
+test("fetching the CA during a join fails if the manager is unreachable or in a different cluster", async () => {
   const never = new AbortController().signal;
   const foreign = await startManager(await newNode(foreignCa, "manager"));
   await assert.rejects(fetchCa(tokens.worker, host, foreign, never), { code: "CERTIFICATE_REJECTED" });

@@ -72,7 +72,7 @@ test("rejects an endpoint that claims another node's tunnel, IP or MAC address",
   }
 });
 
-test("limits a node to 1024 endpoints per network and drops duplicate addresses", () => {
+test("limits a node to 1024 endpoints per network", () => {
   const { kept, reasons } = validate(Array.from({ length: 1030 }, (_, i) => endpoint(i + 10)));
   assert.deepEqual([kept.length, reasons.length], [1024, 6]);
   assert.deepEqual(validate([endpoint(1), endpoint(5, at("10.0.0.1"))]), {
@@ -81,7 +81,7 @@ test("limits a node to 1024 endpoints per network and drops duplicate addresses"
   });
 });
 
-test("limits a node to 16,384 names per network", () => {
+test("limits a node to 16,384 DNS names per network", () => {
   const named = (number: number, count: number) =>
     endpoint(256 + number, { names: Array.from({ length: count }, (_, i) => `name${i}`) });
   const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
@@ -89,7 +89,7 @@ test("limits a node to 16,384 names per network", () => {
   assert.deepEqual([kept.length, reasons], [65, ["node has more than 16384 DNS names"]]);
 });
 
-test("requires a MAC address only on overlay networks, and rejects mixed endpoint and driver entries", () => {
+test("requires an endpoint to have a MAC address on overlay networks but not on plugin networks", () => {
   const withPlugin = { ...claimant, network: { ...claimant.network, driver: "plugin" } };
   const entry = { entry: { table: "hosts", key: "here", value: "" }, addresses: [], macAddress: undefined };
   const plain = [

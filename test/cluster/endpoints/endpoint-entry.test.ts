@@ -16,12 +16,12 @@ const endpoint = {
 const valid = writeEntry(endpoint, author);
 const changed = (fields: object) => JSON.stringify({ ...JSON.parse(valid), ...fields });
 
-test("round-trips an entry, ignoring unknown fields and a spoofed node ID", () => {
+test("ignores unknown fields and a spoofed node ID when decoding a gossiped endpoint", () => {
   const read = readEntry(id, id, id, changed({ node: "b", id: "c", silent: true }));
   assert.deepEqual(read, { ...endpoint, ...author, node: id });
 });
 
-test("rejects malformed entries with a reason", () => {
+test("rejects a gossiped endpoint that has malformed fields", () => {
   const wrong = {
     names: [[""], ["a\nb"], ["x".repeat(256)], new Array(257).fill("a"), "web", [1]],
     addresses: [["x"], ["10.0.0.1", "10.0.0.2", "10.0.0.3"], null],

@@ -92,7 +92,7 @@ class Nodes {
   }
 }
 
-test("tells nodes on the same network about new endpoints, removed endpoints and node liveness", async () => {
+test("gossips endpoint changes only to nodes on the same network", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   await nodes.start(3);
@@ -121,7 +121,7 @@ test("tells nodes on the same network about new endpoints, removed endpoints and
   assert.deepEqual(nodes.updates(2), ["end of web"]);
 });
 
-test("validates entries on arrival and reports an invalid one once", async () => {
+test("reports an invalid endpoint from a peer only once", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   nodes.listens = false;
@@ -132,7 +132,7 @@ test("validates entries on arrival and reports an invalid one once", async () =>
   assert.deepEqual([one.endpoints(network).length, nodes.updates(1)], [1, []]);
 });
 
-test("ignores a gossip member and its endpoints until it appears in the cluster records", async () => {
+test("ignores gossip from a peer that is not yet a registered cluster node", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   one.publish(endpoint(1, web, "web"));
@@ -147,7 +147,7 @@ test("ignores a gossip member and its endpoints until it appears in the cluster 
   assert.deepEqual(nodes.updates(1), ["db at 10.0.0.3 on 192.0.2.3"]);
 });
 
-test("ignores a member on a different port, so gossip cannot be redirected to another service", async () => {
+test("ignores a peer that advertises the wrong gossip port", async () => {
   const nodes = new Nodes();
   const one = await nodes.start(1);
   await nodes.start(2);
@@ -156,7 +156,7 @@ test("ignores a member on a different port, so gossip cannot be redirected to an
   assert.deepEqual([one.addressOf(id(2)), one.addressOf(id(3)), received()], ["192.0.2.2", undefined, 0]);
 });
 
-test("limits the networks tracked per peer, except for networks that the local node has joined", async () => {
+test("still receives endpoints on a shared network from a peer that has joined too many networks", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   for (let i = 0; i < 600; i++) void two.joinNetwork(id(0x100 + i));

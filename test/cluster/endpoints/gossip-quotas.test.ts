@@ -9,7 +9,7 @@ import { seededRandom } from "../gossip/simulation/seeded-random.ts";
 
 const at = (host: number) => parseAddress(`192.0.2.${host}`);
 
-test("limits each peer to 25% of the CPU time, counting all unknown senders as one peer", () => {
+test("spends at most 25% of CPU time on gossip from any one peer", () => {
   let now = 0;
   const { hasTimeFor, spent } = gossipQuotas({ monotonic: () => now }, (address) =>
     new Map([
@@ -29,7 +29,7 @@ test("limits each peer to 25% of the CPU time, counting all unknown senders as o
   assert.deepEqual(served(), [1, 2, 3, 4]);
 });
 
-test("counts only authenticated gossip toward a sender's quota, and drops traffic over the quota", async () => {
+test("counts only authenticated gossip toward a peer's CPU quota", async () => {
   const time = new VirtualTime();
   const random = seededRandom(1);
   const network = new MemoryNetwork(time, random, { delay: [1, 5] });

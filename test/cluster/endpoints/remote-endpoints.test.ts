@@ -41,7 +41,7 @@ test("spends at most 20% of the time applying endpoint changes from gossip", asy
   }
 });
 
-test("parses the entries in a shutdown notice only once", () => {
+test("parses the endpoint list left by a stopped node only once", () => {
   let reads = 0;
   const entry = {
     Network: network,

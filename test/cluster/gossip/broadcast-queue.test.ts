@@ -19,7 +19,7 @@ test("sends the least-transmitted messages first, breaking ties by age", () => {
   assert.equal(queue.size, 0);
 });
 
-test("a new message replaces an older one with the same subject, even mid-round", () => {
+test("a new message replaces a queued message with the same key", () => {
   const queue = new BroadcastQueue();
   queue.add("k", message(1));
   queue.add("k", message(2));
@@ -31,7 +31,7 @@ test("a new message replaces an older one with the same subject, even mid-round"
   assert.equal(queue.size, 0);
 });
 
-test("returns a message at most once per gossip round, and skips retransmissions with newOnly", () => {
+test("sends a message at most once per gossip round", () => {
   const queue = new BroadcastQueue();
   queue.add("k", message(1));
   assert.equal(queue.take(all).length, 1);
@@ -50,7 +50,7 @@ test("a full queue drops the most-transmitted message", () => {
   assert.deepEqual(firstBytes(queue.take(all)), [2, 3]);
 });
 
-test("calls a message's callback once: after its last transmission, or when it is replaced or dropped", () => {
+test("calls a message's completion callback exactly once when the message leaves the queue", () => {
   const queue = new BroadcastQueue(2);
   const finished: string[] = [];
   const add = (subject: string, name: string) => queue.add(subject, message(1), () => finished.push(name));

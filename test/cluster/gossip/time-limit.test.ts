@@ -40,7 +40,7 @@ const members = Array.from({ length: 10 }, (_, i) => ({
 }));
 
 for (const medium of ["packet", "stream"] as const)
-  test(`drops the remaining members in a ${medium} once the processing time limit is exceeded`, async () => {
+  test(`stops processing membership updates from a ${medium} after the time limit`, async () => {
     const time = new VirtualTime();
     const random = seededRandom(1);
     const network = new MemoryNetwork(time, random, { delay: [1, 1] });
@@ -77,7 +77,7 @@ for (const medium of ["packet", "stream"] as const)
     assert.deepEqual(handled, ["n0", "n1", "n2"]);
   });
 
-test("drops the remaining entries in a message once the processing time limit is exceeded", async () => {
+test("stops processing key-value updates from a gossip message after 400 ms", async () => {
   const cluster = await clusterOf(2);
   const database = cluster.db("a");
   database.watch({}, slowStep(cluster.time));

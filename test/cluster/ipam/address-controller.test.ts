@@ -71,7 +71,7 @@ for (const [field, address] of [
   ["ipv4Address", "10.9.0.77"],
   ["ipv6Address", "fd09::77"],
 ] as const)
-  test(`node status reports both owners of duplicate address ${address} until one is removed`, async () => {
+  test(`node status names both nodes that are using duplicate address ${address}`, async () => {
     const { fixture, run } = await withApp();
     const rollBack = snapshotOf(fixture, fixture.host(1));
     await run(3, { [field]: address });
@@ -107,7 +107,7 @@ for (const pause of [0, 1])
     assert.equal(new Set(taken).size, 2 * 9);
   });
 
-test("doesn't reuse the subnets of a running network whose record was lost in a store rollback", async () => {
+test("doesn't reuse a running network's subnets after the manager's store is rolled back", async () => {
   const fixture = await ServiceFixture.create();
   const create = async (name: string) => {
     const { node, controller } = fixture.host(1);

@@ -78,7 +78,7 @@ test("limits a worker to half of a subnet plus one address per task", async () =
   assert.equal(await assign(worker, { Kept: whole }), 128, "stopped tasks do not count");
 });
 
-test("limits a node to 2048 addresses in a large subnet, even with a stale revision", async () => {
+test("limits a node to 2048 addresses in a large subnet", async () => {
   const { worker, assign } = await network();
   for (const round of [1, 2]) {
     const Kept = Array.from({ length: 2048 }, (_, i) => `fd00::${round}:${i.toString(16)}`);
@@ -86,7 +86,7 @@ test("limits a node to 2048 addresses in a large subnet, even with a stale revis
   }
 });
 
-test("asks other nodes to release their spare addresses only if mayRecall allows it", async () => {
+test("asks other nodes to return unused IP addresses only when reclaiming is allowed", async () => {
   const { manager, leader, worker, assign } = await network();
   await assign(leader, { Kept: whole });
   for (const mayRecall of [false, true]) {

@@ -34,7 +34,7 @@ const create = (store: Store, number: number, more: Partial<ClusterNetworkReques
 const addresses = (...texts: readonly string[]) => texts.map(parseAddress);
 const nothing = { kept: [], chosen: [], count: 0 };
 
-test("derives the VNI from the network ID without reusing a recently deleted network's VNI", async () => {
+test("does not reuse the VXLAN ID of a recently deleted network", async () => {
   const store = new MemoryStore();
   const createWith = (start: string, last: string) =>
     store.transact((transaction) => {
@@ -78,7 +78,7 @@ test("allocates unique subnets and a unique VNI to each overlay network", async 
   );
 });
 
-test("rejects an invalid network up front with the overlay driver's error message", async () => {
+test("rejects an overlay network with an invalid name or options", async () => {
   const store = new MemoryStore();
   const mtu = (value: string) => ({ options: { [overlayOption.mtu]: value } });
   const cases: readonly (readonly [Partial<ClusterNetworkRequest>, RegExp])[] = [
@@ -193,7 +193,7 @@ test("automatic subnet allocation avoids prefixes that any node uses or routes",
   }
 });
 
-test("a lost response leaks no addresses, and released addresses can be reallocated", async () => {
+test("leaks no IP addresses when the response to an allocation request is lost", async () => {
   const store = new MemoryStore();
   const overlay = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/29" }] });
   const subnet = parsePrefix("10.1.0.0/29");
@@ -225,7 +225,7 @@ test("a lost response leaks no addresses, and released addresses can be realloca
   );
 });
 
-test("a node keeps its addresses and can allocate more after the manager is restored from an old backup", async () => {
+test("a node keeps its IP addresses after the manager is restored from an old backup", async () => {
   const store = new MemoryStore();
   const overlay = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/24" }] });
   const assigned = await store.transact((transaction) =>

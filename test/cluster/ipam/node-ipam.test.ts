@@ -94,7 +94,7 @@ const fail = (error: unknown) => {
   throw error;
 };
 
-test("allocates from spare addresses while the manager is unreachable", async () => {
+test("allocates from prefetched IP addresses while the manager is unreachable", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const errors: unknown[] = [];
   const ipam = manager.ipamOf(1, new Map(), (error) => errors.push(error));
@@ -120,7 +120,7 @@ test("can allocate every address in a subnet", async () => {
   await assert.rejects(ipam.requestAddress(pool, { options: {} }), { code: "NO_AVAILABLE_ADDRESSES" });
 });
 
-test("requests a static address from the manager and rejects one that is taken or out of range", async () => {
+test("grants a static IP address only if the address is free and inside the subnet", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const [one, two] = [1, 2].map((node) => manager.ipamOf(node, new Map(), fail)) as [NodeIpam, NodeIpam]; // as mapped
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
@@ -132,7 +132,7 @@ test("requests a static address from the manager and rejects one that is taken o
   await assert.rejects(choose(two, "10.2.0.1"), { code: "ADDRESS_OUT_OF_RANGE" });
 });
 
-test("reports an address that was reassigned to another node and keeps allocating", async () => {
+test("reports a conflict when a restored manager gives an in-use IP address to another node", async () => {
   const records = new Map<string, HeldAddresses>();
   const before = (await new TestManager().start("10.1.0.0/24")).ipamOf(1, records, fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
@@ -146,7 +146,7 @@ test("reports an address that was reassigned to another node and keeps allocatin
   assert.deepEqual(await after.claim(pool), ["10.1.0.1"]);
 });
 
-test("releases excess spare addresses for other nodes to use", async () => {
+test("returns excess unused IP addresses to the manager", async () => {
   const manager = await new TestManager().start("10.1.0.0/26");
   const ignore = () => {}; // prefetching fails when the subnet is nearly full
   const ipam = manager.ipamOf(1, new Map(), ignore);
@@ -251,7 +251,7 @@ test("never allocates an address twice, despite lost messages and node restarts"
     { numRuns: 300 },
   ));
 
-test("a delayed request does not free addresses that were allocated while it was in transit", async () => {
+test("a delayed release request does not free IP addresses that were allocated in the meantime", async () => {
   const manager = await new TestManager().start("10.1.0.0/28");
   const [one, two] = [1, 2].map((node) => manager.ipamOf(node, new Map(), () => {})) as [NodeIpam, NodeIpam]; // as mapped
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/28"));
@@ -270,7 +270,7 @@ test("a delayed request does not free addresses that were allocated while it was
   assert.equal(new Set(taken).size, taken.length, taken.join(" "));
 });
 
-test("allocates an unused address for the host after the manager reclaims the previous one", async () => {
+test("the host and a container never share an IP address after the manager reclaims unused addresses", async () => {
   const ipam = (await new TestManager().start("10.1.0.0/24")).ipamOf(1, new Map(), fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await ipam.hostAddress(pool);

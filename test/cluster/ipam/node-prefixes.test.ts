@@ -39,18 +39,18 @@ function choose(nodes: readonly NodeRecord[], held = 0): string {
   });
 }
 
-test("avoids each node's prefixes, routes, address and VTEP address", () => {
+test("picks a subnet that does not overlap any node's addresses or routes", () => {
   const manager = node("boss", "manager", ["10.0.0.2/32"]);
   assert.equal(choose([manager, node("a", "worker", ["10.0.1.128/25>"])]), "10.0.2.0/24");
   assert.equal(choose([manager, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
 });
 
-test("ignores the prefixes reported by a worker if they cover the entire address pool", () => {
+test("still allocates a subnet when a worker claims to use the entire address pool", () => {
   const nodes = [node("honest", "worker", ["10.0.0.2/32"]), node("liar", "worker", ["10.0.0.0/22"])];
   assert.equal(choose(nodes), "10.0.1.0/24");
 });
 
-test("never ignores the prefixes of a manager, or of a worker that blocks only half the pool", () => {
+test("fails to allocate a subnet when plausible host subnets use up the address pool", () => {
   const manager = node("boss", "manager", ["10.0.0.0/22"]);
   assert.throws(
     () => choose([node("a", "worker", ["10.0.0.2/32"]), manager]),

@@ -94,7 +94,7 @@ test("sends a status change right after the in-flight heartbeat completes", asyn
   assert.deepEqual(times(), [0, 300]);
 });
 
-test("waits up to 2.5 s for the manager to acknowledge a shutdown notice", async () => {
+test("a stopping daemon waits up to 2.5 s for the manager to acknowledge the shutdown", async () => {
   for (const [answerMs, expected] of [
     [2400, true],
     [2600, false],
@@ -110,7 +110,7 @@ test("waits up to 2.5 s for the manager to acknowledge a shutdown notice", async
   }
 });
 
-test("truncates the endpoints in a shutdown notice to the manager's limits", async () => {
+test("a stopping daemon truncates the endpoint list sent to the manager to fit the size limit", async () => {
   for (const valueBytes of [0, 8000]) {
     const { time, shutdownNotices, heartbeats } = setUp();
     const entry: EntryText = {

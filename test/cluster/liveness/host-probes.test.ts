@@ -70,7 +70,7 @@ test("tracks how long a host has been continuously refusing connections", async 
   assert.equal(await refusedSince(61_000, "refused"), 61_000);
 });
 
-test("probes a host at most twice per second and records only probes that get a reply", async () => {
+test("probes a host at most twice per second", async () => {
   let now = 0;
   const results: ProbeResult[] = ["accepted", "refused", "silent"];
   const probes = new HostProbes(

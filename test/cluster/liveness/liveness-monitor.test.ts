@@ -64,7 +64,7 @@ async function setUp() {
   };
 }
 
-test("uses probes and any shutdown notice to decide the state of a node that misses heartbeats", async () => {
+test("uses TCP probes to decide whether a node that misses heartbeats is down", async () => {
   // Expected states after 8 s, 9 s, 300 s and 301 s.
   const cases = [
     [undefined, "beats elsewhere", "ready ready ready ready"],
@@ -88,7 +88,7 @@ test("uses probes and any shutdown notice to decide the state of a node that mis
   }
 });
 
-test("waits the full timeout before marking a node down if its daemon exits just after a partition", async () => {
+test("a daemon exit just after a network partition does not get the node marked down early", async () => {
   for (const cutSeconds of [1, 3, 5, 7]) {
     const { pass } = await setUp();
     await pass(cutSeconds, "nothing");
@@ -97,7 +97,7 @@ test("waits the full timeout before marking a node down if its daemon exits just
   }
 });
 
-test("only a heartbeat from the new daemon process clears a shutdown notice", async () => {
+test("a late heartbeat from the old daemon process does not mark a restarting node ready", async () => {
   const { pass, shutdownNotice, beat } = await setUp();
   await shutdownNotice("restart");
   await beat(true);
@@ -106,7 +106,7 @@ test("only a heartbeat from the new daemon process clears a shutdown notice", as
   assert.equal(await pass(2, "refuses"), "unready");
 });
 
-test("a manager that reaches no nodes waits for the grace period before marking them down", async () => {
+test("an isolated manager waits longer before marking nodes down", async () => {
   const { pass } = await setUp();
   assert.equal(await pass(200, "nothing", "nothing"), "disconnected?");
   assert.equal(
@@ -125,7 +125,7 @@ test("a manager that reaches no nodes waits for the grace period before marking 
   );
 });
 
-test("a manager marks no nodes down if it has just stalled, has no quorum or isn't the leader", async () => {
+test("only a healthy leader with quorum marks nodes down", async () => {
   const { pass, stall } = await setUp();
   stall(20);
   assert.equal(await pass(8, "nothing"), "ready");
@@ -135,7 +135,7 @@ test("a manager marks no nodes down if it has just stalled, has no quorum or isn
   assert.equal(await pass(0.5, "nothing"), "down", "failover does not reset the heartbeat timer");
 });
 
-test("ignores refused probes from an earlier outage", async () => {
+test("connections refused during an earlier outage do not count toward marking a node down", async () => {
   const { pass } = await setUp();
   await pass(7, "refuses");
   await pass(20, "beats");

@@ -96,7 +96,7 @@ for (const number of [2, 1])
     assert.ok(!fixture.backends(3).includes(`192.0.2.${number} 1`));
   });
 
-test("removes a shut-down host from the tunnel peers until its daemon returns", async () => {
+test("removes a shut-down host from the VXLAN peers until the host restarts", async () => {
   const { fixture, cluster } = await busyFixture();
   const isPeer = () => fixture.remotes(3).some(({ vtep }) => vtep === fixture.host(2).address);
   await fixture.host(2).stop("shutdown");
@@ -110,7 +110,7 @@ test("removes a shut-down host from the tunnel peers until its daemon returns", 
   assert.ok(isPeer());
 });
 
-test("after a daemon crash, container names still resolve and tasks that cannot move keep running", async () => {
+test("tasks pinned to a node keep running after the node's daemon crashes", async () => {
   const { fixture, cluster } = await busyFixture();
   await fixture.serve("db", onHost2);
   await fixture.serve("agent", { Mode: "global" });
@@ -195,7 +195,7 @@ test("marks a node with a full disk unready but leaves its existing tasks runnin
   assert.equal(fixture.statusOf(2), "ready");
 });
 
-test("a host whose daemon is stopped stays connected, but load balancers prefer other hosts", async () => {
+test("load balancers prefer other hosts while a host's daemon is stopped", async () => {
   const { fixture, cluster } = await busyFixture();
   const targets = () => targetsOf(fixture.remotes(3).filter(({ backend }) => backend)).length;
   const neighbors = () =>
@@ -219,7 +219,7 @@ test("a host whose daemon is stopped stays connected, but load balancers prefer 
   assert.deepEqual([targets(), neighbors().length], [2, before.length + 1]);
 });
 
-test("a manager that can reach the leader only through another manager keeps its tasks", async () => {
+test("does not reschedule the tasks of a manager that loses only the direct link to the leader", async () => {
   const { fixture, cluster, before } = await busyFixture(3, 3);
   cluster.cut(fixture.host(1), fixture.host(3));
   await fixture.pass(15);
@@ -298,7 +298,7 @@ test("a worker keeps its tasks if its daemon is stopped during a manager outage"
   await assert.rejects(operations.removeNode("host2", { force: false }), /node host2 is disconnected/);
 });
 
-test("discards a host's shutdown notice once the host is marked down or removed", async () => {
+test("deletes the record of a graceful daemon stop once the node is marked down or removed", async () => {
   const { fixture, cluster } = await busyFixture();
   for (const number of [2, 3]) await fixture.host(number).stop();
   await fixture.host(2).powerOff();

@@ -36,7 +36,7 @@ function secondsUntilDead(replies: Readonly<Record<string, string>>, Reason?: st
   return now / 1000;
 }
 
-test("keeps an unresponsive node's DNS names for the grace period if its containers appear to be running", () => {
+test("delays removing an unresponsive node's DNS names if the node's containers appear to be running", () => {
   const cases = [
     [{}, undefined, 3],
     [{}, "restart", 3],

@@ -59,7 +59,7 @@ async function openUntilClosed(open: () => Socket, event: string, max: number): 
   return sockets;
 }
 
-test("closes a client's oldest connections when it opens too many, without affecting other clients", () =>
+test("closes the oldest connections of a client that exceeds the connection limit", () =>
   withManager(async (server) => {
     const { address } = server;
     const one = await join(server, 1);
@@ -165,7 +165,7 @@ test("every route rejects and disconnects an unauthenticated client before readi
     }
   }));
 
-test("checks a list's length before validating its items, and stops at the first invalid item", () => {
+test("rejects an oversized list in a request without validating each item", () => {
   const report = { Task: heartbeat.Run, State: "running" };
   const issuesOf = (Tasks: readonly object[]) =>
     TaskReports.safeParse({ Tasks }).error?.issues.map(({ code, path }) => `${code} ${path.join(".")}`);
@@ -184,7 +184,7 @@ test("malicious values in any request field cause only a validation error", () =
         });
 });
 
-test("strips control characters from worker messages and denies workers access to heartbeat data", () =>
+test("strips control characters from a worker's status message", () =>
   withManager(async (server) => {
     const { node, client } = await join(server, 1);
     await client.call(managerRoutes.heartbeat, {
@@ -277,7 +277,7 @@ test("the CA key alone is not enough to impersonate a node", () =>
     await client.call(managerRoutes.status);
   }));
 
-test("unknown source addresses get a lower TLS handshake limit than node addresses", () =>
+test("rate limits TLS handshakes more strictly for unknown IP addresses than for cluster nodes", () =>
   withManager(
     async (server) => {
       await (await join(server, 1)).client.call(managerRoutes.status);
@@ -360,7 +360,7 @@ test("drops an oversized certificate chain before OpenSSL parses it", () =>
     assert.equal(await long.said, "end");
   }));
 
-test("an attacker with a node's key can neither use up the node's quota nor complete a CA rotation", () =>
+test("an attacker with a stolen node key cannot use up the real node's rate limit", () =>
   withManager(async (server) => {
     const { manager, store } = server;
     const { node, credentials } = await join(server, 1);
@@ -402,7 +402,7 @@ test("an attacker with a node's key can neither use up the node's quota nor comp
     assert.ok(!later.authority.ca.includes(credentials.ca.trim()));
   }));
 
-test("after renewal, the previous key cannot change node addresses or complete a CA rotation", () =>
+test("a node's old key cannot change the node's address after certificate renewal", () =>
   withManager(async (server) => {
     const { manager, address } = server;
     const { node, client: attacker } = await join(server, 1);
@@ -427,7 +427,7 @@ test("after renewal, the previous key cannot change node addresses or complete a
     assert.equal(manager.rotation.awaitedNodes(), undefined);
   }));
 
-test("rate limits closed-port reports without blocking task reports", () =>
+test("rate limits a worker's reports of unavailable ports without blocking task status updates", () =>
   withManager(
     async (server) => {
       const { client } = await join(server, 1);
@@ -482,7 +482,7 @@ test("logs each rejected host only once, and logs at most one rejection per seco
   assert.deepEqual(lines, ["192.0.2.1", "192.0.2.2", "192.0.2.3"]);
 });
 
-test("charges address allocations to a single per-node quota, whichever key the node uses", () =>
+test("renewing a certificate does not give a node a second IP allocation quota", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -534,7 +534,7 @@ test("drops requests with chunked encoding, which is expensive to parse", () =>
     assert.equal(await responseTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
   }));
 
-test("limits a node to three record streams and rate limits large shutdown notices", () =>
+test("limits a node to three concurrent watches of the cluster state", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
@@ -578,7 +578,7 @@ test("limits how many pipelined requests are parsed from an unauthenticated clie
     assert.equal(parsed, 28);
   }));
 
-test("limits joins per source address, and rate limits failed attempts too", () =>
+test("rate limits join attempts per source IP address", () =>
   withManager(async ({ manager }) => {
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
     const deps = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);

@@ -75,7 +75,7 @@ test("workers reconnect when a backup is restored on a new host with the old man
   assert.deepEqual([stateOf(fresh, target), stateOf(fresh, worker)], ["ready", "ready"]);
 });
 
-test("marks dead hosts down within the heartbeat timeout after a restore, even if no node is reachable", async () => {
+test("marks powered-off hosts down within the heartbeat timeout after a restore", async () => {
   const { cluster, backup, lost, target, worker } = await withoutManager(1, 0);
   const dead = target.node.records.nodes.filter(({ hostname }) => hostname !== target.name);
   await lost.powerOff();
@@ -90,7 +90,7 @@ test("marks dead hosts down within the heartbeat timeout after a restore, even i
   );
 });
 
-test("after a restore, nodes that were down stay down, and nodes that haven't reconnected are reported", async () => {
+test("a node that was down at backup time stays down after a restore", async () => {
   const cluster = new MemoryCluster(1);
   const [manager, off, blocked] = [await cluster.add(), await cluster.add(), await cluster.add()];
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
@@ -106,7 +106,7 @@ test("after a restore, nodes that were down stay down, and nodes that haven't re
   assert.match(manager.node.manager.statusOf(blockedId).reason, /since the cluster was restored/);
 });
 
-test("rejects a restore if the file is corrupt, the advertise address changes or the host is in another cluster", async () => {
+test("refuses to restore a backup that is corrupt or does not match the node", async () => {
   const { cluster, backup, target } = await withoutManager(1, 0);
   await assert.rejects(
     cluster.during(target.node.restore(backup.subarray(0, 40), {})),
@@ -130,7 +130,7 @@ async function withManyRecords() {
   return { cluster, manager, worker };
 }
 
-test("a backup excludes concurrent writes and is rejected if its last chunk is missing", async () => {
+test("a backup is a consistent snapshot despite concurrent writes", async () => {
   const { store } = (await withManyRecords()).manager.node.manager;
   const all = [...store.range("")];
   const [chunks] = await Promise.all([
@@ -178,7 +178,7 @@ for (const role of ["manager", "worker"] as const)
     assert.equal(outcomes.size, 2);
   });
 
-test("limits chunks by byte size and fails a backup that would be too large to restore", async () => {
+test("refuses to create a backup that would be too large to restore", async () => {
   const store = new MemoryStore();
   await writeBatched(
     store,
@@ -194,7 +194,7 @@ test("limits chunks by byte size and fails a backup that would be too large to r
     await assert.rejects(createBackup(store, [], limits), /too large to back up/);
 });
 
-test("a manager reports a corrupt task record and recovers when a valid backup is restored", async () => {
+test("restoring a valid backup repairs a manager that has a corrupt task record", async () => {
   const fixture = await ServiceFixture.create(1);
   const { cluster } = fixture;
   const host = fixture.host(1);
@@ -214,7 +214,7 @@ test("a manager reports a corrupt task record and recovers when a valid backup i
   assert.deepEqual(host.failingJobs(), []);
 });
 
-test("leader jobs recover once a corrupt task record is deleted", async () => {
+test("the leader's background jobs resume once a corrupt task record is deleted", async () => {
   const fixture = await ServiceFixture.create(1);
   const host = fixture.host(1);
   const key = `${taskTable.keyPrefix}waiting/damaged`;

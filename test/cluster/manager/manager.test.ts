@@ -20,7 +20,7 @@ function subscribe(
   return async () => ((await changes.next()) as IteratorYieldResult<RecordChanges>).value; // endless stream
 }
 
-test("nodes join with a token, stream records and get unique addresses", () =>
+test("nodes that join with a token receive the cluster state and unique IP addresses", () =>
   withManager(async (server) => {
     const { manager } = server;
     const one = await join(server, 1);
@@ -75,7 +75,7 @@ test("nodes join with a token, stream records and get unique addresses", () =>
     stop.abort();
   }));
 
-test("disconnects a removed node, frees its addresses, and rejects it even after a manager restart", () =>
+test("a removed node stays locked out even after a manager restart", () =>
   withManager(async (server) => {
     const { manager } = server;
     const { node, credentials, client } = await join(server, 1);
@@ -101,7 +101,7 @@ test("disconnects a removed node, frees its addresses, and rejects it even after
     assert.equal(given.Addresses.length, 2);
   }));
 
-test("notifies nodes when a manager is removed so that they stop trusting it", () =>
+test("tells the remaining nodes to stop trusting a removed manager", () =>
   withManager(async (server) => {
     const { address, manager } = server;
     const previous = await joinCluster(address, manager.authority.joinToken("manager"), nodeInfo(1));
@@ -114,7 +114,7 @@ test("notifies nodes when a manager is removed so that they stop trusting it", (
     assert.equal((await subscribe(client)()).Records[`removed-managers/${previous.node}`], true);
   }));
 
-test("rejects a rotated token, and requests from a host that has not joined", () =>
+test("denies access to a host whose join token has been rotated", () =>
   withManager(async (server) => {
     const { address, manager } = server;
     const token = manager.authority.joinToken("worker");

@@ -81,7 +81,7 @@ const write: fc.Arbitrary<StoreWrite> = fc.oneof(
   }),
 );
 
-test("keeps a node's records in sync and sends only the differences after a reconnect", async () => {
+test("sends a reconnecting node only the records that changed", async () => {
   const steps = fc.array(fc.tuple(fc.array(write, { maxLength: 4 }), fc.boolean()), {
     maxLength: 25,
     size: "max",
@@ -127,7 +127,7 @@ test("sends one message per commit, only to affected nodes", async () => {
   assert.equal(first.messages.length, 3, "received an update after unsubscribing");
 });
 
-test("broadcasts to 1,000 nodes without blocking the event loop, and coalesces bursts of changes", async () => {
+test("broadcasts to 1,000 nodes without blocking the event loop", async () => {
   const fixture = new Fixture();
   const followers = Array.from({ length: 1000 }, (_, at) => fixture.follow(idOf(at)));
   const countWith = (n: number) =>

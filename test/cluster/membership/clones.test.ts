@@ -36,7 +36,7 @@ for (const [what, managers, number] of [
   ["the only manager", 1, 1],
   ["one of three managers", 3, 2],
 ] as const)
-  test(`rejects a clone of ${what} without disrupting the original, and lets the clone rejoin as a new node`, async () => {
+  test(`rejects a host cloned from ${what} without disrupting the original node`, async () => {
     const fixture = await ServiceFixture.create(3, managers);
     const { cluster } = fixture;
     await fixture.serve("web", { Replicas: 3 });
@@ -65,7 +65,7 @@ for (const [what, managers, number] of [
     assert.deepEqual(fixture.tasks().slice(0, 3), tasks);
   });
 
-test("rejects a clone behind the same NAT", async () => {
+test("rejects a cloned host behind the same NAT as the original node", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster } = fixture;
   const nat = natAt(1);
@@ -107,7 +107,7 @@ for (const end of ["powerOff", "stop"] as const)
     assert.deepEqual(moved.failingJobs(), []);
   });
 
-test("a rejected clone cannot take over while the original's daemon restarts", async () => {
+test("a cloned host cannot take over a node's identity while the original daemon restarts", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.pass(2);
   const clone = await cloneOf(fixture, fixture.host(3));

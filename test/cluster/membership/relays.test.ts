@@ -32,7 +32,7 @@ function whyNeeded(...texts: readonly string[]): string | undefined {
   });
 }
 
-test("a relay is required unless another live relay has an equally reachable address", () => {
+test("a node that relays WireGuard traffic can be removed only if another relay is equally reachable", () => {
   const rows: readonly (readonly [leaving: string, staying: string, isNeeded: boolean])[] = [
     ["manager 192.0.2.1", "manager 192.0.2.2", false],
     ["manager 192.0.2.1", "relay 2001:db8::2", false],
@@ -58,7 +58,7 @@ test("a relay is required unless another live relay has an equally reachable add
   }
 });
 
-test("a relay is required while a node is offline, unless a manager has a public address", () => {
+test("removing a WireGuard relay while a node is offline requires a manager with a public IP address", () => {
   const nodes = ["relay 192.0.2.1", "relay 192.0.2.2", "worker 10.0.0.3 silent"];
   assert.match(whyNeeded(...nodes, "manager 10.0.0.4") ?? "", /^node host3 is unreachable/);
   assert.equal(whyNeeded(...nodes, "manager 192.0.2.4"), undefined);

@@ -72,7 +72,7 @@ test("gives WireGuard nodes unique tunnel addresses even if their host addresses
   assert.match(await manager.authority.rotateToken("worker"), /-wg$/);
 });
 
-test("rejects a node that reuses a WireGuard key, overlaps the tunnel subnet or has invalid endpoints", async () => {
+test("rejects a node with invalid or conflicting WireGuard settings", async () => {
   const { manager, add, idOf } = await withNodes(2);
   const rows: readonly (readonly [NodeInfo, RegExp])[] = [
     [nodeInfo(3), /must end in -wg\. Copy the entire token/],
@@ -103,7 +103,7 @@ test("rejects a node that reuses a WireGuard key, overlaps the tunnel subnet or 
   assert.throws(() => asNumber(4095), { code: "CLUSTER_FULL" });
 });
 
-test("accepts only the canonical base64 encoding of a key", () => {
+test("accepts only the canonical base64 encoding of a WireGuard key", () => {
   const withKey = (Key: string) =>
     NodeInfo.safeParse({ ...nodeInfo(1), Wireguard: { Key, Port: 1, Addresses: [] } }).success;
   assert.deepEqual(
@@ -118,7 +118,7 @@ test("the WireGuard subnet must be a routable IPv4 /16", () => {
     assert.throws(() => parseWireguardSubnet(text), { code: "INVALID_OPTION" });
 });
 
-test("allows up to 13 relays besides the manager, and only with WireGuard", async () => {
+test("limits a cluster to 14 WireGuard relay nodes, including managers", async () => {
   const { manager, idOf, node } = await withNodes(15);
   const mark = (number: number, isRelay = true) => manager.updateNode(idOf(number), { isRelay });
   for (let number = 2; number <= 14; number++) await mark(number);
@@ -141,7 +141,7 @@ test("allows up to 13 relays besides the manager, and only with WireGuard", asyn
   );
 });
 
-test("restore removes the old manager but keeps a worker that has the same private address", async () => {
+test("restoring a backup keeps a worker that shares the old manager's private IP address", async () => {
   const { manager } = await withNodes(2);
   await removeNodesAt(manager, ["192.168.1.2"]);
   assert.deepEqual(

@@ -41,7 +41,7 @@ function setAddress(fixture: ServiceFixture, number: number, link: string, addre
   fixture.host(number).facts.addresses.set(link, [parseInterfaceAddress(address)]);
 }
 
-test("each node publishes a port on its matching addresses and tracks address changes", async () => {
+test("a port published on a named interface follows that interface's IP addresses on each node", async () => {
   const fixture = await ServiceFixture.create(2);
   const [one, two] = [fixture.host(1).address, fixture.host(2).address];
   await serve(fixture, "web", "eth0:80:80", `${two}:81:80/udp`, "wg0:82:80");
@@ -73,7 +73,7 @@ test("each node publishes a port on its matching addresses and tracks address ch
   assert.deepEqual(traced("127.0.0.1", 80), [0, undefined]);
 });
 
-test("when two interfaces share an address, the service that bound the port first keeps it", async () => {
+test("the first service to bind a port wins when two interfaces share an IP address", async () => {
   const fixture = await ServiceFixture.create(1);
   const { address, controller } = fixture.host(1);
   await serve(fixture, "late", "wg0:80:80");
@@ -91,7 +91,7 @@ test("when two interfaces share an address, the service that bound the port firs
   assert.deepEqual([owners(), warnings(fixture)], [["late"], []]);
 });
 
-test("binds a host-mode port to the matching node address, and fails the task if none matches", async () => {
+test("binds a host-mode port only to the address of the interface named in host-ip", async () => {
   const fixture = await ServiceFixture.create(1);
   const { address, controller } = fixture.host(1);
   await serve(fixture, "web", "published=80,target=80,mode=host,host-ip=eth0");

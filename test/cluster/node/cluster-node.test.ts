@@ -36,7 +36,7 @@ async function run(
   return String(sandbox.endpoints()[0]?.record().addresses[0]?.address);
 }
 
-test("reclaims unused addresses from other nodes when the subnet is full or a static IP is requested", () =>
+test("reclaims unused IP addresses from other nodes when a subnet is full", () =>
   withCluster(async (cluster, hosts) => {
     const [one, two, three] = hosts;
     // Each host takes one address, leaving 11 of the 14 for sandboxes.
@@ -53,7 +53,7 @@ test("reclaims unused addresses from other nodes when the subnet is full or a st
     assert.ok(taken.includes(await run(cluster, three, "c2")));
   }, "10.9.0.0/28"));
 
-test("a restarted node allocates from its spare addresses while the manager is unreachable", () =>
+test("a restarted node gives containers preallocated IPs while the manager is unreachable", () =>
   withCluster(async (cluster, [one, two, three]) => {
     const first = await run(cluster, two, "b1");
     const spare = first.replace(/\d+\/24$/, (end) => String(Number.parseInt(end, 10) + 2));
@@ -108,7 +108,7 @@ test("a removed node is dropped by its peers and stops reconnecting to the manag
     assert.equal(cluster.log.filter((line) => /retrying manager .* was removed/.test(line)).length, 1);
   }));
 
-test("remote endpoints stay reachable across a daemon restart", () =>
+test("containers on other hosts stay reachable across a daemon restart", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     await cluster.time.run(1000);
@@ -123,7 +123,7 @@ test("remote endpoints stay reachable across a daemon restart", () =>
     }
   }));
 
-test("a host keeps its remote endpoints while its only container on the network is replaced", () =>
+test("replacing a host's only container does not make the host forget containers on other hosts", () =>
   withCluster(async (cluster, [one, two]) => {
     await run(cluster, one, "db");
     await run(cluster, two, "old");
@@ -156,7 +156,7 @@ test("a failed join leaves no cluster state and can be retried", () =>
     assert.deepEqual([nodes(), networks()], [3, ["front"]]);
   }));
 
-test("a partially failed leave can be retried", () =>
+test("leaving the cluster can be retried after failing partway", () =>
   withCluster(async (cluster, [, , three]) => {
     const leave = () => cluster.during(three.node.leave({ force: true }));
     const fail = async () => {
@@ -169,7 +169,7 @@ test("a partially failed leave can be retried", () =>
     assert.deepEqual(three.controller.networks(), []);
   }));
 
-test("key rotation completes while a node is down, and the node catches up when it returns", () =>
+test("encryption key rotation completes while a node is down", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
@@ -215,7 +215,7 @@ test("CA rotation waits for every node to renew its certificate, including offli
     assert.notEqual(manager.authority.joinToken("worker"), token);
   }));
 
-test("all hosts use the smallest path MTU in the cluster, even after restarts and failed probes", () =>
+test("all hosts use the smallest path MTU in the cluster", () =>
   withCluster(async (cluster, hosts) => {
     const [one, two, three] = hosts;
     for (const [i, host] of hosts.entries()) await run(cluster, host, `box${i}`);
@@ -268,7 +268,7 @@ test("a manager renews a certificate that expired while it was offline", () =>
     await settled(cluster, () => certificate() !== previous);
   }));
 
-test("a host with a full disk keeps its containers connected and catches up once space is freed", () =>
+test("a host with a full disk keeps its containers connected", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");

@@ -70,7 +70,7 @@ async function hostileGossip(fixture: ServiceFixture, end: "stop" | "kill" = "st
   return { write, entries: () => database.list(network, "endpoints") };
 }
 
-test("ignores forged endpoint entries in gossip and logs each rejection reason once", async () => {
+test("ignores forged container addresses that a malicious worker sends via gossip", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Constraints: ["node.hostname==host2"] });
   await fixture.run(1, "client");
@@ -107,7 +107,7 @@ test("ignores forged endpoint entries in gossip and logs each rejection reason o
   assert.ok(fixture.remotes(1).every(({ id }) => id !== service.id));
 });
 
-test("keeps the most recently active backend when a node has too many draining backends", async () => {
+test("keeps the most recently active load balancer backend when a worker advertises too many draining ones", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 1, Constraints: ["node.hostname==host3"] });
   await fixture.run(1, "client");
@@ -134,7 +134,7 @@ test("a node republishes its gossip entry after another node overwrites it", asy
   assert.ok(fixture.resolves(1, "box") && fixture.resolves(2, "client"));
 });
 
-test("a node cut off from gossip keeps its tasks and DNS names as long as it sends heartbeats", async () => {
+test("a node cut off from gossip keeps its tasks while it still sends heartbeats to the manager", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 3 });
   await fixture.run(2, "box");
@@ -170,7 +170,7 @@ test("a worker cannot steal tasks or traffic by claiming another node's hostname
   assert.deepEqual(fixture.counts(), [0, 3, 0]);
 });
 
-test("throttles the reconciliation caused by a worker with a flapping MTU", async () => {
+test("rate-limits network reconfiguration when a worker keeps changing its reported MTU", async () => {
   const fixture = await ServiceFixture.create();
   const { controller } = fixture.host(2);
   const repair = controller.repair.bind(controller);
@@ -228,7 +228,7 @@ async function confirmHost3(fixture: ServiceFixture): Promise<void> {
   await fixture.pass(30);
 }
 
-test("CA rotation locks out a stolen certificate and completes once an operator confirms the node's address", async () => {
+test("CA rotation locks out an attacker who stole a node certificate", async () => {
   const fixture = await ServiceFixture.create();
   const attacker = attackerOf(fixture);
   assert.ok(await attacker.isAdmitted());
@@ -239,7 +239,7 @@ test("CA rotation locks out a stolen certificate and completes once an operator 
   assert.equal(fixture.manager.rotation.awaitedNodes(), undefined);
 });
 
-test("CA rotation locks out an attacker who keeps renewing a stolen certificate, and rotates cluster keys", async () => {
+test("CA rotation locks out an attacker who keeps renewing a stolen certificate", async () => {
   const fixture = await ServiceFixture.create();
   const attacker = attackerOf(fixture);
   const [stolenKey] = fixture.manager.rotation.keys().keyring.keys;
@@ -259,7 +259,7 @@ test("CA rotation locks out an attacker who keeps renewing a stolen certificate,
   assert.deepEqual(fixture.manager.rotation.keys().lagging, []);
 });
 
-test("the new CA stays inactive while an attacker impersonates an offline node", async () => {
+test("CA rotation does not switch to the new CA while an attacker impersonates an offline node", async () => {
   const fixture = await ServiceFixture.create();
   const attacker = attackerOf(fixture);
   const cas = () => fabricIn(fixture.manager.store).cas;
@@ -282,7 +282,7 @@ test("the new CA stays inactive while an attacker impersonates an offline node",
   );
 });
 
-test("a node reclaims its identity after an attacker renews its certificate", async () => {
+test("a node regains cluster access after an attacker renews a stolen copy of its certificate", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 3 });
   const before = fixture.tasks();
@@ -295,7 +295,7 @@ test("a node reclaims its identity after an attacker renews its certificate", as
   );
 });
 
-test("an attacker cannot take over a node whose address changed since its last renewal", async () => {
+test("an attacker with a stolen certificate cannot take over a node that moved to a new IP address", async () => {
   const fixture = await ServiceFixture.create();
   const attacker = attackerOf(fixture);
   const { node, credentials } = fixture.host(3).node.records.joined;
@@ -329,7 +329,7 @@ test("an attacker cannot take over a node whose address changed since its last r
 });
 
 for (const restarts of [false, true])
-  test(`a node's record is corrected after the node receives a forged address${restarts ? " and restarts" : ""}`, async (t) => {
+  test(`the manager relearns a node's real IP address after the node is given a forged one${restarts ? " and restarts" : ""}`, async (t) => {
     const fixture = await ServiceFixture.create();
     const { node, address, facts: host } = fixture.host(3);
     const bridge = parseAddress("172.17.0.1");
@@ -352,7 +352,7 @@ for (const restarts of [false, true])
     assert.deepEqual([record?.address, record?.vtep], [address, address]);
   });
 
-test("a node trusts the new CA even if it missed the first step of the rotation", async () => {
+test("a node that missed the start of a CA rotation still trusts the new CA", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster, manager } = fixture;
   const { records } = fixture.host(3).node;
@@ -367,7 +367,7 @@ test("a node trusts the new CA even if it missed the first step of the rotation"
   assert.equal(records.joined.credentials.ca, manager.authority.ca);
 });
 
-test("forged node addresses block CA rotation, and each node reports why it cannot correct its address", async () => {
+test("CA rotation does not complete while nodes are registered with forged IP addresses", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster, manager } = fixture;
   const record = (node: number, address: number, vtep: number) =>
@@ -396,7 +396,7 @@ test("forged node addresses block CA rotation, and each node reports why it cann
   assert.deepEqual([manager.rotation.awaitedNodes(), fixture.statusOf(3)], [undefined, "ready"]);
 });
 
-test("nodes resend their addresses before a CA rotation completes", async (t) => {
+test("nodes report their IP addresses to the manager again during CA rotation", async (t) => {
   const fixture = await ServiceFixture.create(2);
   const { cluster, manager } = fixture;
   await fixture.pass(5);
@@ -411,7 +411,7 @@ test("nodes resend their addresses before a CA rotation completes", async (t) =>
   assert.deepEqual(steps, [2, 2]);
 });
 
-test("a node reacquires addresses that an attacker released", async () => {
+test("a node gets its container IP allocations back after an attacker releases them", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster, manager } = fixture;
   await fixture.serve("web", { Replicas: 3 });

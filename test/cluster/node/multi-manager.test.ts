@@ -35,7 +35,7 @@ async function leaderships(cluster: MemoryCluster, hosts: readonly MemoryHost[])
   return quorums.map(({ leadership }) => leadership).sort();
 }
 
-test("three managers survive a leader crash and reject writes without quorum", async () => {
+test("a three-manager cluster elects a new leader after the leader crashes", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   assert.deepEqual(await leaderships(cluster, [one]), ["leader"]);
@@ -66,7 +66,7 @@ test("three managers survive a leader crash and reject writes without quorum", a
   for (const host of hosts) assert.deepEqual(networksOf(host).toSorted(), ["back", "front"], host.name);
 });
 
-test("a leader loses quorum in a one-way partition and catches up after the partition heals", async () => {
+test("a leader isolated by a one-way partition catches up once the partition heals", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   for (const other of [two, three, worker]) cluster.cut(one, other, { oneWay: true });
@@ -80,7 +80,7 @@ test("a leader loses quorum in a one-way partition and catches up after the part
   assert.deepEqual(networksOf(one), ["front"]);
 });
 
-test("a host that cannot reach the managers gets no records, but gossip still reports it as alive", async () => {
+test("a worker that cannot reach the managers is still seen as alive via gossip", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, , , worker] = hosts;
   cluster.block(worker);
@@ -92,7 +92,7 @@ test("a host that cannot reach the managers gets no records, but gossip still re
   assert.deepEqual(networksOf(worker), ["front"]);
 });
 
-test("the leader can be demoted and promoted again, and a host can join as a manager", async () => {
+test("the leader can be demoted to worker and promoted back to manager", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two] = hosts;
   const voters = async () => (await cluster.during(two.node.quorum())).voters;
@@ -104,7 +104,7 @@ test("the leader can be demoted and promoted again, and a host can join as a man
   assert.equal(await voters(), 4);
 });
 
-test("the same seed produces identical logs and timing", async () => {
+test("two cluster simulations with the same random seed produce identical logs", async () => {
   const logOf = async (seed: string) => {
     const { cluster, hosts } = await threeManagers(seed);
     await hosts[0].powerOff();
@@ -116,7 +116,7 @@ test("the same seed produces identical logs and timing", async () => {
   assert.deepEqual(await logOf("twice"), await logOf("twice"));
 });
 
-test("allows only managers to connect to etcd, unless quorum has been lost for 30 seconds", async () => {
+test("only managers may connect to the etcd peer port while the cluster has quorum", async () => {
   const { cluster, hosts } = await threeManagers();
   const [one, two, three, worker] = hosts;
   const peersOf = ({ node }: MemoryHost) => {
@@ -142,7 +142,7 @@ test("allows only managers to connect to etcd, unless quorum has been lost for 3
   assert.equal(peersOf(one), guarded);
 });
 
-test("rejects a promotion while a manager is unreachable, even with quorum", async () => {
+test("refuses to promote a worker while any manager is unreachable", async () => {
   const { cluster, hosts } = await threeManagers("silent voter");
   const [one, , three, worker] = hosts;
   await three.kill();
@@ -182,7 +182,7 @@ test("a single manager deletes the data left by an interrupted migration to etcd
   assert.equal(host.etcd.running, undefined);
 });
 
-test("the promotion timeout scales with the number and size of records", async () => {
+test("the timeout for promoting a node to manager grows with the size of the cluster state", async () => {
   for (const [count, size, seconds] of [
     [10, 1, 60],
     [3000, 1, 64],

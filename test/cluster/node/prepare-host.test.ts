@@ -10,7 +10,7 @@ const facts = {
   missingFeature: () => undefined,
 };
 
-test("generates a unique key when the join token requires WireGuard", () => {
+test("generates a new private key for each host that joins a WireGuard cluster", () => {
   const prepared = [token, token, plain].map((one) => prepareHost(facts, systemRandom, one, {}));
   assert.deepEqual(
     prepared.map((one) => one?.port),

@@ -58,7 +58,7 @@ function follower() {
   return { subject, own, seen, send, time };
 }
 
-test("reports how long the record stream has been down, and resets that time when records arrive", async () => {
+test("reports how long the update stream from the manager has been down", async () => {
   const { subject, own, send, time } = follower();
   await send(own, 5000);
   assert.equal(subject.streamDownMs, 0);
@@ -70,7 +70,7 @@ test("reports how long the record stream has been down, and resets that time whe
   assert.deepEqual([subject.streamDownMs, subject.job.failure], [0, undefined]);
 });
 
-test("reconnects immediately after switching managers, and calls onRemoved only for NODE_REMOVED", async () => {
+test("reopens the update stream without delay after switching to another manager", async () => {
   const { seen, send } = follower();
   await send("turn", 10);
   assert.deepEqual(seen.connects, [0, 0]);
@@ -80,14 +80,14 @@ test("reconnects immediately after switching managers, and calls onRemoved only 
   assert.equal(seen.removals, 1);
 });
 
-test("reconciles kernel state when the node's VTEP address changes, but not when its hostname changes", async () => {
+test("reconfigures host networking when the node's VXLAN tunnel address changes", async () => {
   const { own, seen, send } = follower();
   await send({ ...own, hostname: "other" }, 1000);
   await send({ ...own, vtep: parseAddress("192.0.2.9") }, 1000);
   assert.deepEqual(seen.repairs, [1000]);
 });
 
-test("spends at most 5% of the time reconciling when the MTU keeps changing", async () => {
+test("spends at most 5% of the time reconfiguring the network when the MTU keeps changing", async () => {
   const { own, seen, send, time } = follower();
   for (let mtu = 1400; mtu < 1410; mtu++) await send({ ...own, mtu }, 100);
   await time.run(10_000);

@@ -19,7 +19,7 @@ async function withoutManager() {
   return { fixture, cluster, other, join };
 }
 
-test("a worker rejoins at the manager's new address and remembers it across a restart", async () => {
+test("a worker can rejoin a manager whose IP address has changed", async () => {
   const { fixture, cluster, other, join } = await withoutManager();
   const worker = fixture.host(2);
   const { node } = worker.node.records.joined;
@@ -43,7 +43,7 @@ test("a worker rejoins at the manager's new address and remembers it across a re
   assert.equal(other.node.manager.statusOf(node).state, "ready");
 });
 
-test("rejects a rejoin to an unreachable or foreign manager and keeps the previous address", async () => {
+test("a worker keeps its previous manager address when a rejoin fails", async () => {
   const { fixture, cluster, other, join } = await withoutManager();
   const { manager } = fixture.host(2).node.records.joined;
   await assert.rejects(join(), { code: "MANAGER_UNREACHABLE" });
@@ -54,7 +54,7 @@ test("rejects a rejoin to an unreachable or foreign manager and keeps the previo
   assert.deepEqual(fixture.host(2).node.records.joined.manager, manager);
 });
 
-test("join requires a token if the node is already connected or isn't in a cluster", async () => {
+test("rejects a join without a token unless the node is a disconnected cluster member", async () => {
   const fixture = await ServiceFixture.create(2);
   const manager = { host: fixture.host(1).address, port: 2377 };
   for (const number of [1, 2])
@@ -65,7 +65,7 @@ test("join requires a token if the node is already connected or isn't in a clust
   await assert.rejects(fixture.host(2).node.join({ manager }), /--token is required/);
 });
 
-test("a connected node can set its data path address without providing a token or leaving the cluster", async () => {
+test("a node can set its data path address without leaving the cluster", async () => {
   const fixture = await ServiceFixture.create(2);
   const { node, address } = fixture.host(2);
   const manager = { host: fixture.host(1).address, port: 2377 };

@@ -44,7 +44,7 @@ for (const [has, is, state, step, stepAlone = step] of [
   ["etcd", "another learner", "dismissed", "erase records"],
   ["etcd", "another demoted voter", "dismissed", "erase records"],
 ] as const)
-  test(`role state is '${state}' for local store '${has}' and recorded role '${is}'`, () => {
+  test(`a node with local manager storage '${has}' and assigned role '${is}' is in state '${state}'`, () => {
     const facts = { management: local[has], own: recorded[is] };
     const steps = [true, false].map((hasOtherManagers) => nextStep({ ...facts, hasOtherManagers }));
     assert.deepEqual([roleStateOf(facts), steps], [state, [step, stepAlone]]);

@@ -17,7 +17,7 @@ const tablesOn = (fixture: ServiceFixture, number: number) =>
 const taskTables = ["tasks", "task-templates"];
 const networkTables = ["assigned", "backends"];
 
-test("a node receives an unused network's addresses and backends only after inspecting that network", async () => {
+test("a node fetches the state of a network it does not use only on demand", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.serve("web", { Replicas: 2, Constraints: ["node.hostname==host2"] });
   const has = (number: number) =>
@@ -36,7 +36,7 @@ test("a node receives an unused network's addresses and backends only after insp
   assert.deepEqual([has(2), has(3), subscriptionTable.list(fixture.manager.store)], [[], [], []]);
 });
 
-test("rejects a subscription to an ID that isn't a network", async () => {
+test("rejects a subscription to updates for a nonexistent network", async () => {
   const fixture = await ServiceFixture.create(2);
   await fixture.serve("web", { Constraints: ["node.hostname==host1"] });
   const {
@@ -47,7 +47,7 @@ test("rejects a subscription to an ID that isn't a network", async () => {
   });
 });
 
-test("a node receives only changed records after reconnecting", async () => {
+test("a reconnecting node gets incremental updates instead of the full cluster state", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster } = fixture;
   await fixture.serve("web", { Replicas: 3 });

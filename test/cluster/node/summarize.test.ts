@@ -9,7 +9,7 @@ const prefix = fc
   .chain((bytes) => fc.tuple(fc.uint8Array({ minLength: bytes, maxLength: bytes }), fc.nat(8 * bytes)))
   .map(([bytes, length]) => prefixOf(addressFromBytes(bytes), length));
 
-test("aggregates IP prefixes into a list of limited size that covers them all", () =>
+test("merges subnets into a bounded list of CIDRs that covers every input subnet", () =>
   fc.assert(
     fc.property(fc.array(prefix, { maxLength: 20 }), fc.integer({ min: 2, max: 20 }), (prefixes, max) => {
       const summary = summarize(withoutNested(prefixes), max);

@@ -96,7 +96,7 @@ test("a swarm-scoped macvlan network uses each node's parent interface and clust
   });
 });
 
-test("reports a cluster network as unavailable on nodes that don't have its config-only network", async () => {
+test("reports a network as unavailable on a node that lacks its --config-from network", async () => {
   const fixture = await ServiceFixture.create(2);
   const { networks, create } = networksOn(fixture, 1);
   const reason =

@@ -8,7 +8,7 @@ import { seededRandom } from "../../network/cnm/deterministic.ts";
 
 const [one, two] = ["192.0.2.1", "192.0.2.2"].map((vtep) => ({ vtep: parseAddress(vtep), epoch: "a" }));
 
-test("keeps the IPsec epoch and peers across a restart, and advances the epoch on renewal", async () => {
+test("remembers IPsec peers and the current key generation across a restart", async () => {
   assert.ok(one !== undefined && two !== undefined);
   const store = new MemoryStore();
   const random = seededRandom("peers");
@@ -32,7 +32,7 @@ test("keeps the IPsec epoch and peers across a restart, and advances the epoch o
   assert.ok(epoch < renewed && renewed < again.epoch, "epochs increase even with a frozen clock");
 });
 
-test("rekeys when a peer's IPsec epoch goes backward, at most once per minute", () => {
+test("rekeys at most once a minute when a peer reverts to an older IPsec key generation", () => {
   assert.ok(one !== undefined);
   let now = 1_000_000;
   const peers = new IpsecPeers(new MemoryStore(), { now: () => now }, seededRandom("peers"));

@@ -24,7 +24,7 @@ test("a node keeps applying cluster updates while a network driver call hangs", 
   assert.deepEqual([calls, exists()], [2, true]);
 });
 
-test("distinguishes a network that needs host setup from one whose driver has failed", async () => {
+test("node health distinguishes a missing parent interface from a network driver failure", async () => {
   const company = new FakePlugin();
   const fixture = await company.fixture(2);
   const { node } = fixture.host(2);

@@ -14,7 +14,7 @@ async function create(fixture: ServiceFixture, name: string, subnet?: string) {
   return given[0]?.subnet;
 }
 
-test("active endpoints block network removal even with force, but spare addresses do not", async () => {
+test("refuses to remove a network with attached containers, even with --force", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.run(2, "box");
   for (const force of [false, true])
@@ -73,7 +73,7 @@ for (const end of ["returns", "is removed"])
     assert.equal(await create(fixture, "next"), "10.0.0.0/24");
   });
 
-test("a subnet used by two unreachable nodes stays reserved until both are removed", async () => {
+test("a removed network's subnet stays reserved until every unreachable node that used it is removed", async () => {
   const fixture = await ServiceFixture.create();
   for (const number of [2, 3]) await fixture.run(number, `box${number}`);
   for (const number of [2, 3]) await fixture.host(number).kill();
@@ -85,7 +85,7 @@ test("a subnet used by two unreachable nodes stays reserved until both are remov
   assert.equal(await create(fixture, "second"), "10.0.0.0/24");
 });
 
-test("removes a network that is exposed to hosts once no containers use it", async () => {
+test("can remove a network that has hosts attached but no containers", async () => {
   const fixture = await ServiceFixture.create();
   const networkOn = (number: number) => fixture.host(number).controller.network("front");
   for (const number of [1, 2]) await fixture.cluster.during(networkOn(number).expose());

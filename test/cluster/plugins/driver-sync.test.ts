@@ -17,7 +17,7 @@ function entriesOn(fixture: ServiceFixture, number: number): readonly string[] {
     .sort();
 }
 
-test("allocates a plugin network once on the leader and replicates the result to all nodes", async () => {
+test("only the leader asks a driver plugin to allocate a new network", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(3, 2);
   const subnets = [{ subnet: "10.9.0.0/24", auxAddresses: { router: "10.9.0.1" } }];
@@ -80,7 +80,7 @@ test("a new leader registers existing networks with the driver before allocating
   assert.deepEqual([plugin.networks.size, fixture.host(1).failingJobs()], [2, []]);
 });
 
-test("driver table entries propagate, survive a restart, and are removed with the last endpoint", async () => {
+test("replicates a driver plugin's key-value data to the other nodes on the network", async () => {
   const fixture = await new FakePlugin().fixture(3);
   const id = await create(fixture, withDriver);
   for (const [number, name] of [
@@ -116,7 +116,7 @@ test("driver table entries propagate, survive a restart, and are removed with th
   );
 });
 
-test("does not create a network twice when a sync runs while the network is being created", async () => {
+test("a cluster state sync during network creation does not create the network twice", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   const { node } = fixture.host(1);
@@ -133,7 +133,7 @@ test("does not create a network twice when a sync runs while the network is bein
   );
 });
 
-test("allocates a network again if another leader frees it concurrently, and rejects oversized options", async () => {
+test("asks the driver to allocate a network again if another leader frees it mid-creation", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   plugin.beforeReply = () => {

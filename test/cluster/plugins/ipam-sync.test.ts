@@ -18,7 +18,7 @@ import { create, FakePlugin, remove, unreachable, withIpam } from "./fake-plugin
 const recordsOf = ({ manager }: ServiceFixture) =>
   pluginTables.flatMap(({ keyPrefix }) => [...manager.store.range(keyPrefix)]);
 
-test("allocates overlay subnets, addresses and VIPs from an IPAM plugin and releases unused ones", async () => {
+test("allocates overlay subnets, container IPs and service VIPs from an IPAM plugin", async () => {
   const plugin = new FakePlugin();
   plugin.poolData = { [gatewayOption]: "10.77.1.1/24" };
   const fixture = await plugin.fixture(2);
@@ -74,7 +74,7 @@ test("allocates overlay subnets, addresses and VIPs from an IPAM plugin and rele
   ]);
 });
 
-test("leaks no allocations, whichever plugin response is lost", async () => {
+test("leaks no subnets or IP addresses when an IPAM plugin response is lost", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   const lost = new Set<string>();
@@ -119,7 +119,7 @@ for (const method of ["requestPool", "requestAddress", "allocateNetwork"])
     assert.equal(await fixture.run(3, "box", "app"), "10.77.1.101");
   });
 
-test("reclaims spare addresses when the pool is exhausted, then reports the plugin's error", async () => {
+test("reclaims unused IPs from other nodes when the IPAM plugin runs out of addresses", async () => {
   const plugin = new FakePlugin();
   plugin.lastHost = 103;
   const fixture = await plugin.fixture(2);
@@ -137,7 +137,7 @@ test("reclaims spare addresses when the pool is exhausted, then reports the plug
 });
 
 for (const needsReplay of [true, false])
-  test(`allocates no duplicate addresses after a plugin loses its state, ${needsReplay ? "with" : "without"} replay`, async () => {
+  test(`assigns no duplicate IPs after an IPAM plugin ${needsReplay ? "with" : "without"} RequiresRequestReplay loses its state`, async () => {
     const plugin = new FakePlugin();
     plugin.needsReplay = needsReplay;
     const fixture = await plugin.fixture(2);
@@ -210,7 +210,7 @@ test("times out when the IPAM plugin hangs, and cleans up the failed requests", 
   assert.deepEqual([orderTable.list(store), draftTable.list(store)], [[], []]);
 });
 
-test("does not release an in-use pool that the plugin returns for a second network", async () => {
+test("keeps a network's subnet allocated when the IPAM plugin hands out the same subnet again", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   await create(fixture, withIpam);
@@ -278,7 +278,7 @@ test("a worker can neither bypass the IPAM plugin nor flood it to starve other n
   await fixture.cluster.during(flood);
 });
 
-test("a stack gets all its VIPs from a slow plugin", async () => {
+test("every service in a stack gets a virtual IP even if the IPAM plugin is slow", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(1);
   await create(fixture, withIpam);

@@ -76,7 +76,7 @@ test("address conflict errors say who is using the address", () => {
   }
 });
 
-test("address exhaustion errors include the allocation request only for IPAM plugin networks", () => {
+test("an out-of-addresses error includes the requested subnet and count if an IPAM plugin is used", () => {
   const withPlugin = { ...network, ipam: { driver: "acme", options: {} } };
   const any = { subnet: lan.subnet, chosen: [], count: 2 };
   assert.deepEqual(shortageError(network, any).details, { network: network.id });

@@ -12,7 +12,7 @@ test("rotation adds a key, makes it primary, then removes the old key", () => {
   assert.deepEqual(seen, ["a", "a b ...", "b a ...", "b", "b c ...", "c b ...", "c"]);
 });
 
-test("a restored keyring is not mid-rotation and has a higher revision than any earlier one", () => {
+test("a keyring reset by a backup restore has a higher revision than earlier keyrings", () => {
   const [earlier, later] = [resetKeyring("a", 1000), resetKeyring("b", 1001)];
   assert.ok(isSettled(earlier) && isSettled(later));
   assert.ok(later.revision > rotated(rotated(earlier, "c", 0), "no", 0).revision);

@@ -8,7 +8,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 
 const [network, one, two] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [Id, Id, Id]; // 64 hexadecimal digits
 
-test("in-flight TLS handshakes can still call isRemoved after the store closes", async () => {
+test("can still check whether a manager was removed after the database is closed", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   await records.apply({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
@@ -16,7 +16,7 @@ test("in-flight TLS handshakes can still call isRemoved after the store closes",
   assert.deepEqual([records.isRemoved(one), records.isRemoved(two)], [true, false]);
 });
 
-test("tracks address ownership in memory, even when updates arrive out of order", async () => {
+test("tracks which node has each IP address, even when updates arrive out of order", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   const address = parseAddress("10.0.0.1");
@@ -43,7 +43,7 @@ test("tracks address ownership in memory, even when updates arrive out of order"
   assert.deepEqual([records.addresses.holderOf(network, address), store.revision], [undefined, 0]);
 });
 
-test("rejects the whole message if one record is invalid, and ignores unknown tables", async () => {
+test("rejects an entire update from the manager if one record in it is invalid", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   await records.apply({
@@ -73,7 +73,7 @@ test("rejects the whole message if one record is invalid, and ignores unknown ta
   assert.deepEqual([...store.range("")], [{ key: `copies/removed-managers/${one}`, value: true }]);
 });
 
-test("keeps cached records sorted, replaces them on a full sync, and reloads them after a restart", async () => {
+test("a node's cached cluster state is the same after a restart", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   const take = (Complete: boolean, id: Id, value: true | null) =>
@@ -92,7 +92,7 @@ test("keeps cached records sorted, replaces them on a full sync, and reloads the
   assert.deepEqual(known(), [[network], [network]]);
 });
 
-test("rejects records written by an earlier build", async () => {
+test("rejects cluster state saved in an older, incompatible format", async () => {
   const store = new MemoryStore();
   await store.transact((transaction) => transaction.put("member", {}));
   assert.throws(

@@ -38,7 +38,7 @@ async function storeWith(NotReadyReason: string, Reason = "", silence = ""): Pro
   return store;
 }
 
-test("reports the most severe state when a node has several status records", async () => {
+test("reports the most severe status when a node has several problems at once", async () => {
   for (const [notReadyReason, shutdownNotice, silence, state, reason] of [
     ["", "", "", "ready", /^$/],
     ["disk full", "", "", "unready", /^disk full$/],
@@ -73,7 +73,7 @@ test("skips the store transaction for a heartbeat that changes nothing", async (
     );
 });
 
-test("statusTables covers every status record stored for a node", async () => {
+test("the list of node status key prefixes covers every status entry in the database", async () => {
   const store = await storeWith("disk full", "restart", "down");
   assert.deepEqual(
     [...store.range("")].map(({ key }) => key).sort(),

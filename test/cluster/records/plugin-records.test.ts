@@ -9,7 +9,7 @@ import {
 import { newId, parseAddress, parsePrefix, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 
-test("leasedIn lists the addresses currently leased for a network's endpoints, in order", async () => {
+test("lists the container IPs that an IPAM plugin has allocated for a network, in ascending order", async () => {
   const [store, network, other] = [new MemoryStore(), newId(systemRandom), newId(systemRandom)];
   const answer = (last: number) => parseAddress(`10.0.0.${last}`);
   const leases = [
@@ -34,7 +34,7 @@ test("leasedIn lists the addresses currently leased for a network's endpoints, i
   );
 });
 
-test("asFailure preserves WeftError codes and attributes other errors to the driver", () => {
+test("reports an unrecognized plugin error as INVALID_DRIVER_RESPONSE", () => {
   assert.deepEqual([new WeftError("PLUGIN_UNREACHABLE", "gone"), "odd"].map(asFailure), [
     { code: "PLUGIN_UNREACHABLE", message: "gone" },
     { code: "INVALID_DRIVER_RESPONSE", message: "odd" },

@@ -111,16 +111,16 @@ for (const [what, proxy] of Object.entries({
     isDemoted: true,
   },
 }))
-  test(`uses ${what} only to fetch the initial records`, async () => {
+  test(`a node uses ${what} only to fetch the initial cluster state`, async () => {
     assert.deepEqual(await callsWith(proxy), [...direct, `records at ${proxy.at}`].sort());
   });
 
-test("switches to the manager's real address when a proxy stalls the record stream", async () => {
+test("connects directly to the manager when a proxy stalls cluster state updates", async () => {
   const beforeRecords = (signal: AbortSignal) => once(signal, "abort").then(() => signal.throwIfAborted());
   assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
 });
 
-test("a node learns of its removal even from a manager whose address changed", async () => {
+test("a removed node is told of its removal after the manager's address changes", async () => {
   const removed = new WeftError("NODE_REMOVED", "it was removed");
   const calls = await callsWith({ ...byGossip, beforeRecords: () => Promise.reject(removed) });
   assert.deepEqual(calls, [`${removed}`, ...direct]);

@@ -31,7 +31,7 @@ function tasksOn({ containers }: MemoryHost): readonly string[] {
   return containers.running().map(({ task }) => task);
 }
 
-test("starts replicas, propagates their backends, and cleans up when the service is removed", async () => {
+test("removing a replicated service removes its containers from every host", async () => {
   const { cluster, hosts } = await threeReplicas();
   for (const host of hosts) {
     const environments = host.containers.running().map(({ env }) => env);
@@ -61,7 +61,7 @@ test("a task that exits is replaced after the restart delay", async () => {
   assert.equal(backendsSeenBy(one), 2);
 });
 
-test("a container outlives its daemon", async () => {
+test("containers keep running when the daemon is killed and restarted", async () => {
   const { cluster, hosts } = await threeReplicas();
   const [one, two] = hosts;
   const before = hosts.map(tasksOn);
@@ -72,7 +72,7 @@ test("a container outlives its daemon", async () => {
   assert.deepEqual([hosts.map(tasksOn), backendsSeenBy(one)], [before, 2]);
 });
 
-test("reschedules a powered-off host's task, and does not restart the old task when the host boots", async () => {
+test("reschedules a task to another host when its host is powered off", async () => {
   const { cluster, hosts } = await threeReplicas();
   const [, two] = hosts;
   await two.powerOff();

@@ -83,7 +83,7 @@ test("reports a peer's endpoint only while packets keep arriving from it", () =>
   assert.deepEqual([search.activeEndpoint(13_999), search.activeEndpoint(14_000)], [roamed, undefined]);
 });
 
-test("ignores received bytes if there was no handshake in the last three minutes", () => {
+test("treats a peer as inactive after three minutes without a WireGuard handshake", () => {
   const search = new EndpointSearch(endpoints, undefined, 0);
   const isActiveAt = (second: number, lastHandshake: number) => {
     search.update(() => [], peer(second, lastHandshake), second * 1000);

@@ -43,7 +43,7 @@ class Pair {
   }
 }
 
-test("after any packet loss, both peers converge on a working path, preferring the direct one", () => {
+test("two peers agree on a working direct or relayed path after random packet loss", () => {
   const path = fc.constantFrom(...all);
   const conditions = fc.array(fc.tuple(fc.integer({ min: 1, max: 8 }), fc.subarray(all), fc.subarray(all)), {
     minLength: 1,
@@ -73,7 +73,7 @@ test("fails over to a stable relay after the direct path has been down for five 
   assert.deepEqual(pair.chosen, [7, 7]);
 });
 
-test("keeps the current path through a total outage, even if another path recovers first", () => {
+test("keeps using the same relay after a temporary outage of all paths", () => {
   const pair = new Pair(9);
   pair.run(30, () => false);
   pair.run(1, (path) => path === 7);
@@ -90,7 +90,7 @@ test("both peers stop using a node that is no longer a relay", () => {
   );
 });
 
-test("one peer selects the path and the other follows, but a relay cannot hijack the selection", () => {
+test("a relay cannot divert two peers from their direct connection", () => {
   const [leader, follower] = new Pair().ends;
   leader.receive(7, uses, 0);
   follower.receive(directPath, uses, 0);
@@ -116,7 +116,7 @@ test("limits a flapping peer to two path changes per second", () => {
   assert.equal(changes, 4);
 });
 
-test("replies to a probe immediately only if the path was idle", () => {
+test("replies immediately to the first probe on a path that has been idle for five seconds", () => {
   const paths = new PathSelector(true, directPath, () => false);
   assert.deepEqual(
     [0, 4999, 9999].map((now) => paths.receive(7, works, now)),
@@ -124,7 +124,7 @@ test("replies to a probe immediately only if the path was idle", () => {
   );
 });
 
-test("forged relay probes cannot hijack a live direct path while the peer's daemon is stopped", () => {
+test("forged probes from a relay cannot divert traffic from a working direct tunnel", () => {
   const pair = new Pair();
   pair.isTunnelUp = true;
   const forge = (from: number, to: number) => {

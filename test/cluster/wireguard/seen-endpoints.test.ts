@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { endpointToRecord } from "../../../src/cluster/wireguard/seen-endpoints.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 
-test("records a node's observed endpoint only if it differs from the advertised endpoints", () => {
+test("saves the IP and port a node's packets come from only if the node does not already advertise them", () => {
   const at = (address: string, port = 51820) => ({ address: parseAddress(address), port });
   const [advertised, otherPort, nat] = [at("192.0.2.1"), at("192.0.2.1", 4000), at("203.0.113.1")];
   const wireguard = { key: "", ...advertised, addresses: [advertised.address] };

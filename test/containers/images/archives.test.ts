@@ -50,7 +50,7 @@ for (const [what, entriesFor] of Object.entries(attacks))
       }
     }));
 
-test("loads an archive from an anonymous file", () =>
+test("loads an image archive from a temporary file that has no name on disk", () =>
   withImages(async ({ images, signal }) => {
     const image = imageOf([[{ name: "file" }]]);
     const file = new UnnamedFile("");

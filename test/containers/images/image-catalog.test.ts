@@ -62,7 +62,7 @@ test("prune keeps images in use, and keeps tagged images unless --all is set", a
   assert.equal(remaining(), "d1");
 });
 
-test("treats a reference shorter than 12 characters as a name, even if it is an ID prefix", async () => {
+test("does not match an image by an ID prefix shorter than 12 characters", async () => {
   const { store } = await catalog();
   assert.deepEqual(
     ["bb", "b".repeat(11), "b".repeat(12)].map((ref) => lookUp(store, ref)?.id[0]),

@@ -162,7 +162,7 @@ test("times out on a stalled registry and skips a stalled mirror", () =>
     }
   }));
 
-test("a failed pull lists every source tried and never sends Docker Hub credentials to a mirror", async () => {
+test("never sends Docker Hub credentials to a registry mirror", async () => {
   const logins: unknown[] = [];
   const run = async ({ args, login }: SkopeoCall) => {
     logins.push(login?.Username);
@@ -245,7 +245,7 @@ test("layer entries cannot escape the image store", () =>
     assert.deepEqual([readdirSync(outside), readFileSync(join(outside, "kept"), "utf8")], [["kept"], "mine"]);
   }));
 
-test("a pull reports progress, does not block other pulls and cleans up when aborted", () =>
+test("a stalled image pull does not block other pulls", () =>
   withImages(async (fixture) => {
     const { registry } = fixture;
     const large = layer("large", randomBytes(1_000_000));

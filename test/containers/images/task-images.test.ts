@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { imageOf } from "./crafted-image.ts";
 import { withImages } from "./image-fixture.ts";
 
-test("garbage collection removes an unused image only if it was pulled solely for tasks", () =>
+test("garbage-collects unused images pulled for services but keeps images pulled by a user", () =>
   withImages(async (fixture) => {
     const { registry, images, signal } = fixture;
     const push = (name: string, repository = "app") =>

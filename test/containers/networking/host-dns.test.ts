@@ -44,7 +44,7 @@ async function exposeBridge({ controller }: World) {
   return network;
 }
 
-test("keeps weft.internal registered with systemd-resolved while any network is exposed", () =>
+test("keeps the weft.internal domain registered with systemd-resolved while a network is exposed to the host", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     const { names: hostDns, clock, nextRun } = createHostDns(world, resolved);
@@ -96,7 +96,7 @@ test("suggests a dnsmasq config when systemd-resolved is not running", () =>
     assert.deepEqual(await levels(), ["ok"]);
   }));
 
-test("warns about a systemd-resolved error, and reports a failing job if the retry also fails", () =>
+test("warns and retries when registering a DNS domain with systemd-resolved fails", () =>
   withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     resolved.failure = new Error("access denied");
@@ -112,7 +112,7 @@ test("warns about a systemd-resolved error, and reports a failing job if the ret
     );
   }));
 
-test("weft doctor times out on an unresponsive nameserver and suggests the systemd-resolved stub", () =>
+test("weft doctor suggests the systemd-resolved stub resolver when a DNS lookup on the host hangs", () =>
   withFakeHost(async (world) => {
     const { names: hostDns, nextRun } = createHostDns(world, new FakeResolved(), () => new Promise(() => {}));
     await exposeBridge(world);
@@ -121,7 +121,7 @@ test("weft doctor times out on an unresponsive nameserver and suggests the syste
     assert.match((await findings)[0]?.Advice ?? "", /stub-resolv\.conf/);
   }));
 
-test("warns that ingress policies may block the host when an overlay network is exposed", () =>
+test("exposing an overlay network to the host warns that ingress policies may block host traffic", () =>
   withFakeHost(
     async (world) => {
       const { controller } = world;

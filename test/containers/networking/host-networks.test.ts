@@ -22,7 +22,7 @@ const create = (networks: HostNetworks, Name: string, fields: Partial<NetworkCre
   networks.createNetwork(NetworkCreate.parse({ Name, ...fields }));
 
 suite("HostNetworks", () => {
-  containerTest("requires at least four ID digits to remove a network", async (fixture) => {
+  containerTest("requires an ID prefix of at least four characters to remove a network", async (fixture) => {
     const networks = networksOf(fixture);
     const { Id } = await create(networks, "front");
     const digits = Id.slice(0, 3);

@@ -13,7 +13,7 @@ echo 1 > /proc/self/oom_score_adj && echo own
 sleep 100 & kill $! && echo signal
 nc -l -p 7000 -e echo network & until nc 127.0.0.1 7000; do sleep 1; done`;
 
-test("the default AppArmor profile allows normal workloads but denies mounts and sysctls, even with SYS_ADMIN", () =>
+test("the default AppArmor profile denies mounts and sysctl writes, even with SYS_ADMIN", () =>
   withLauncher(async (fixture) => {
     const init = { rootfs: makeBusyboxRoot(fixture.dir), capabilities: { add: ["SYS_ADMIN", "NET_ADMIN"] } };
     const run = async (more = {}) =>

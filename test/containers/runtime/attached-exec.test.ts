@@ -23,7 +23,7 @@ function capture(process: AttachedProcess) {
   return { output, ended, waitFor };
 }
 
-test("an attached exec relays stdio, TTY size and exit code, and stops when the client disconnects", () =>
+test("an interactive exec relays stdio, terminal size and exit code", () =>
   withLauncher(async (fixture) => {
     const container = await fixture.run(sleeper);
     const start = (command: readonly string[], terminal?: TerminalSize, clock = systemClock) => {

@@ -12,7 +12,7 @@ suite("container capabilities", () => {
       .reduce((sum, name) => sum | (1n << BigInt(capabilityNames.indexOf(name))), 0n)
       .toString(16);
 
-  test("defaults to the set shown by `docker run --rm busybox grep Cap /proc/self/status`", () => {
+  test("grants the same default capabilities as Docker", () => {
     assert.equal(bits({}), "a80425fb");
   });
 

@@ -43,13 +43,13 @@ test("a confined process can see and write only the allowed paths", async (t) =>
   assert.equal(output, `write rw\nno hidden\nno /proc/${process.pid}/root\nno /sys\n`);
 });
 
-test("killing a process before it has started still stops it and removes its container", async (t) => {
+test("killing a sandboxed process during startup leaves no container behind", async (t) => {
   const { confined, at, ended } = confine(t, "sleep 1000 & wait");
   confined.kill();
   assert.deepEqual(await ended, ["", [137, null]]);
   assert.deepEqual(readdirSync(at("bundle/state")), []);
 });
 
-test("a confined process can read an allowed symlink whose target is in a hidden directory", async (t) => {
+test("a sandboxed process can read an allowed symlink that points outside the allowed paths", async (t) => {
   assert.deepEqual(await confine(t, "cat ro/link").ended, ["nameserver", [0, null]]);
 });

@@ -7,7 +7,7 @@ import { sys } from "../../../src/linux/kernel/index.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { shell, withLauncher } from "./launcher-fixture.ts";
 
-test("an image cannot map a numeric user or group to root", () =>
+test("an image's passwd and group files cannot remap a numeric UID or GID to root", () =>
   withLauncher(async (fixture) => {
     const rootfs = makeBusyboxRoot(fixture.dir);
     writeFileSync(join(rootfs, "etc/passwd"), "1000:x:0:0::/:/bin/sh\n01000:x:0:0::/:/bin/sh\n");
@@ -28,7 +28,7 @@ test("an image cannot map a numeric user or group to root", () =>
     assert.match(outcome, /^1000$|maps a numeric group to group 0/);
   }));
 
-test("exec omits the primary group from additionalGids, so the runtime cannot remap it", () => {
+test("exec omits the user's primary group from the supplementary groups", () => {
   const user = { uid: 1000, gid: 1000, additionalGids: [1000, 50] };
   const config = JSON.stringify({ process: { user, env: [], capabilities: { bounding: [] } } });
   assert.match(

@@ -71,7 +71,7 @@ suite("container user lookup", () => {
     assert.deepEqual(findUser("4000:4001", none), { ...nobody, gid: 4001, groups: [4001] });
   });
 
-  test("rejects unknown names and out-of-range IDs", () => {
+  test("rejects unknown user or group names and out-of-range IDs", () => {
     for (const [text, message] of Object.entries(rejected))
       assert.throws(() => findUser(text, files), { code: "INVALID_COMMAND", message }, text);
   });

@@ -71,7 +71,7 @@ async function zombie(t: TestContext, end: (pid: number, input: Writable) => unk
 }
 
 suite("ExitWatch", () => {
-  test("reports the exit code that the monitor writes to the exit file", async (t) => {
+  test("reads a container's exit code from the file that conmon writes", async (t) => {
     const fixture = new Fixture(t);
     const [one, other] = [fixture.ended(own, "one"), fixture.ended(own, "other")];
     fixture.write("", "one");
@@ -82,7 +82,7 @@ suite("ExitWatch", () => {
     assert.equal(fixture.monitorKills, 0);
   });
 
-  test("resolves immediately if the container has already exited", async (t) => {
+  test("returns the exit code immediately if the container has already exited", async (t) => {
     const fixture = new Fixture(t);
     assert.equal(fixture.watch.exitCodeOf("box"), undefined);
     fixture.write("0");
@@ -90,7 +90,7 @@ suite("ExitWatch", () => {
     assert.equal(await fixture.ended(own), 0);
   });
 
-  test("reports an unknown exit code if the process disappears without an exit file", async (t) => {
+  test("reports an unknown exit code if a container disappears before conmon records its exit", async (t) => {
     const fixture = new Fixture(t);
     const gone = { ...own, startTicks: own.startTicks + 1 }; // simulates PID reuse
     const ended = fixture.ended(gone);
@@ -102,7 +102,7 @@ suite("ExitWatch", () => {
     assert.ok(!existsSync(join(fixture.dir, "box")));
   });
 
-  test("reads the exit code from a zombie and writes the exit file", async (t) => {
+  test("recovers the exit code of a container whose process is a zombie", async (t) => {
     const ends: readonly (readonly [number, (pid: number, input: Writable) => unknown])[] = [
       [7, (_pid, input) => input.write("7\n")],
       [137, (pid) => process.kill(pid, "SIGKILL")],
@@ -118,7 +118,7 @@ suite("ExitWatch", () => {
     }
   });
 
-  test("keeps waiting while the process is running", async (t) => {
+  test("does not report an exit while the container's process is still running", async (t) => {
     const fixture = new Fixture(t);
     const ended = fixture.ended(own);
     for (let polls = 0; polls < 3; polls++) await fixture.poll();

@@ -57,7 +57,7 @@ suite("misbehaving OCI runtimes", () => {
       });
     }));
 
-  test("waits for the container's process to exec even if `runc start` returns early", () =>
+  test("waits until the container's command is running even if runc start returns early", () =>
     withLauncher((fixture) =>
       withRuntime(fixture, "start", '"$@" >/dev/null 2>&1 & exit 0', async () => {
         const { process } = await fixture.run(sleeper);

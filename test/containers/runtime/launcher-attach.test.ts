@@ -16,7 +16,7 @@ async function outputOf(streams: ContainerStreams): Promise<Readonly<Record<"std
 }
 
 suite("a client attached to a container", () => {
-  test("receives all output if it attaches before the container starts", () =>
+  test("a client that attaches before the container starts receives all output", () =>
     withLauncher(async (fixture) => {
       const script = "echo begin; echo trouble >&2; head -c 1000000 /dev/zero | tr '\\0' x; echo end";
       const container = await fixture.create({ command: shell(script) });
@@ -29,7 +29,7 @@ suite("a client attached to a container", () => {
       assert.equal(await container.exited, 0);
     }));
 
-  test("forwards stdin until EOF", () =>
+  test("forwards an attached client's stdin to the container until EOF", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create({ command: ["cat"], input: "attached" });
       const streams = fixture.launcher.attach(container.id);
@@ -41,7 +41,7 @@ suite("a client attached to a container", () => {
       assert.equal(await container.exited, 0);
     }));
 
-  test("does not tie up a libuv thread in the daemon while waiting for output", () =>
+  test("idle attached clients do not exhaust the Node.js thread pool", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create({ command: ["cat"], input: "attached" });
       const socket = join(fixture.launcher.dirOf(container.id), "attach");
@@ -54,7 +54,7 @@ suite("a client attached to a container", () => {
       assert.equal((await output)[0]?.stdout, text);
     }));
 
-  test("can detach without stopping the container", () =>
+  test("a client can detach without stopping the container", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create({
         command: shell("read line; echo $line; sleep 1000"),
@@ -70,7 +70,7 @@ suite("a client attached to a container", () => {
       assert.equal(await container.stop({ graceMs: 0 }), 143);
     }));
 
-  test("can stop reading output without preventing the container from exiting", () =>
+  test("a client that stops reading output does not prevent the container from exiting", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create({ command: ["yes"] });
       const streams = fixture.launcher.attach(container.id);

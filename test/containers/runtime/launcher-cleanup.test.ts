@@ -60,7 +60,7 @@ suite("container cleanup", () => {
       }
     }));
 
-  test("cleans up if the sandbox's hosts file is missing", () =>
+  test("leaves nothing behind when a container fails to start because its hosts file is missing", () =>
     withLauncher(async (fixture) => {
       const files = [{ source: join(fixture.dir, "hosts"), target: "/etc/hosts" }] as const;
       const sandbox = { ...fixture.sandbox, files };

@@ -23,7 +23,7 @@ function running(found: FoundContainer): Container {
 }
 
 suite("recovering containers after a daemon restart", () => {
-  test("finds a running container", () =>
+  test("finds a running container after a daemon restart", () =>
     withLauncher(async (fixture) => {
       const { id, process } = await fixture.run(sleeper);
       const found = running(await (await fixture.reopen()).find(id, process));
@@ -39,7 +39,7 @@ suite("recovering containers after a daemon restart", () => {
       assert.deepEqual(await launcher.find(container.id, container.process), { state: "ended", status: 137 });
     }));
 
-  test("reports the exit code even if weft crashed before recording the start", () =>
+  test("reports a container's exit code even if the daemon crashed while starting the container", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.create(sleeper);
       const launcher = await fixture.reopen();
@@ -47,7 +47,7 @@ suite("recovering containers after a daemon restart", () => {
       assert.deepEqual(await launcher.find(container.id, container.process), { state: "ended", status: 137 });
     }));
 
-  test("starts a container that was created but not yet started", () =>
+  test("starts a container left in the created state by a daemon restart", () =>
     withLauncher(async (fixture) => {
       const { id, process } = await fixture.create({ command: shell("echo begun; exit 4") });
       const found = running(await (await fixture.reopen()).find(id, process));
@@ -76,7 +76,7 @@ suite("recovering containers after a daemon restart", () => {
     }));
 });
 
-test("removeOthers removes only unknown containers", () =>
+test("orphan cleanup removes only containers that the daemon has no record of", () =>
   withLauncher(async (fixture) => {
     const [known, other] = [await fixture.run(sleeper), await fixture.run(sleeper)];
     const launcher = await fixture.reopen();

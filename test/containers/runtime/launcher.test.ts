@@ -16,7 +16,7 @@ import {
 } from "./launcher-fixture.ts";
 
 suite("a container's process", () => {
-  test("runs with the configured hostname, user, working directory and ulimits", () =>
+  test("a container runs with the configured hostname, user, working directory and ulimits", () =>
     withLauncher(async (fixture) => {
       assert.deepEqual(await fixture.shell("exit 7"), [7, ""]);
       const script = "hostname; id -u; pwd; ulimit -n; echo $GREETING; echo $$";
@@ -29,7 +29,7 @@ suite("a container's process", () => {
       assert.deepEqual(await fixture.shell(script, init), [0, "box\n1234\n/usr/share\n77\nhello\n1"]);
     }));
 
-  test("reports an OOM kill and clears the flag on restart", () =>
+  test("reports a container as OOM-killed until it is restarted", () =>
     withLauncher(async (fixture) => {
       const command = ["busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=200M", "count=1"];
       const { id, exited } = await fixture.run({ command, limits: { memoryBytes: 30 * 2 ** 20 } });
@@ -39,7 +39,7 @@ suite("a container's process", () => {
       assert.deepEqual([await restarted.exited, fixture.launcher.wasOomKilled(id)], [137, false]);
     }));
 
-  test("exits on an unhandled fatal signal, even though the kernel ignores such signals for PID 1", () =>
+  test("SIGTERM and SIGINT stop a container whose PID 1 has no signal handler", () =>
     withLauncher(async (fixture) => {
       for (const [signal, status] of [
         ["TERM", 143],
@@ -54,7 +54,7 @@ suite("a container's process", () => {
       }
     }));
 
-  test("can trap SIGTERM and exit gracefully", () =>
+  test("a container can trap SIGTERM and exit gracefully", () =>
     withLauncher(async (fixture) => {
       const command = shell("trap 'exit 5' TERM; echo ready; while :; do sleep 0.1; done");
       const container = await fixture.run({ command });
@@ -63,7 +63,7 @@ suite("a container's process", () => {
       assert.equal(await container.stop({ graceMs: 0 }), 5);
     }));
 
-  test("is killed if it is still running after the grace period", () =>
+  test("kills a container that is still running after the stop grace period", () =>
     withLauncher(async (fixture) => {
       const container = await fixture.run({ command: shell("trap '' TERM; echo ready; sleep 1000; true") });
       await fixture.waitForLog(container, "ready");
@@ -80,7 +80,7 @@ suite("a container's process", () => {
       assert.equal(await container.stop({ graceMs: 10 }), 137);
     }));
 
-  test("can run on a custom rootfs without modifying it", () =>
+  test("a container's writes do not modify the host directory used as its rootfs", () =>
     withLauncher(async (fixture) => {
       const rootfs = makeBusyboxRoot(fixture.dir);
       const script = "id -un; id -G; echo $HOME; ls /etc; touch /bin/new";
@@ -112,7 +112,7 @@ test("exec runs a process in a running container", () =>
     await container.stop({ graceMs: 0 });
   }));
 
-test("bind-mounts host directories, creating a missing one if createSource is set", () =>
+test("can create a missing host directory for a bind mount", () =>
   withLauncher(async (fixture) => {
     const [data, created] = [join(fixture.dir, "data"), join(fixture.dir, "a", "b")];
     mkdirSync(data);

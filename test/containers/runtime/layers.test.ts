@@ -53,7 +53,7 @@ const permsOf = (path: string) => {
 };
 
 suite("a container on the host's root filesystem", () => {
-  test("gets a copy-on-write view of the host, without the files in /tmp and /run", (t) => {
+  test("a container without an image gets a copy-on-write view of the host filesystem", (t) => {
     const [inTmp, inRun] = [hostDir(t, "/tmp"), hostDir(t, "/run")];
     withLayers(temporaryDir(t), {}, (root) => {
       assert.equal(readFileSync(join(root, "etc/passwd"), "utf8"), readFileSync("/etc/passwd", "utf8"));
@@ -66,7 +66,7 @@ suite("a container on the host's root filesystem", () => {
     for (const dir of [inTmp, inRun]) assert.equal(readFileSync(join(dir, "file"), "utf8"), "of the host");
   });
 
-  test("sees hidden directories as empty, while sibling directories keep their contents", (t) => {
+  test("masked host directories appear empty inside a container", (t) => {
     const parent = hostDir(t, "/var/tmp");
     const [hidden, other] = [join(parent, "hidden"), join(parent, "other")];
     for (const dir of [hidden, other]) mkdirSync(join(dir, "inner"), { recursive: true });
@@ -79,7 +79,7 @@ suite("a container on the host's root filesystem", () => {
     });
   });
 
-  test("sees its working directory in the host's /tmp, but nothing else there", (t) => {
+  test("a container whose working directory is under the host's /tmp cannot see the rest of /tmp", (t) => {
     const [cwd, other] = [hostDir(t, "/tmp"), hostDir(t, "/tmp")];
     withLayers(temporaryDir(t), { cwd }, (root) => {
       assert.equal(readFileSync(join(root, cwd, "file"), "utf8"), "of the host");
@@ -90,7 +90,7 @@ suite("a container on the host's root filesystem", () => {
     assert.equal(readFileSync(join(cwd, "file"), "utf8"), "of the host");
   });
 
-  test("gets no overlay for a working directory in /proc, /sys or /dev", (t) => {
+  test("does not mount an overlayfs for a working directory in /proc, /sys or /dev", (t) => {
     const pointsFrom = (cwd: string) =>
       prepareLayers(temporaryDir(t), { cwd, hidden: [] }).map(({ point }) => point);
     for (const cwd of ["/proc", "/proc/sys", "/sys", "/dev"])
@@ -99,7 +99,7 @@ suite("a container on the host's root filesystem", () => {
 });
 
 suite("a container's writable layer", () => {
-  test("preserves file writes and deletions across restarts", (t) => {
+  test("a container's file writes and deletions persist across restarts", (t) => {
     const dir = temporaryDir(t);
     const paths = ["etc/written", "tmp/written", "new"];
     withLayers(dir, {}, (root) => {
@@ -112,7 +112,7 @@ suite("a container's writable layer", () => {
     });
   });
 
-  test("is rebuilt after an interrupted setup", (t) => {
+  test("rebuilds a container's writable layer after an interrupted setup", (t) => {
     const hidden = hostDir(t, "/var/tmp");
     const dir = temporaryDir(t);
     const failing = { cwd: "/", hidden: ["no path\0", hidden] };
@@ -124,7 +124,7 @@ suite("a container's writable layer", () => {
 });
 
 suite("a custom rootfs", () => {
-  test("has standard mount points such as /dev and /proc in its overlay", (t) => {
+  test("adds missing mount points such as /dev and /proc to a custom rootfs", (t) => {
     const rootfs = hostDir(t, "/tmp");
     mkdirSync(join(rootfs, "run"));
     writeFileSync(join(rootfs, "run", "file"), "of the folder");
@@ -136,7 +136,7 @@ suite("a custom rootfs", () => {
     });
   });
 
-  test("replaces /proc, /sys, /dev and /etc with directories if they are symlinks to the host", (t) => {
+  test("replaces symlinks at /proc, /sys, /dev and /etc in a rootfs with real directories", (t) => {
     const dir = temporaryDir(t);
     const [rootfs, outside] = [join(dir, "rootfs"), join(dir, "outside")];
     for (const path of [rootfs, outside]) mkdirSync(path);

@@ -36,7 +36,7 @@ async function read(path: string, options: LogOptions = {}): Promise<readonly st
 }
 
 suite("reading container logs", () => {
-  test("tail counts whole lines, even if they span several entries", async (t) => {
+  test("--tail counts a line split across several log entries as one line", async (t) => {
     const path = logOf(t, ["F one", "P tw", "P o", "F !", "F ", "P thr", "F ee"]);
     const tails: readonly (readonly [number, readonly string[]])[] = [
       [0, []],
@@ -73,7 +73,7 @@ suite("reading container logs", () => {
     }
   });
 
-  test("handles an empty log and lines longer than a chunk", async (t) => {
+  test("reads log lines that are longer than the read buffer", async (t) => {
     assert.deepEqual(await read(logOf(t, [])), []);
     assert.deepEqual(await read(logOf(t, []), { tail: 5 }), []);
     const texts = ["F short", `F ${"x".repeat(200_000)}`, `F ${"y".repeat(65_536)}`, "F last"];
@@ -88,7 +88,7 @@ suite("reading container logs", () => {
     assert.deepEqual(await read(path), ["F whole"]);
   });
 
-  test("throws for a missing log without leaking a watcher", async (t) => {
+  test("reading a missing log file fails without leaking a file watcher", async (t) => {
     const path = join(temporaryDir(t), "log");
     const watchers = () => process.getActiveResourcesInfo().filter((name) => name === "FSEventWrap").length;
     const before = watchers();
@@ -119,7 +119,7 @@ class Follower {
 }
 
 suite("following container logs", () => {
-  test("yields new lines until the container exits", async (t) => {
+  test("following a log streams new lines until the container exits", async (t) => {
     const path = logOf(t, ["F one", "F two"]);
     const follower = new Follower(path, { tail: 1 });
     assert.deepEqual(await follower.next(), ["F two"]);
@@ -132,7 +132,7 @@ suite("following container logs", () => {
     assert.equal(await follower.next(), undefined);
   });
 
-  test("switches to the new file when the log is replaced", async (t) => {
+  test("keeps following a log after the file is replaced", async (t) => {
     const path = logOf(t, ["F old"]);
     const follower = new Follower(path);
     assert.deepEqual(await follower.next(), ["F old"]);
@@ -163,7 +163,7 @@ suite("following container logs", () => {
     assert.equal(await follower.next(), undefined);
   });
 
-  test("stops cleanly on abort, even if the signal was already aborted", async (t) => {
+  test("stops following a log without an error when the caller aborts", async (t) => {
     const path = logOf(t, []);
     const aborter = new AbortController();
     const follower = new Follower(path, { signal: aborter.signal });
@@ -181,7 +181,7 @@ suite("rotated container logs", () => {
     linkSync(path, `${path}.${generation}`);
   }
 
-  test("reads files in order and tails across them", async (t) => {
+  test("reads rotated log files from oldest to newest", async (t) => {
     const path = logOf(t, []);
     const all = ["F a", "F b", "F c", "F d", "F e"];
     rotate(path, 9, all.slice(0, 2));
@@ -192,7 +192,7 @@ suite("rotated container logs", () => {
     for (let tail = 1; tail <= 6; tail++) assert.deepEqual(await read(path, { tail }), all.slice(-tail));
   });
 
-  test("delivers every line exactly once to a slow follower", async (t) => {
+  test("a slow reader gets every line exactly once across log rotations", async (t) => {
     const path = logOf(t, ["F b"]);
     writeFileSync(`${path}.1`, linesOf(["F a"]));
     const follower = new Follower(path, { tail: 1 });

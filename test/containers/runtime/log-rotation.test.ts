@@ -9,7 +9,7 @@ import { until } from "../../e2e/until.ts";
 
 const contents = (path: string) => logGenerations(path).map((n) => readFileSync(`${path}.${n}`, "utf8"));
 
-test("keeps the most recent log files as conmon replaces them, even after a burst of writes", async (t) => {
+test("keeps only the configured number of rotated log files", async (t) => {
   const path = join(temporaryDir(t), "log");
   prepareLog(path, { logBytes: 4096, logFiles: 3 });
   writeFileSync(path, "1");

@@ -72,7 +72,7 @@ test("symlinks in the rootfs cannot make a read-only mount writable", () =>
     }
   }));
 
-test("a symlink swapped in after validation cannot reach /dev or the host", (t) =>
+test("replacing a validated mount target with a symlink cannot redirect the mount to /dev or the host", (t) =>
   withLauncher(async (fixture) => {
     const rootfs = makeBusyboxRoot(fixture.dir);
     const at = (name: string) => join(fixture.dir, name);
@@ -102,7 +102,7 @@ test("a symlink swapped in after validation cannot reach /dev or the host", (t) 
     assert.deepEqual(readdirSync(at("host")), []);
   }));
 
-test("validates mount targets before and after populating a volume, and on every restart", () =>
+test("checks volume mount targets for malicious symlinks on every container start", () =>
   withLauncher(async (fixture) => {
     const rootfs = makeBusyboxRoot(fixture.dir);
     const source = join(fixture.dir, "volume/_data");

@@ -75,7 +75,7 @@ suite("OCI config", () => {
     });
   });
 
-  test("sets the user and grants effective capabilities only to root", () => {
+  test("a non-root container user gets no effective capabilities", () => {
     const names = defaultCapabilities.map((name) => `CAP_${name}`);
     const asRoot = configOf().process;
     assert.deepEqual(asRoot.user, { uid: 0, gid: 0, additionalGids: [] });
@@ -108,7 +108,7 @@ suite("OCI config", () => {
     ]);
   });
 
-  test("falls back to the host's hostname and sets a domain name only if configured", () => {
+  test("a container with no hostname set uses the host's hostname", () => {
     const named = (hostname: string, domainName: string) =>
       configOf({ sandbox: { ...sandbox, info: () => ({ containerId: "", hostname, domainName }) } });
     assert.notEqual(named("", "").hostname, "");
@@ -116,7 +116,7 @@ suite("OCI config", () => {
     assert.deepEqual(named("box", "example.test").linux.sysctl, { "kernel.domainname": "example.test" });
   });
 
-  test("wraps the command with the init binary", () => {
+  test("runs the container's command under an init process such as tini when requested", () => {
     const { process, mounts } = configOf({ command: ["serve", "-v"] }, { initProgram: "/usr/bin/tini" });
     assert.deepEqual(process.args, ["/run/init", "--", "serve", "-v"]);
     const init = mounts.find(({ destination }) => destination === "/run/init");
@@ -124,7 +124,7 @@ suite("OCI config", () => {
     assert.ok(init?.options.includes("ro"));
   });
 
-  test("confines a container unless it is privileged", () => {
+  test("applies seccomp, masked paths and device restrictions unless the container is privileged", () => {
     const facts = ({ mounts, linux, process }: Config) => ({
       sys: mounts.find(({ destination }) => destination === "/sys")?.options.includes("ro"),
       dev: mounts.find(({ destination }) => destination === "/dev")?.type,
@@ -170,7 +170,7 @@ suite("OCI config", () => {
 });
 
 suite("OCI config mounts", () => {
-  test("mounts parents before children, and /etc/hosts and resolv.conf last", () => {
+  test("mounts parent directories before their subdirectories", () => {
     const mounts = ["/a/b/c", "/a", "/etc", "/a/b"].map(bind);
     const layers = ["/", "/home"].map((point) => ({ point, lower: point, upper: "/u", work: "/w" }));
     assert.deepEqual(extraTargets(configOf({ mounts }, { layers })), [
@@ -184,7 +184,7 @@ suite("OCI config mounts", () => {
     ]);
   });
 
-  test("mounts /proc, /dev and /sys after user mounts, but before nested ones such as /dev/log", () => {
+  test("orders mounts so that user mounts cannot cover /proc, /dev or /sys", () => {
     const order = ["/data", "/etc/hosts", "/proc", "/dev", "/sys", "/dev/log"];
     const { mounts } = configOf({ mounts: ["/dev/log", "/data"].map(bind) });
     assert.deepEqual(
@@ -227,7 +227,7 @@ suite("OCI config mounts", () => {
     assert.equal(hasRun(configOf({ rootfs: "/srv/root" })), false);
   });
 
-  test("rejects relative paths and a target of /", () => {
+  test("rejects a mount with a relative path or a destination of /", () => {
     for (const target of ["/", "//", "/a/..", "/./"])
       assert.throws(() => configOf({ mounts: [bind(target)] }), {
         code: "INVALID_OPTION",

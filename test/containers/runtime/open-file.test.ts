@@ -15,7 +15,7 @@ import { withDir } from "../../api/http-fixture.ts";
 
 const noSleep = { sleep: () => assert.fail("unexpected sleep") };
 
-test("read polling backs off exponentially to 32 ms and resets after a write", async (t) => {
+test("polling an idle terminal for output backs off exponentially up to 32 ms", async (t) => {
   const { master, slave } = openPseudoTerminal({ columns: 80, rows: 24 });
   const pauses: number[] = [];
   const file: PolledFile = new PolledFile(master, {
@@ -35,7 +35,7 @@ test("read polling backs off exponentially to 32 ms and resets after a write", a
   assert.deepEqual(pauses.slice(0, 10), [1, 2, 4, 8, 16, 32, 32, 1, 2, 4]);
 });
 
-test("does not retry errors other than EAGAIN", async () => {
+test("does not retry a write that fails with an error other than EAGAIN", async () => {
   const file = new PolledFile(openSync("/dev/full", constants.O_WRONLY), noSleep);
   await assert.rejects(file.write(Buffer.from("x")), { code: "ENOSPC" }).finally(() => file.close());
 });
@@ -62,7 +62,7 @@ for (const [kind, fileOf] of [
       closeSync(next);
     }));
 
-test("a writer chunks its input, resumes after short writes, and signals EOF last", async () => {
+test("a file stream writes the remaining bytes after a partial write", async () => {
   const events: string[] = [];
   const file: OpenFile = {
     async write(bytes) {

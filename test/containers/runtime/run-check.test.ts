@@ -44,7 +44,7 @@ test("a timed-out health check leaks no processes, zombies or runtime instances"
     assert.deepEqual([pidsWithZombies(), runtimes()], [["1"], []]);
   }));
 
-test("a health check returns its exit code and kills only its own background processes", () =>
+test("a finished health check's background processes are killed without affecting other processes", () =>
   withLauncher(async (fixture) => {
     const { check, running } = await startContainer(fixture);
     assert.equal(await check("exit 3"), 3);
@@ -63,14 +63,14 @@ test("a health check returns its exit code and kills only its own background pro
     await bystander;
   }));
 
-test("`runc exec` exits after a timeout even if the health check leaves a detached process behind", () =>
+test("runc exec exits after a health check times out, even if the check leaves a detached process", () =>
   withLauncher(async (fixture) => {
     const { check, runtimes } = await startContainer(fixture);
     await Promise.allSettled([check("env -i setsid /bin/sh -c 'echo stuck; exec sleep 600' & wait")]);
     await until("the runtime exits", () => runtimes().length === 0);
   }));
 
-test("throttles a health check that writes too many bytes or chunks of output", async () => {
+test("throttles a health check that produces too much output", async () => {
   for (const [chunks, bytes, expectedPauses] of [
     [10, 100, 0],
     [1280, 1, 10],

@@ -46,7 +46,7 @@ suite("the default seccomp profile", () => {
       assert.ok(!allowed.includes(name), name);
   });
 
-  test("denies clone with namespace flags, and returns ENOSYS for clone3 so that libc falls back to clone", () => {
+  test("the default seccomp profile blocks creating namespaces with clone or clone3", () => {
     const ruleFor = (name: string) => defaultSeccomp([]).syscalls.find(({ names }) => names.includes(name));
     assert.deepEqual(ruleFor("clone")?.args, [{ index: 0, op: "SCMP_CMP_MASKED_EQ", value: 0x7e02_0000 }]);
     assert.equal(ruleFor("clone3")?.errnoRet, os.constants.errno.ENOSYS);
@@ -76,7 +76,7 @@ const conditions: readonly (readonly [object, readonly string[], boolean])[] = [
 ];
 
 suite("a custom seccomp profile", () => {
-  test("applies Docker's includes and excludes conditions", () => {
+  test("honors the 'includes' and 'excludes' conditions in a Docker seccomp profile", () => {
     for (const [condition, capabilities, isMet] of conditions) {
       const rules = [
         { names: ["included"], action: "SCMP_ACT_ALLOW", includes: condition },
@@ -96,7 +96,7 @@ suite("a custom seccomp profile", () => {
     assert.deepEqual(rulesFor([{ ...rule, includes: {}, excludes: {} }]), ["bpf"]);
   });
 
-  test("strips Docker-specific fields", () => {
+  test("strips Docker-specific fields when converting a seccomp profile to OCI format", () => {
     const profile = {
       defaultAction: "SCMP_ACT_ERRNO",
       defaultErrnoRet: 1,

@@ -36,7 +36,7 @@ suite("predicting a signal's effect", () => {
     }
   });
 
-  test("reads the signal dispositions of real processes", async () => {
+  test("detects whether a signal would kill a running process", async () => {
     const sleeper = spawn("sleep", ["1000"]);
     const exit = once(sleeper, "exit");
     await once(sleeper, "spawn");

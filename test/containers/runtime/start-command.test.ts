@@ -38,7 +38,7 @@ suite("startCommand", () => {
     assert.equal(clock.sleeps.length, 1);
   });
 
-  test("stops waiting when the process exits or after one second", async (t) => {
+  test("stops waiting for a container's command to start if the process exits or one second passes", async (t) => {
     const [shell, child] = await waitingShell(t);
     await startCommand(shell, async () => {}, { sleep: async () => {} });
     await startCommand(shell, async () => void child.stdin?.write("exit\n"), systemClock);

@@ -80,7 +80,7 @@ const crunCases: readonly ErrorCase[] = [
 
 suite("startError", () => {
   for (const [runtime, table] of Object.entries({ runc: runcCases, crun: crunCases })) {
-    test(`classifies ${runtime} error output`, () => {
+    test(`maps container start errors from ${runtime} to error codes`, () => {
       for (const [printed, code, message] of table) {
         const error = startError(printed, "serve");
         assert.deepEqual([error.code, error.message], [code, message], printed);
@@ -88,13 +88,13 @@ suite("startError", () => {
     });
   }
 
-  test("uses the last line and ignores earlier warnings", () => {
+  test("takes the error message from runc's last output line, ignoring earlier warnings", () => {
     const warning = 'time="2026-12-19T00:38:39Z" level=warning msg="something else"';
     const error = startError(`${warning}\n${runc("container does not exist")}\n`);
     assert.equal(error.message, "container does not exist");
   });
 
-  test("decodes Go-quoted strings", () => {
+  test("decodes Go escape sequences in runc error messages", () => {
     const printed = runc(
       String.raw`runc create failed: unable to start container process: exec: \"/a\\\"b\\\\c\\nd\\a\": stat /a\"b\\c\nd\a\v\x01\U000e0001ä\u200b: no such file or directory`,
     );
@@ -107,7 +107,7 @@ suite("startError", () => {
     );
   });
 
-  test("keeps the runtime's message if no command name is given", () => {
+  test("leaves an 'executable not found' error unchanged when the command name is unknown", () => {
     const printed = "executable file `serve` not found in $PATH: No such file or directory";
     assert.equal(startError(printed).message, printed);
   });

@@ -29,7 +29,7 @@ suite("container user namespaces", () => {
       assert.equal(needsUserNamespace(privileges), expected, JSON.stringify(privileges));
   });
 
-  test("joins the sandbox's user namespace unless the container has host-level privileges", () => {
+  test("an unprivileged container joins the user namespace that owns its network namespace", () => {
     for (const [privileges, sandbox, expected] of [
       [adding("NET_ADMIN"), { userNamespace: true }, true],
       [{}, { userNamespace: true }, true],

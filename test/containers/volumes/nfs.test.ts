@@ -47,7 +47,7 @@ test("stores a container's files on an NFS server specified by hostname", () =>
     assert.equal(read("file"), "hello\n");
   }));
 
-test("a service with an NFS volume runs one task at a time and is not pinned to a node", () =>
+test("a service with an NFS volume stops its old container before starting the replacement", () =>
   withNfsVolume(async (daemon, read) => {
     daemon.netns.exec(
       "sh",

@@ -57,7 +57,7 @@ describe("backup", () => {
     assert.equal(restored.revision, Number(restored.get("a")) + 1);
   });
 
-  test("never overwrites an existing file, and leaves no partial file on failure", async (t) => {
+  test("a backup never overwrites an existing file or leaves a partial one", async (t) => {
     const store = await openStore(t, await filledStore(t, 300));
     const dir = smallDisk(t, 64);
     const file = join(dir, "backup");
@@ -76,7 +76,7 @@ describe("backup", () => {
 });
 
 describe("checkStore", () => {
-  test("counts the entries in an open store or a backup without modifying it", async (t) => {
+  test("an integrity check counts the entries in a database without modifying it", async (t) => {
     const path = await filledStore(t, 7);
     const expected = { schema: 2, revision: 1, entries: 7 };
     const before = readdirSync(path);
@@ -90,7 +90,7 @@ describe("checkStore", () => {
     await store.transact((tx) => tx.put("one more", 1));
   });
 
-  test("rejects a newer schema, a non-LMDB file or a corrupt store with an actionable error", async (t) => {
+  test("an integrity check rejects a corrupt or incompatible database and suggests a fix", async (t) => {
     const path = await filledStore(t, 500);
     const data = join(path, "data.mdb");
     const intact = readFileSync(data);
@@ -119,7 +119,7 @@ describe("checkStore", () => {
 });
 
 describe("restoreStore", () => {
-  test("replaces the store with the backup and keeps the previous database", async (t) => {
+  test("restoring a backup keeps a copy of the previous database", async (t) => {
     const path = await filledStore(t, 3);
     const store = await openStore(t, path);
     const backup = join(temporaryDir(t), "backup");
@@ -139,7 +139,7 @@ describe("restoreStore", () => {
     assert.equal(restored.revision, 2);
   });
 
-  test("changes nothing if the backup is corrupt or the disk is full", async (t) => {
+  test("a failed restore leaves the existing database unchanged", async (t) => {
     const dir = smallDisk(t, 256);
     const store = await openStore(t, join(dir, "store"));
     await store.transact((tx) => tx.put("mine", 1));

@@ -38,7 +38,7 @@ test("loads existing entries from the backing store and writes through to it", a
   assert.deepEqual([...backing.range("")], [{ key: "new", value: { n: 1 } }]);
 });
 
-test("a full disk fails only the oversized transaction in a batch", async () => {
+test("on a nearly full disk, a transaction that does not fit does not fail others in the same batch", async () => {
   const store = new CachedStore(new NearlyFullStore());
   await store.transact((transaction) => transaction.put("old", 1));
   const results = await Promise.allSettled([
@@ -54,7 +54,7 @@ test("a full disk fails only the oversized transaction in a batch", async () => 
   assert.deepEqual([...store.range("")], [{ key: "first", value: 1 }]);
 });
 
-test("caps a group commit at a few hundred writes", async () => {
+test("batches concurrent transactions into commits of at most a few hundred writes", async () => {
   const store = new CachedStore(new MemoryStore());
   const sizes: number[] = [];
   store.watch("", ({ writes }) => sizes.push(writes.length));

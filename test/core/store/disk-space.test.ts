@@ -21,7 +21,7 @@ test("fails with DISK_FULL when an insert does not fit", async () => {
   }
 });
 
-test("infers DISK_FULL from an error's message only if the error has no code", () => {
+test("treats a 'No space left on device' error that has no error code as DISK_FULL", () => {
   const codeOf = (code?: string) =>
     storeError("/", "be written", Object.assign(new Error("No space left on device"), { code })).code;
   assert.deepEqual([codeOf(), codeOf("EACCES")], ["DISK_FULL", "STORE"]);

@@ -165,7 +165,7 @@ test("a paginated load sees a consistent snapshot while another host writes", as
   assert.deepEqual([...reader.range("")], [...writer.range("")]);
 });
 
-test("a partitioned host rejects writes, then catches up even after etcd compaction", async (t) => {
+test("a host that was cut off from etcd catches up even after etcd compacts its history", async (t) => {
   await clear();
   let isCut = false;
   const other = await open(t);

@@ -37,7 +37,7 @@ class LargeEtcd extends EtcdClient {
   }
 }
 
-test("shrinks the page size for large entries and grows it for small ones", async () => {
+test("fetches fewer keys per etcd request when the values are large", async () => {
   const client = new LargeEtcd("/not/there");
   const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, jobs: testJobs() });
   assert.equal([...store.range("")].length, 3100);

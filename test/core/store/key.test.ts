@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { endOfPrefix } from "../../../src/core/store/key.ts";
 
-test("a key has a prefix if and only if it sorts between the prefix and endOfPrefix()", () => {
+test("the range for a prefix scan contains exactly the keys that start with the prefix", () => {
   const text = fc.string({ unit: fc.integer({ min: 0x20, max: 0x7e }).map((c) => String.fromCharCode(c)) });
   fc.assert(
     fc.property(text, text, (prefix, key) => {

@@ -19,7 +19,7 @@ testStore("LmdbStore", async (t) => {
 });
 
 describe("LmdbStore", () => {
-  test("persists entries and the revision across reopens", async (t) => {
+  test("data persists after the database is closed and reopened", async (t) => {
     const path = temporaryDir(t);
     for (let round = 1; round <= 20; round++) {
       const store = await LmdbStore.open({ path, schema });
@@ -30,7 +30,7 @@ describe("LmdbStore", () => {
     }
   });
 
-  test("creates directories and files with owner-only permissions, even if the path has a dot", async (t) => {
+  test("creates database files and directories with owner-only permissions", async (t) => {
     const parent = join(temporaryDir(t), "a.b");
     const path = join(parent, "store.d");
     const umask = process.umask(0);
@@ -43,7 +43,7 @@ describe("LmdbStore", () => {
     }
   });
 
-  test("two stores on the same directory see each other's commits and share the revision", async (t) => {
+  test("two handles to the same database see each other's commits", async (t) => {
     const path = temporaryDir(t);
     const stores = [await LmdbStore.open({ path, schema }), await LmdbStore.open({ path, schema })] as const;
     const increments = stores.flatMap((store) =>

@@ -5,7 +5,7 @@ import { MemoryStore, MovableStore, type Store, writeBatched } from "../../../sr
 const append = (store: Store, letter: string) =>
   store.transact((transaction) => transaction.put("text", `${transaction.get("text") ?? ""}${letter}`));
 
-test("moving to a new backing store loses no transactions and notifies watchers exactly once", async () => {
+test("migrating to another storage backend loses no concurrent writes", async () => {
   const [store, target] = [new MovableStore(new MemoryStore()), new MemoryStore()];
   const seen: unknown[] = [];
   store.watch("", ({ writes }) => seen.push(writes[0]?.value));
@@ -14,7 +14,7 @@ test("moving to a new backing store loses no transactions and notifies watchers 
   assert.deepEqual([target.get("text"), seen], ["abc", ["a", "ab", "abc"]]);
 });
 
-test("keeps the current backing store if the switch to a new one cannot be persisted", async () => {
+test("keeps using the old storage backend if a migration fails", async () => {
   const previous = new MemoryStore();
   const store = new MovableStore(previous);
   const move = store.moveTo(new MemoryStore(), () => Promise.reject(new Error("the disk is full")));

@@ -63,7 +63,7 @@ describe("schema versioning", () => {
     await store.close();
   });
 
-  test("rejects an incomplete migration path before running any migration", async (t) => {
+  test("runs no schema migrations if an intermediate migration is missing", async (t) => {
     const path = temporaryDir(t);
     await fill(path);
     const schema: Schema = { version: 3, migrations: [append(1)] };
@@ -118,7 +118,7 @@ describe("schema versioning", () => {
     await store.close();
   });
 
-  test("rejects an invalid schema before creating the directory", async (t) => {
+  test("rejects an invalid schema definition before creating the database directory", async (t) => {
     const path = join(temporaryDir(t), "store");
     const bad: readonly (readonly [Schema, RegExp])[] = [
       [{ version: 0, migrations: [] }, /version must be at least 1, got 0/],

@@ -30,7 +30,7 @@ async function storeWith(records: Readonly<Record<string, z.infer<typeof Pet>>>)
   return store;
 }
 
-test("a table reads only its own records, by key or key prefix", async () => {
+test("looks up a database table's records by key or key prefix", async () => {
   const store = await storeWith({ "b/1": pet("cat"), "a/2": pet("dog"), "a/1": pet("fish") });
   assert.deepEqual([pets.get(store, "a/2"), pets.get(store, "a")], [pet("dog"), undefined]);
   assert.deepEqual([pets.has(store, "a/2"), pets.has(store, "a")], [true, false]);
@@ -53,7 +53,7 @@ test("keeps indexes in sync with writes and leaves no stale index entries", asyn
   assert.deepEqual([...store.range("")], [{ key: "pets-of-others/x", value: 1 }]);
 });
 
-test("watch reports changed keys, and an unchanged index is not rewritten", async () => {
+test("updating a non-indexed field does not rewrite the index", async () => {
   const store = await storeWith({ rex: pet("dog") });
   const seen: (readonly string[])[] = [];
   pets.watch(store, (keys) => seen.push(keys));

@@ -10,7 +10,7 @@ import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryCluster, MemoryHost } from "../../cluster/simulation/memory-cluster.ts";
 import { front, ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 
-test("exactly one of two concurrent cluster inits succeeds, even after a crash mid-init", async () => {
+test("exactly one of two concurrent cluster init requests succeeds", async () => {
   const cluster = new MemoryCluster("two clients");
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);
@@ -28,7 +28,7 @@ test("exactly one of two concurrent cluster inits succeeds, even after a crash m
   await host.kill();
 });
 
-test("node ls and doctor explain how to unblock a CA rotation after a node's address changes", async () => {
+test("diagnostics explain how to resume a CA rotation that is blocked by a node's IP change", async () => {
   const fixture = await ServiceFixture.create(2);
   const { cluster, manager } = fixture;
   const { node } = fixture.host(1);
@@ -58,7 +58,7 @@ test("node ls and doctor explain how to unblock a CA rotation after a node's add
   assert.deepEqual(await findings(), [waits]);
 });
 
-test("cluster init accepts a Docker-style host:port address and options for certificate expiry and availability", async () => {
+test("cluster init accepts docker swarm init options such as certificate expiry and availability", async () => {
   const cluster = new MemoryCluster("options of Docker");
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);
@@ -118,7 +118,7 @@ test("a manager without quorum warns that node status may be stale", async () =>
   assert.equal(await staleCount(), 3);
 });
 
-test("reports every node's membership as accepted, since a valid token needs no approval", async () => {
+test("the node filter membership=accepted matches every node", async () => {
   const operations = new HostCluster((await ServiceFixture.create(2)).host(1).node);
   assert.equal((await operations.nodes({ membership: ["accepted"] })).length, 2);
   assert.deepEqual(await operations.nodes({ membership: ["pending"] }), []);

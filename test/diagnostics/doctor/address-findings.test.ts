@@ -29,7 +29,7 @@ test("reports a network that has run out of addresses", () =>
     ]);
   }));
 
-test("reports exhausted default address pools before a network creation fails", () =>
+test("reports when the default address pools have no subnets left", () =>
   withFakeHost(
     async (world) => {
       assert.deepEqual(await found(world), []);
@@ -40,7 +40,7 @@ test("reports exhausted default address pools before a network creation fails", 
     { pools: [{ base: "10.7.0.0/24", size: 24 }] },
   ));
 
-test("reports an address conflict with another machine unless conflict probes are disabled", () =>
+test("reports a container IP that another machine on the LAN is also using", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");

@@ -78,7 +78,7 @@ for (const [what, routes, expected] of table)
     for (const [index, pattern] of expected.entries()) assert.match(lines[index] ?? "", pattern);
   });
 
-test("default route check: an interface that is down", () => {
+test("reports a default route whose interface is down", () => {
   assert.match(found({}, { down: ["eth1"] }).join(), /^default route problem: .* eth1 is down$/);
 });
 
@@ -94,7 +94,7 @@ test("reports interfaces with forwarding disabled, but only if ip_forward is on"
   );
 });
 
-test("reports a nearly full kernel table and the sysctl that enlarges it", () => {
+test("reports a nearly full conntrack table and suggests the sysctl to raise", () => {
   const tables = [
     { holds: "connections", used: 950, limit: 1000, sysctl: "net/netfilter/nf_conntrack_max" },
     { holds: "IPv4 neighbors", used: 900, limit: 1024, sysctl: "net/ipv4/neigh/default/gc_thresh3" },
@@ -112,7 +112,7 @@ test("reports a nearly full kernel table and the sysctl that enlarges it", () =>
   );
 });
 
-test("a DNS server counts as responding if it returns REFUSED, but not if its port is closed", async () => {
+test("treats a DNS server that answers REFUSED as reachable", async () => {
   const socket = createSocket("udp4");
   socket.on("message", (message, { port, address }) => {
     const reply = Buffer.from(message);

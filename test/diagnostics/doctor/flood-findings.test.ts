@@ -4,7 +4,7 @@ import { floodFindings } from "../../../src/diagnostics/doctor/flood-findings.ts
 import { droppedFloods, hostLinkName, tunnelName } from "../../../src/network/drivers/index.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 
-test("names each container or host that exceeded the flood rate limit", async () => {
+test("names each container or host that exceeded the broadcast and multicast rate limit", async () => {
   const fixture = await ServiceFixture.create(1);
   for (const name of ["calm", "loud"]) await fixture.run(1, name);
   const { controller } = fixture.host(1);

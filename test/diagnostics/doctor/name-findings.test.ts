@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { shadowedNameFindings } from "../../../src/diagnostics/doctor/name-findings.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 
-test("reports a container whose name or alias is shadowed by a service on its network", async () => {
+test("reports a container whose DNS name collides with a service on the same network", async () => {
   const fixture = await ServiceFixture.create(1);
   const { controller } = fixture.host(1);
   const network = controller.network("front");

@@ -40,7 +40,7 @@ test("reports a network that overlaps a route in any routing table", () =>
     }
   }));
 
-test("reports a network whose subnet shadows, or will shadow, a DNS server", () =>
+test("reports a container subnet that contains the IP of an external DNS server", () =>
   withFakeHost(async (world) => {
     const subnets = await subnetsOf(world);
     const hidden = shadowedDnsFindings(subnets, ["10.7.0.2", "10.8.0.2", "fd07::2"]);

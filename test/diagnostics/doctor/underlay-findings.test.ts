@@ -116,7 +116,7 @@ for (const [what, link, one, expected] of table) {
   });
 }
 
-test("gives advice for every finding whose level is not 'ok'", () => {
+test("every reported issue with a parent interface includes a suggested fix", () => {
   const all = table.flatMap(([, link, one]) => underlayFindings(factsWith(link), [one]));
   for (const { Check, Level, Advice } of all)
     assert.equal(Advice === "", Level === "ok", `${Check} ${Level}: ${Advice}`);
@@ -133,7 +133,7 @@ test("reports why an interface is in promiscuous mode", () => {
   assert.match(found({ promiscuity: 3, master: "br7" }) ?? "", /membership in br7; 2 other sources, such as/);
 });
 
-test("gives macvlan and ipvlan advice for every cloud and hypervisor", () => {
+test("warns about macvlan restrictions on each known cloud and hypervisor", () => {
   for (const platformName of platforms) {
     const facts = factsWith({}, { platformName });
     const [, own] = underlayFindings(facts, [network()]);
@@ -146,7 +146,7 @@ test("gives macvlan and ipvlan advice for every cloud and hypervisor", () => {
   }
 });
 
-test("downgrades underlay problems to notes when no underlay network exists", () => {
+test("reports Wi-Fi and hypervisor limitations as informational when no network attaches directly to the LAN", () => {
   const hardware = { hardware: ["eth0"] };
   assert.deepEqual(levels(factsWith({}, hardware)), {});
   assert.deepEqual(levels(factsWith({ wireless: station }, hardware)), { "underlay: eth0": "note" });

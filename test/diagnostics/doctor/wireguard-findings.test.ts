@@ -18,7 +18,7 @@ const peers = [
   peer("d", { isUp: false }),
 ];
 
-test("lists relays, and distinguishes an unresponsive daemon from an unreachable host", () => {
+test("distinguishes a peer whose daemon is unresponsive from a peer that is unreachable", () => {
   assert.deepEqual(wireguardFindings([]), []);
   assert.deepEqual(
     wireguardFindings(peers).map(({ Level, Found }) => `${Level}: ${Found}`),
@@ -30,7 +30,7 @@ test("lists relays, and distinguishes an unresponsive daemon from an unreachable
   );
 });
 
-test("labels a peer path 'silent' only if it has neither probe replies nor WireGuard traffic", () => {
+test("shows a peer as 'silent' when neither probe replies nor WireGuard packets arrive", () => {
   const byRelay = peer("e", { relay: named("a"), isUp: false, activeEndpoint: endpoint });
   assert.deepEqual([...peers, byRelay].map(formatPeerPath), [
     "direct",
@@ -41,7 +41,7 @@ test("labels a peer path 'silent' only if it has neither probe replies nor WireG
   ]);
 });
 
-test("warns about quorum when one manager reaches another only through a third", () => {
+test("warns that quorum is at risk when traffic between two managers is relayed by a third manager", () => {
   const manager = (name: string) => ({ ...named(name), role: "manager" }) as const;
   const warns = (node: PeerStatus["node"], relay: PeerStatus["relay"], isManager: boolean) =>
     wireguardFindings([peer("", { node, relay })], isManager).some(({ Found }) => Found.includes("quorum"));
@@ -51,7 +51,7 @@ test("warns about quorum when one manager reaches another only through a third",
   assert.ok(!warns(named("b"), manager("a"), true));
 });
 
-test("warns a worker with no reachable peers that it may have been removed", () => {
+test("warns that a worker with no reachable peers may have been removed from the cluster", () => {
   const warnsOfRemoval = (some: readonly PeerStatus[], isManager = false) =>
     wireguardFindings(some, isManager).some(({ Found }) => Found.includes("removed"));
   assert.deepEqual(

@@ -102,7 +102,7 @@ async function twoLogs() {
 const namesOf = (events: readonly Event[]) =>
   events.map(({ Actor }) => `${Actor.Name} on ${Actor.Attributes.node}`);
 
-test("a manager merges events from all nodes in time order and labels each with its source node", async () => {
+test("a manager merges the events from all nodes in chronological order", async () => {
   const { cluster, own, other, happen: emit, read, stop } = await twoLogs();
   await emit(other, "first");
   await emit(own, "second");
@@ -126,7 +126,7 @@ test("resuming from an event ID misses no events from the same millisecond", asy
     assert.ok(namesOf(await cluster.during(read({ since: Id, until: "0s" }))).includes("c on host2"), Id);
 });
 
-test("the manager applies filters even if a node ignores them", async () => {
+test("the manager filters events itself when a node returns unfiltered events", async () => {
   const { cluster, other, happen: emit, read } = await twoLogs();
   const follow = other.events.follow.bind(other.events);
   other.events.follow = (query, reading) => follow({ ...query, filters: {} }, reading);

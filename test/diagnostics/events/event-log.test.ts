@@ -56,7 +56,7 @@ suite("event log", () => {
     assert.deepEqual(await take(log.follow(query({ since: first.Id })), 2), ["b", "c"]);
   });
 
-  test("yields all events if the ID is from an earlier daemon run", async () => {
+  test("replays all events when resuming from an event ID issued before a daemon restart", async () => {
     const { log } = opened();
     log.add(network("a"));
     assert.deepEqual(await take(log.follow(query({ since: "ffff00.17" })), 1), ["a"]);
@@ -71,7 +71,7 @@ suite("event log", () => {
     assert.deepEqual(await take(log.follow(query({ since: `${run}.1` })), 1), ["b"]);
   });
 
-  test("yields the events after a `since` timestamp", async () => {
+  test("returns only the events after the --since timestamp", async () => {
     const { log, clock } = opened();
     log.add(network("a"));
     const between = new Date(clock.now()).toISOString();
@@ -79,7 +79,7 @@ suite("event log", () => {
     assert.deepEqual(await take(log.follow(query({ since: between })), 1), ["b"]);
   });
 
-  test("ends the stream at `until`, even if no event arrives", async () => {
+  test("ends the event stream at the --until time, even if no event arrives", async () => {
     const { log, clock } = opened();
     log.add(network("a"));
     const until = new Date(clock.now() + 50).toISOString();
@@ -90,7 +90,7 @@ suite("event log", () => {
     assert.equal((await all).length, 1);
   });
 
-  test("ends the stream when the signal is aborted", async () => {
+  test("ends the event stream when the client cancels", async () => {
     const { log } = opened();
     const reader = new AbortController();
     const all = allOf(log.follow(query({ signal: reader.signal })));
@@ -121,7 +121,7 @@ suite("event log", () => {
     assert.throws(() => log.follow(query({ filters: { color: ["red"] } })), { code: "INVALID_OPTION" });
   });
 
-  test("throws EVENTS_LOST if events after the given ID have been evicted", async () => {
+  test("resuming from an old event ID fails if later events have already been discarded", async () => {
     const { log } = opened();
     for (let i = 0; i < 40_000; i++) log.add(network(String(i)));
     const [first] = await take(log.follow(query({ since: "0" })), 1);
@@ -141,7 +141,7 @@ function reported(event: ControllerEvent) {
   return { logged, events };
 }
 
-test("reports an address conflict and the MAC addresses involved in both a warning and an event", () => {
+test("reports an IP address conflict with the other machine's MAC address", () => {
   const mac = parseMac("52:54:00:12:34:56");
   const what = "web on lan";
   const { logged, events } = reported({
@@ -162,7 +162,7 @@ test("reports an address conflict and the MAC addresses involved in both a warni
   ]);
 });
 
-test("lists at most ten objects in a repair event, and logs a failed repair as an error", () => {
+test("an event about repaired network configuration lists at most ten repairs", () => {
   const what = Array.from({ length: 12 }, (_, i) => `c${i} on front: link deleted`);
   const [repaired] = reported({ event: "repaired", by: "nft", what }).events;
   assert.equal(repaired?.Actor.Name, `${what.slice(0, 10).join("; ")}; 2 more`);

@@ -11,7 +11,7 @@ import type { ProbeFailure } from "../../../src/diagnostics/probes/records.ts";
 
 const [a, b] = ["a", "b"] as [Id, Id]; // IDs are not validated here
 
-test("combines the probe reports from both ends to determine which direction is blocked", () => {
+test("combines two nodes' probe results to determine in which direction traffic is blocked", () => {
   const table: readonly (readonly [
     ProbeFailure["direction"] | undefined,
     ProbeFailure["direction"] | undefined,

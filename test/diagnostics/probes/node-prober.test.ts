@@ -50,7 +50,7 @@ async function probingCluster(size: number) {
   return { cluster, closed: blocked, sent, lossesAt };
 }
 
-test("the manager and both affected nodes report a blocked port until it is reachable again", async () => {
+test("reports a blocked VXLAN port between two nodes until the port is unblocked", async () => {
   const { cluster, closed: blocked, lossesAt } = await probingCluster(4);
   blocked.add("host2>host3");
   await cluster.time.run(25_000);
@@ -64,7 +64,7 @@ test("the manager and both affected nodes report a blocked port until it is reac
   assert.deepEqual([1, 2, 3].map(lossesAt), [[], [], []]);
 });
 
-test("ignores a single lost probe and discards reports from nodes that are down", async () => {
+test("does not report a port as blocked after a single lost probe", async () => {
   const { cluster, closed: blocked, sent, lossesAt } = await probingCluster(3);
   await cluster.time.run(1000);
   blocked.add("host2>host3");

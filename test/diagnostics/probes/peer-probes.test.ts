@@ -98,7 +98,7 @@ test("ignores probes from a host that is not a cluster node", () =>
     assert.deepEqual([echo, encryptedEcho, second.heard.size], ["silent", undefined, 0]);
   }));
 
-test("an in-flight probe finishes without an error when the node leaves", () =>
+test("leaving the cluster during a connectivity probe does not cause an error", () =>
   withProbes(async ([first, second]) => {
     second.drop("meta l4proto udp");
     const results = first.probes.probe(two, false);

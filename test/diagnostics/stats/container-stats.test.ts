@@ -4,7 +4,7 @@ import { containerStats } from "../../../src/diagnostics/stats/container-stats.t
 import { withNetns } from "../../support/netns-fixture.ts";
 import { sendFrom } from "../../support/packets/index.ts";
 
-test("sums a container's traffic across non-loopback interfaces and reports its CPU usage", () =>
+test("sums a container's network traffic across all interfaces except loopback", () =>
   withNetns(2, async ([sender, receiver]) => {
     for (const netns of [sender, receiver])
       netns.exec("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6; ip link set lo up");

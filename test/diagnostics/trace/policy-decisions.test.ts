@@ -6,7 +6,7 @@ import { evaluateTrace } from "../../../src/diagnostics/trace/verdict/verdict.ts
 import { dbPolicy, policyFixture } from "../../policy/policy-fixture.ts";
 import { recordingOf } from "./recordings.ts";
 
-test("reports which policy allowed or denied a probe, and suggests a rule that would allow a denied probe", async () => {
+test("a packet trace reports which network policy allowed or denied the packet", async () => {
   const { fixture, apply, address, sandboxes } = await policyFixture();
   await apply([
     dbPolicy,
@@ -66,7 +66,7 @@ test("reports which policy allowed or denied a probe, and suggests a rule that w
   );
 });
 
-test("shows a policy as a hop if it allows the probe, and as the verdict if it denies the probe", () => {
+test("a packet trace names a denying network policy as the cause of the failure", () => {
   const denial = { client: "c", server: "db", reason: "egress denied by out", advice: ["Allow it."] };
   const traceWith = (name: string, chain: string) => {
     const evidence = JSON.parse(JSON.stringify(recordingOf(name)), (key, value) =>

@@ -46,7 +46,7 @@ test("the output for each recorded trace matches the golden file", () => {
   assert.equal(text, readFileSync(file, "utf8"));
 });
 
-test("never reports a wrong cause when the other nodes' reports are missing", () => {
+test("never blames the wrong cause for packet loss when remote nodes return no trace data", () => {
   for (const { name, evidence } of recorded) {
     const [own, ...others] = evidence.nodes;
     const nodes = [
@@ -58,7 +58,7 @@ test("never reports a wrong cause when the other nodes' reports are missing", ()
   }
 });
 
-test("does not rule out drift when the drift check fails or times out", () => {
+test("a failed packet trace says when a node could not be checked for configuration drift", () => {
   for (const { name } of recorded) {
     const evidence = recordingOf(name);
     const full = evaluateTrace(evidence, false);
@@ -72,7 +72,7 @@ test("does not rule out drift when the drift check fails or times out", () => {
   }
 });
 
-test("the verdict stays correct when trace events are missing", () => {
+test("determines reachability correctly when some packet trace events are lost", () => {
   const below = seededBelow(1);
   for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
     for (let round = 0; round < 5; round++) {
@@ -85,7 +85,7 @@ test("the verdict stays correct when trace events are missing", () => {
     }
 });
 
-test("identifies a proxy's node by ID, so that a spoofed node name has no effect", () => {
+test("a spoofed node name does not affect the trace of a proxied connection", () => {
   const evidence = recordingOf("a b:7777");
   const [source, target] = evidence.nodes;
   assert.ok(source && target?.report);
@@ -104,7 +104,7 @@ test("identifies a proxy's node by ID, so that a spoofed node name has no effect
   assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, spoofer] })?.node.id, idOf(2));
 });
 
-test("does not confuse node3 with node30 when reporting drift", () => {
+test("attributes a missing interface to the right node when names share a prefix (node3, node30)", () => {
   const evidence = recordingOf("missing VIP");
   const [blamed, other] = evidence.nodes;
   assert.ok(blamed && other?.report);

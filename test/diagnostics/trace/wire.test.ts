@@ -56,7 +56,7 @@ for (const [at, [sender, receiver, expected]] of changes.entries())
     assert.match(`${Cause}: ${Verdict}`, expected);
   });
 
-test("the verdict explains why the remote node's report is missing", () => {
+test("a packet trace explains why it has no data from the remote node", () => {
   const evidence = recordingOf("underlay drops tunnel traffic");
   for (const [failure, needsManager, advice] of [
     ["it is down", false, /^Run `weft status` to check the health of node2/],
@@ -72,7 +72,7 @@ test("the verdict explains why the remote node's report is missing", () => {
   }
 });
 
-test("hints that UDP servers may not reply, but only when a UDP probe times out", () => {
+test("notes that UDP servers may not reply when a UDP probe times out", () => {
   const evidence = recordingOf("unresponsive external host");
   for (const [protocol, errno, isHinted] of [
     ["udp", undefined, true],
@@ -87,7 +87,7 @@ test("hints that UDP servers may not reply, but only when a UDP probe times out"
   }
 });
 
-test("shows whether the WireGuard path is direct or relayed, and whether it is healthy", () => {
+test("a packet trace shows whether WireGuard traffic is direct or relayed", () => {
   const rows = [
     [
       { isUp: false },

@@ -32,7 +32,7 @@ function order(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly s
 }
 
 suite("ordering traces from multiple namespaces", () => {
-  test("orders a proxy's upstream request before its response to the client", () => {
+  test("a packet timeline shows a proxy's upstream request before the reply to the client", () => {
     const seen = {
       client: [...sends("client > proxy"), ...receives("proxy > client")],
       proxy: [
@@ -55,7 +55,7 @@ suite("ordering traces from multiple namespaces", () => {
     ]);
   });
 
-  test("orders an upstream DNS query sent by the host before the resolver's response", () => {
+  test("a packet timeline shows a forwarded DNS query before the reply to the container", () => {
     const seen = {
       client: [
         ...sends("client > resolver"),
@@ -78,7 +78,7 @@ suite("ordering traces from multiple namespaces", () => {
     ]);
   });
 
-  test("follows an encapsulated packet", () => {
+  test("follows a packet through a VXLAN tunnel between two hosts", () => {
     const tunnel = "host1 > host2";
     const forwards = (addresses: string) => [visit("prerouting", addresses), visit("postrouting", addresses)];
     const seen = {

@@ -24,7 +24,7 @@ function visitsOf(...lines: readonly string[]) {
 }
 
 suite("parsing nft monitor trace output", () => {
-  test("reports matched rules across chain jumps", () => {
+  test("lists the nftables rules that a packet matched across chain jumps", () => {
     const [visit, ...others] = visitsOf(
       `trace id efef3a28 inet weft forward ${packet("ip saddr 192.0.2.2 ip daddr 10.1.0.2")}`,
       "trace id efef3a28 inet weft forward rule jump user (verdict jump user)",
@@ -46,7 +46,7 @@ suite("parsing nft monitor trace output", () => {
     assert.equal(isDropped(visit), true);
   });
 
-  test("parses a policy verdict with trailing fields", () => {
+  test("parses an nftables 'policy accept' trace line that ends with a packet mark", () => {
     const [visit] = visitsOf(
       `trace id efef3a28 inet weft raw ${packet("ip6 saddr 2001:db8::2 ip6 daddr fd00:1::2")}`,
       "trace id efef3a28 inet weft raw policy accept meta mark 0x01000000 ",
@@ -56,7 +56,7 @@ suite("parsing nft monitor trace output", () => {
     assert.deepEqual([visit.packet.source, visit.packet.destination], ["2001:db8::2", "fd00:1::2"]);
   });
 
-  test("rejects an unknown rule and skips a trace that starts mid-chain", () => {
+  test("rejects an nftables trace line with an unknown rule handle", () => {
     assert.deepEqual(visitsOf("trace id efef3a28 inet weft raw policy accept "), []);
     assert.throws(
       () => visitsOf("trace id fab9745e inet weft user unknown rule handle 76 (verdict drop)"),

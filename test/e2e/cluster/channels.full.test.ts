@@ -34,9 +34,7 @@ async function fdCountOf(node: TestNode): Promise<number> {
   return readdirSync(`/proc/${node.pid}/root/proc/${(await node.client.info()).Pid}/fd`).length;
 }
 
-test("exec, logs and port-forward reach a task on a worker without leaking file descriptors", async ({
-  nodes,
-}) => {
+test("exec, logs and port-forward on a manager reach a container on a worker", async ({ nodes }) => {
   const [manager, worker, other] = nodes;
   const task = await serve(manager, "==node2");
   for (const name of ["box", "box.1", task])
@@ -66,7 +64,7 @@ test("exec, logs and port-forward reach a task on a worker without leaking file 
   );
 });
 
-test("exec and port-forward work locally, when the target is on the client's node", async ({
+test("exec and port-forward reach a container on the same node as the client", async ({
   nodes: [manager, worker],
 }) => {
   const task = await serve(manager, "==node1");
@@ -167,7 +165,9 @@ test("exec reports a lost connection if the manager's or the worker's daemon die
   }
 });
 
-test("exec reaches a task from both the leader and a follower", async ({ nodes: [one, two] }) => {
+test("exec into a service container works from both leader and follower managers", async ({
+  nodes: [one, two],
+}) => {
   const task = await serve(one, "==node3");
   await one.ok("node", "promote", "node2");
   for (const manager of await leaderFirst([one, two]))

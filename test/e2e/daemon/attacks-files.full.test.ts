@@ -46,7 +46,7 @@ suite("filesystem attacks", () => {
       }
     }));
 
-  test("a container cannot hang the daemon by growing /etc/hosts to 1 TB and holding a lease on it", () =>
+  test("a container cannot hang the daemon with a 1 TB /etc/hosts locked by F_SETLEASE", () =>
     withDaemon(async (daemon) => {
       const attacker = createAttacker(daemon);
       const attack = `
@@ -67,7 +67,7 @@ suite("filesystem attacks", () => {
       await assertUsable(daemon, attacker.options);
     }));
 
-  test("drift repair frees the space after a container fills the disk by writing to /etc/hosts", () =>
+  test("the daemon can reclaim disk space after a container fills the disk through /etc/hosts", () =>
     withDaemon(
       async (daemon) => {
         const { options } = createAttacker(daemon);
@@ -80,7 +80,7 @@ suite("filesystem attacks", () => {
       { root: "disk/root", prepare: mountDisk },
     ));
 
-  test("a malicious /etc/passwd (FIFO, huge file, lease or symlink) cannot hang the daemon", () =>
+  test("a malicious /etc/passwd, such as a FIFO or a huge file, cannot hang the daemon", () =>
     withDaemon(async (daemon) => {
       const { options, secretFile } = createAttacker(daemon);
       const attacks = {

@@ -41,7 +41,7 @@ function attackedLinks({ netns }: TestDaemon): readonly string[] {
 }
 
 suite("a container with NET_ADMIN", () => {
-  test("cannot read, add or delete host links, unlike a privileged container", () =>
+  test("a container with NET_ADMIN cannot list, add or delete host interfaces", () =>
     withDaemon(async (daemon) => {
       const { options } = createAttacker(daemon);
       const perl = ["perl", "-e", attack];
@@ -67,7 +67,7 @@ suite("a container with NET_ADMIN", () => {
       for (const link of ["planted", "peer"]) daemon.netns.exec("ip", "link", "delete", link);
     }));
 
-  test("does not let shared network namespaces bypass the NET_ADMIN restrictions", () =>
+  test("a container cannot bypass NET_ADMIN isolation by joining another container's network namespace", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "plain", "--rootfs", "/", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "router", ...netAdmin, "--rootfs", "/", "sleep", "1000");
@@ -96,7 +96,7 @@ suite("a container with NET_ADMIN", () => {
       assert.match(stderr, /MKNOD will have no effect/);
     }));
 
-  test("cannot see masked directories or modify the host's device nodes", () =>
+  test("a container with NET_ADMIN cannot see masked directories or modify the host's device nodes", () =>
     withDaemon(async (daemon) => {
       // The working directory gets its own overlay layer and contains weft's root directory.
       const run = ["run", "--rm", ...netAdmin, "-w", daemon.dir, "--rootfs", "/"];
@@ -111,7 +111,7 @@ suite("a container with NET_ADMIN", () => {
       assert.deepEqual(changeTimes(), before);
     }));
 
-  test("can configure its network and still use DNS, published ports and standard run options", () =>
+  test("DNS and published ports work in a container with NET_ADMIN", () =>
     withDaemon(async (daemon) => {
       const page = join(daemon.root, "run", "pages", "index.html"); // on a mount with nosuid, nodev and noexec
       mkdirSync(dirname(page));

@@ -29,7 +29,7 @@ suite("attacks on the OCI runtime", () => {
       for (const { stdout } of output) assert.equal(stdout, "");
     }));
 
-  test("exec does not expose the host, even if the container swaps the working directory for a symlink", () =>
+  test("a container cannot reach host files by swapping its working directory for a symlink during exec", () =>
     withDaemon(async (daemon) => {
       const attacker = createAttacker(daemon);
       const attack = `
@@ -121,7 +121,7 @@ suite("attacks on the OCI runtime", () => {
       }
     }));
 
-  test("blocks host keyrings and devices and keeps /sys read-only, even with host networking", () =>
+  test("a container cannot access host keyrings or devices, even with host networking", () =>
     withDaemon(async (daemon) => {
       const { options } = createAttacker(daemon);
       const calls = process.arch === "arm64" ? [217, 218, 219] : [248, 249, 250]; // add_key, request_key, keyctl

@@ -62,7 +62,7 @@ suite("attacks on an administrator's terminal", () => {
       assert.doesNotMatch(terminal.shown, /INTRUDER/);
     }));
 
-  test("a suspended client does not block container exit and still gets the exit code", () =>
+  test("a container can exit while its attached CLI client is suspended with SIGSTOP", () =>
     withDaemon(async (daemon) => {
       const { options } = createAttacker(daemon);
       const program = '$SIG{TERM} = sub { exit 3 }; for (;;) { syswrite(STDOUT, "much\\n" x 1000); }';

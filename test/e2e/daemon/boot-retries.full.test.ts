@@ -7,7 +7,7 @@ import { findProgram } from "../../support/peers/programs.ts";
 import { until } from "../until.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-test("restart policies retry until host resources become available after boot", () =>
+test("after boot, keeps trying to restart a container until the disk, device or interface it needs appears", () =>
   withDaemon(async (daemon) => {
     const disk = join(daemon.dir, "disk");
     mkdirSync(join(disk, "share"), { recursive: true });

@@ -44,7 +44,7 @@ test("connects and disconnects a container with each CNI spec version", () =>
     }
   }));
 
-test("CNI CHECK detects a missing address, and GC keeps live attachments", () =>
+test("CNI CHECK fails when the container's IP address has been removed", () =>
   withDaemon(async (daemon) => {
     const { outside } = daemon;
     await daemon.ok("network", "create", "app");

@@ -75,7 +75,7 @@ test("confines containers at least as strictly as Docker", (t) =>
     sys.umount(join(shared, "sub"), sys.MNT_DETACH);
   }));
 
-test("runs an image that exposes thousands of port ranges, but rejects publishing them all", () =>
+test("rejects run -P for an image that exposes thousands of port ranges", () =>
   withDaemon(async (daemon) => {
     const ranges = Array.from({ length: 2000 }, (_, at) => [`${at + 1}-65535/tcp`, {}]);
     const image = imageOf([busyboxLayer()], { ExposedPorts: Object.fromEntries(ranges) });
@@ -88,7 +88,7 @@ test("runs an image that exposes thousands of port ranges, but rejects publishin
     );
   }));
 
-test("makes the state directory and its subdirectories private, even if they already exist", () =>
+test("restricts an existing state directory and its subdirectories to owner-only access", () =>
   withDaemon(
     async (daemon) => {
       mkdirSync(join(daemon.root, "files"), { recursive: true });

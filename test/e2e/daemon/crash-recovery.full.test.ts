@@ -221,7 +221,7 @@ async function assertStoreClean({ root }: TestDaemon): Promise<void> {
 }
 
 suite("daemon crashes under load", () => {
-  test(`keeps all acknowledged state across ${kills} kills (WEFT_CRASH_SEED=${seed})`, () =>
+  test(`no successful API change is lost when the daemon is killed ${kills} times under load (WEFT_CRASH_SEED=${seed})`, () =>
     withDaemon(async (daemon) => {
       const clients = Array.from({ length: clientCount }, (_, i) => new Client(i));
       for (let round = 1; round <= kills; round++) {

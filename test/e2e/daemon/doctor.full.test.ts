@@ -73,7 +73,7 @@ test("doctor passes on a healthy host and diagnoses lost outbound connectivity",
     { started: false, prepare },
   ));
 
-test("doctor reports a missing route and a conflicting VPN rule, and its advice fixes both", () =>
+test("doctor suggests working fixes for a missing route and a conflicting VPN routing rule", () =>
   withDaemon(async (daemon) => {
     const run = (command: string) => daemon.netns.exec("ip", ...command.split(" ").slice(1));
     const routeProblems = async () => (await problems(daemon)).filter((one) => one.startsWith("route to"));
@@ -106,7 +106,7 @@ test("doctor reports a missing route and a conflicting VPN rule, and its advice 
       run(undo);
   }));
 
-test("the daemon starts even if no subnet is free, and creates the default bridge once a subnet is available", () =>
+test("the daemon postpones creating the default bridge until a subnet is free", () =>
   withDaemon(
     async (daemon) => {
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));

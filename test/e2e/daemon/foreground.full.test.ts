@@ -31,7 +31,7 @@ function outputStalled(daemon: TestDaemon, program: string): () => boolean {
 }
 
 suite("foreground containers", () => {
-  test("run passes the environment, hostname, working directory and streams, and returns the exit code", () =>
+  test("run starts the container with the caller's working directory and the given hostname and environment", () =>
     withDaemon(async (daemon) => {
       const script = "hostname; pwd; cat here; echo $A >&2; cat; exit 3";
       const dir = join(daemon.dir, "work");
@@ -46,7 +46,7 @@ suite("foreground containers", () => {
       });
     }));
 
-  test("a slow reader gets every byte, including bytes that look like conmon's stream markers", () =>
+  test("large binary output from a container reaches a slow reader intact", () =>
     withDaemon(async (daemon) => {
       // 16 MB, more than all the intermediate buffers can hold.
       const perl = "$b = join '', map { chr } 0..255, 2, 3, 10, 2, 2; print $b x 64 for 1..1000";
@@ -65,7 +65,7 @@ suite("foreground containers", () => {
       assert.equal(digest.digest("hex"), expected.digest("hex"));
     }));
 
-  test("forwards signals to the container, and exits with 128 + the signal number if the container does not handle them", () =>
+  test("run forwards signals to the container", () =>
     withDaemon(async (daemon) => {
       const script = "trap 'echo caught; exit 9' HUP; echo ready; while :; do sleep 0.05; done";
       const catching = daemon.open("run", "--rm", "--rootfs", "/", ...shell(script));
@@ -81,7 +81,7 @@ suite("foreground containers", () => {
       assert.equal((await plain.end()).status, 128 + os.constants.signals.SIGINT);
     }));
 
-  test("a signal during startup stops the container, which is then removed if --rm is set", () =>
+  test("interrupting run during startup stops the container", () =>
     withDaemon(async (daemon) => {
       const runs = (program: string) => () => daemon.processes().some(({ what }) => what.includes(program));
       const stages: Readonly<Record<string, () => boolean | Promise<boolean>>> = {
@@ -146,7 +146,7 @@ suite("foreground containers", () => {
       );
     }));
 
-  test("sizes the TTY to the client's terminal, and keeps the container running after detach", () =>
+  test("a container with a TTY keeps running after the user presses the detach keys", () =>
     withDaemon(async (daemon) => {
       const run = `weft run -it --name box --detach-keys ctrl-x --rootfs / busybox sh -c 'stty size; cat'`;
       const terminal = new Terminal(

@@ -10,7 +10,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const stateOf = async (daemon: TestDaemon, name: string) => (await daemon.client.container(name)).State;
 const filler = ({ root }: TestDaemon) => join(root, "filler");
 
-test("reports a container's exit while the disk is full, and restarts the container once space is freed", () =>
+test("a --restart always container that exits on a full disk is restarted once space is freed", () =>
   withDaemon(
     async (daemon) => {
       for (const [Name, policy] of [

@@ -84,7 +84,7 @@ suite("published ports on specific host addresses", () => {
     setSysctl(outside, "net/ipv4/conf/wire0/rp_filter", "1");
   };
 
-  test("replies via a second uplink when configured as in docs/reference/daemon.md", () =>
+  test("a published port works on a second host interface with the documented policy routing setup", () =>
     withDaemon(
       async (daemon) => {
         await publish(daemon, "7000:7000");

@@ -24,7 +24,7 @@ suite("a daemon with many clients", () => {
       await assertHostMatches(daemon, await inventoryOf(daemon));
     }));
 
-  test(`${bare.sandboxes} sandboxes with published ports, created by ${bare.clients} clients, survive a restart`, () =>
+  test(`${bare.sandboxes} containers with published ports, created by ${bare.clients} clients, survive a daemon restart`, () =>
     withDaemon(async (daemon) => {
       await createLoad(daemon, bare);
       const inventory = await inventoryOf(daemon);

@@ -6,7 +6,7 @@ import { logGenerations } from "../../../src/containers/runtime/log-rotation.ts"
 import { until } from "../until.ts";
 import { withDaemon } from "./test-daemon.ts";
 
-test("container logs keep the newest lines, and stay bounded while the daemon is down", () =>
+test("container logs stay limited in size even while the daemon is down", () =>
   withDaemon(async (daemon) => {
     const input = join(daemon.dir, "input");
     writeFileSync(input, "");

@@ -28,7 +28,7 @@ async function startupErrorAfterKill(daemon: TestDaemon): Promise<string> {
 }
 
 suite("host maintenance", () => {
-  test("drift detects flushed nftables rules, and --repair restores them", () =>
+  test("weft drift --repair restores flushed nftables rules", () =>
     withDaemon(
       async (daemon) => {
         // Disable self-repair so that `drift --repair` has something to fix.
@@ -58,7 +58,7 @@ suite("host maintenance", () => {
       }
     }));
 
-  test("restores a backup, and refuses to start with a corrupt store or a newer schema", () =>
+  test("restores the daemon's database from an encrypted backup", () =>
     withDaemon(async (daemon) => {
       const backup = join(daemon.dir, "backup");
       await daemon.ok("network", "create", "before");

@@ -122,7 +122,7 @@ suite("misbehaving API clients", () => {
       }),
     ));
 
-  test("applies a change fully or not at all when the client disconnects", () =>
+  test("a client that disconnects early never leaves a half-created network", () =>
     withDaemon((daemon) =>
       withLeakCheck(daemon, async () => {
         for (let i = 0; i < 20; i++) {

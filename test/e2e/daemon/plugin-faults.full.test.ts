@@ -115,7 +115,7 @@ async function injectFaults(
 }
 
 suite("misbehaving plugins", () => {
-  test("names the plugin in the error and rolls back after a bad response or timeout", () =>
+  test("rolls back network or container creation when a plugin responds incorrectly or times out", () =>
     withDaemon(
       async (daemon) => {
         const config = join(daemon.dir, "config.json");

@@ -88,7 +88,7 @@ suite("Docker network plugins", () => {
       );
     }));
 
-  test("works with the built-in IPAM driver and a plugin-assigned MAC address", () =>
+  test("a network plugin can be combined with the built-in IPAM driver", () =>
     withPlugin(async (daemon, plugin) => {
       await daemon.ok("network", "create", "-d", plugin.name, "--subnet", "10.5.0.0/24", "net");
       await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
@@ -189,7 +189,7 @@ suite("Docker network plugins", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("recreates endpoints after a reboot as soon as the plugin is available", () =>
+  test("reconnects containers after a reboot as soon as the network plugin is available", () =>
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
       await daemon.ok(
@@ -221,7 +221,7 @@ suite("Docker network plugins", () => {
       await daemon.ok("network", "rm", "net");
     }));
 
-  test("purges with a warning when a plugin is permanently gone", () =>
+  test("weft down --purge warns when a network plugin is no longer installed", () =>
     withDaemon(async (daemon) => {
       const plugin = new TestPlugin(daemon.netns.path);
       try {

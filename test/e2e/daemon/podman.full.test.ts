@@ -180,7 +180,7 @@ for (const [name, version] of Object.entries(versions)) {
     }));
 }
 
-test("Podman 5 can create weft networks, and weft never overwrites a native Podman network", () =>
+test("Podman 5 can create a network with --driver weft", () =>
   withPodman(versions["Podman 5"], async (daemon, podman) => {
     const create = ["network", "create", "--driver", "weft", "--subnet", "10.9.0.0/24", "app"];
     await podman(...create);

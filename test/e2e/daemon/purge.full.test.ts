@@ -28,7 +28,7 @@ suite("weft down --purge safeguards", () => {
       assert.notEqual((await shell?.type("ls -d /var/lib/weft /run/weft"))?.status, 0);
     }));
 
-  test("refuses to purge a root directory or namespace that another daemon is using", () =>
+  test("refuses to purge a data directory or network namespace that another daemon is using", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       // Use the daemon's root directory with a different run directory, where no daemon is listening.
@@ -63,7 +63,7 @@ suite("weft down --purge safeguards", () => {
       assert.equal(await daemon.ok("drift"), "");
     }));
 
-  test("empties a root directory that is a mount point, but keeps the mount", () =>
+  test("purge empties a mounted data directory without unmounting it", () =>
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
@@ -79,7 +79,7 @@ suite("weft down --purge safeguards", () => {
       },
     ));
 
-  test("supports a symlinked root directory across restarts, and keeps the symlink on purge", () =>
+  test("purge empties a symlinked data directory without deleting the symlink", () =>
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
@@ -121,7 +121,7 @@ suite("weft down --purge safeguards", () => {
       { started: false },
     ));
 
-  test("fails and leaves the daemon running if the root directory contains unknown files", () =>
+  test("purge fails before stopping the daemon if the data directory contains unknown files", () =>
     withDaemon(async (daemon) => {
       const unknownFile = join(daemon.root, "weft.bak");
       writeFileSync(unknownFile, "a backup");

@@ -73,7 +73,7 @@ suite("daemon restart", () => {
         { prepare: joinToHost },
       ));
 
-  test("a foreground container keeps running and returns its exit code", () =>
+  test("a foreground container still returns its exit code after a daemon restart", () =>
     withDaemon(async (daemon) => {
       const running = daemon.open(
         ..."run -i --name front --rootfs / busybox sh -c".split(" "),
@@ -90,7 +90,7 @@ suite("daemon restart", () => {
       assert.equal((await daemon.client.container("front")).State.ExitCode, 5);
     }));
 
-  test("detects containers that exited while the daemon was down, and applies their restart policies", () =>
+  test("applies restart policies to containers that exited while the daemon was down", () =>
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "once", "--rootfs", "/", "busybox", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "gone", "--rm", "--rootfs", "/", "busybox", "sleep", "1000");

@@ -10,7 +10,7 @@ const readSysctls = async (daemon: TestDaemon, ...args: readonly string[]) =>
   (await daemon.ok("run", "--rm", ...args, "--rootfs", "/", "cat", ...files)).replaceAll(/\s+/g, " ");
 
 suite("container settings", () => {
-  test("lets unprivileged users bind low ports, but only in namespaces that weft created", () =>
+  test("lets non-root container users bind ports below 1024 without changing the host's sysctls", () =>
     withDaemon(async (daemon) => {
       assert.equal(await readSysctls(daemon), "0 0 2147483647");
       assert.equal(await readSysctls(daemon, "--network", "none"), "0 0 2147483647");
@@ -36,7 +36,7 @@ suite("container settings", () => {
       assert.equal(await daemon.ok("drift"), "");
     }));
 
-  test("sets sysctls in the container's namespace, keeps them across a restart, and rejects invalid ones", () =>
+  test("--sysctl applies to the container and not to the host", () =>
     withDaemon(async (daemon) => {
       const value = ["cat", "/proc/sys/net/ipv4/tcp_fin_timeout"] as const;
       const before = daemon.netns.exec(...value);
@@ -129,7 +129,7 @@ suite("container settings", () => {
       assert.equal((await daemon.ok("ps", "-aq")).split("\n").length, 1);
     }));
 
-  test("filters containers by port, creation order and is-task", () =>
+  test("ps --filter selects containers by port, creation order or service membership", () =>
     withDaemon(async (daemon) => {
       const listed = async (...filters: readonly string[]) =>
         daemon.ok("ps", "-a", "--format", "{{.Names}}", ...filters.flatMap((one) => ["--filter", one]));

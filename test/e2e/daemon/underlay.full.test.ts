@@ -30,7 +30,7 @@ async function parentOf(daemon: TestDaemon, name: string) {
 }
 
 suite("macvlan networks via the daemon and CLI", () => {
-  test("plans, creates, inspects and uses a macvlan network, and restores it after a crash", () =>
+  test("a macvlan network survives a daemon crash", () =>
     onSwitch(async (daemon) => {
       await daemon.start();
       const create = ["network", "create", "-d", "macvlan", ...subnet, "-o", `parent=${uplink}`, "lan"];
@@ -66,7 +66,7 @@ suite("macvlan networks via the daemon and CLI", () => {
       assert.equal(linkState(daemon.netns, uplink).promiscuity, 0);
     }));
 
-  test("drift reports and repairs a parent MTU change, and reports a missing parent", () =>
+  test("weft drift reports a macvlan parent interface that is missing or has a new MTU", () =>
     onSwitch(async (daemon) => {
       const config = join(daemon.dir, "daemon.json");
       writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));

@@ -29,7 +29,7 @@ const reaches = async (daemon: TestDaemon) =>
   (await daemon.weft("exec", "c1", "busybox", "ping", "-c", "1", "-W", "5", "192.168.57.50")).status === 0;
 
 suite("bridge network with a parent interface", () => {
-  test("attaches the parent, keeps it across restarts, repairs drift, and releases it on removal", () =>
+  test("keeps a host NIC attached to a network's bridge until the network is removed", () =>
     withDaemon(async (daemon) => {
       addParent(daemon);
       const plan = await daemon.ok("plan", ...create);
@@ -70,7 +70,7 @@ suite("bridge network with a parent interface", () => {
       daemon.netns.exec("ip", "link", "delete", "eth2");
     }));
 
-  test("stays consistent if the daemon is killed during creation, and releases the parent on purge", () =>
+  test("a crash during network creation never leaves a host NIC attached to an orphaned bridge", () =>
     withDaemon(async (daemon) => {
       addParent(daemon);
       // Kill the daemon at various points during creation. The network record and the bridge port must either

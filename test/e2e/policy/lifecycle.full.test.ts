@@ -46,7 +46,7 @@ async function setUp(host: TestHost, ipv6 = true) {
   };
 }
 
-test("isolates a container until its labels are known, and enforces policies across restarts and repairs", () =>
+test("blocks a container's traffic until its labels are available for policy matching", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set(db);
@@ -176,7 +176,7 @@ test("a published port accepts only allowed clients, even through the userland p
     for (const target of targets) await outside.reach(...target);
   }));
 
-test("a DNS egress rule allows an IP address only for the container that resolved it", () =>
+test("an egress rule for a domain name applies only after the container itself has resolved that name", () =>
   withHost(
     async (host) => {
       const { create, set } = await setUp(host);
@@ -233,7 +233,7 @@ test("a DNS egress rule allows an IP address only for the container that resolve
     { prepare: async (host) => setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`) },
   ));
 
-test("a flood of denied packets from one container does not crowd out the denial records of other containers", () =>
+test("one container's flood of denied packets does not hide other containers' denials from the log", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set(db);
@@ -257,7 +257,7 @@ test("a flood of denied packets from one container does not crowd out the denial
     );
   }));
 
-test("a gateway container can use an extra source address only if weft.allowed-addresses lists it", () =>
+test("a VPN container can send from extra addresses only if its weft.allowed-addresses label lists them", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host);
     await set({ ...db, ingress: [{ from: [{ cidr: "192.168.7.0/24" }, { cidr: "192.168.8.0/24" }] }] });
@@ -278,7 +278,7 @@ test("a gateway container can use an extra source address only if weft.allowed-a
     }
   }));
 
-test("a gateway container cannot inject packets into another network's connections", () =>
+test("a container allowed to use any source address still cannot inject packets into another network's connections", () =>
   withHost(async (host) => {
     const { create, set, network } = await setUp(host);
     const other = await host.controller.createNetwork("bridge", "other");

@@ -55,7 +55,7 @@ test("a remote host cannot hijack a service's DNS names with colliding endpoint 
     { overlay: overlayFacts() },
   ));
 
-test("resolves an alias within the task's stack, and lists a starting task in peers.* but not tasks.*", () =>
+test("a service alias shared by two stacks resolves to the service in the caller's own stack", () =>
   withHost(
     async (host) => {
       const { controller } = host;

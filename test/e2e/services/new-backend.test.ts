@@ -9,7 +9,7 @@ import { overlayOn, setWeight, vips, webOn } from "./vip-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-test("installs a new task's return path rules before the routing mesh sends traffic to the task", (t) =>
+test("sets up reply routing for a new replica before load balancing traffic to it", (t) =>
   withHost(
     async (host) => {
       const { controller } = host;

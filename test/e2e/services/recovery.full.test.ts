@@ -9,7 +9,7 @@ import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-fixture.ts"
 const rulesOf = ({ path }: NamedNetns) =>
   runProgram(path, "nft", ["--handle", "--stateless", "list", "ruleset"]);
 
-test("a restart and a dry run leave a service's rules and connections untouched", () =>
+test("restarting weft does not interrupt connections to a service", () =>
   withVip(async ({ host, network, client }) => {
     await setWeight(host, "a", 1);
     const before = await rulesOf(client);
@@ -59,7 +59,7 @@ const attacks = {
 } as const;
 
 for (const [attack, input] of Object.entries(attacks))
-  test(`repairs the service table, without affecting other sandboxes, when a sandbox's root user ${attack}`, () =>
+  test(`repairs a container's load balancing rules after its root user ${attack}`, () =>
     withVip(
       async ({ host, a: attacker, client }) => {
         const repair = async () => assert.deepEqual(await host.controller.repair(), []);

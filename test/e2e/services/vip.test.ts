@@ -35,14 +35,17 @@ test("a VIP load-balances flows across its tasks", (t) =>
         assert.ok(found.a === 4 || found.a === 5, JSON.stringify(found));
       }
     });
-    await t.test("drops no flows when the load balancing table has empty slots", async () => {
-      await setWeight(host, "a", 15);
-      await setWeight(host, "b", 16); // they fill 31 of 60 slots
-      for (const family of families) {
-        const { a = 0, b = 0 } = await flowsPerTask(client, 128, { address: vips[family] });
-        assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // both get a share
-      }
-    });
+    await t.test(
+      "drops no connections when backend weights only partly fill the nftables load balancing map",
+      async () => {
+        await setWeight(host, "a", 15);
+        await setWeight(host, "b", 16); // they fill 31 of 60 slots
+        for (const family of families) {
+          const { a = 0, b = 0 } = await flowsPerTask(client, 128, { address: vips[family] });
+          assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // both get a share
+        }
+      },
+    );
     await t.test("client affinity sends all of a client's flows to one task", async () => {
       await host.controller.setServices([{ ...webOn(network), balance: "client" }]);
       assert.deepEqual(Object.values(await flowsPerTask(client, 10)), [10]);
@@ -63,7 +66,7 @@ test("a VIP load-balances flows across its tasks", (t) =>
     assert.deepEqual(await host.controller.drift(), []);
   }));
 
-test("a VIP works for traffic forwarded through a gateway sandbox", () =>
+test("a service VIP is reachable through a container that acts as a router", () =>
   withVip(async ({ host, client: gateway }) => {
     const { controller } = host;
     const ipam = { subnets: [{ subnet: "10.89.0.0/24" }, { subnet: "fd89::/64" }] };

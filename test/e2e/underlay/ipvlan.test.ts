@@ -71,7 +71,7 @@ suite("ipvlan", () => {
     ["bridge", true],
     ["private", false],
   ] as const)
-    test(`l2 mode uses the parent's MAC address, and the ${flag} flag ${siblings ? "lets siblings talk" : "keeps siblings apart"}`, () =>
+    test(`l2 mode with the ${flag} flag ${siblings ? "lets siblings talk" : "keeps siblings apart"} (containers on the same parent interface)`, () =>
       onSwitch(async (host) => {
         const network = await create(host, "net", "l2", { flag });
         const parties = {
@@ -132,7 +132,7 @@ suite("ipvlan", () => {
         assert.deepEqual(await mismatches(parties, [["outside", "a", true]]), []);
       }));
 
-  test("learns a default route, but no address, from router advertisements when no gateway is set", () =>
+  test("a container with no configured gateway learns its default route from router advertisements", () =>
     onSwitch((host) => checkAdvertisedRoute(host, (more) => create(host, "net", "l2", more))));
 
   test("does not assign an address that is already in use on the LAN", () =>
@@ -175,7 +175,7 @@ suite("ipvlan", () => {
       );
     }));
 
-  test("announces a new endpoint so that neighbors map its IP to the parent's MAC address", () =>
+  test("updates stale ARP and NDP entries on the LAN when a container connects", () =>
     onSwitch(async (host) => {
       const stale = ["lladdr", "02:00:00:00:00:99", "dev", switchLink, "nud", "stale"];
       host.outside.exec("ip", "neigh", "replace", "192.0.2.200", ...stale);
@@ -191,7 +191,7 @@ suite("ipvlan", () => {
       await until("both neighbor entries are updated", () => known() === 2);
     }));
 
-  test("supports DNS, but not custom MAC addresses or a second network on the same parent", () =>
+  test("containers on an ipvlan network resolve each other by name", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l2");
       const { addresses } = await addSandbox(host, network, "web");

@@ -132,7 +132,7 @@ suite("macvlan", () => {
       assert.equal(await parties.b.agent.reach(ipv4Address.replace(/\/.*/, "")), parties.b.addresses.ipv4);
     }));
 
-  test("resolves names, publishes no ports, and leaves the host firewall untouched", () =>
+  test("containers on a macvlan network resolve each other by name", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
       const { agent, addresses } = await addSandbox(host, network, "web");
@@ -171,7 +171,7 @@ suite("macvlan", () => {
       );
     }));
 
-  test("announces a new endpoint so that neighbors replace stale MAC addresses", () =>
+  test("updates stale ARP and NDP entries on the LAN when a container connects", () =>
     onSwitch(async (host) => {
       const stale = ["lladdr", "02:00:00:00:00:99", "dev", switchLink, "nud", "stale"];
       host.outside.exec("ip", "neigh", "replace", "192.0.2.200", ...stale);
@@ -191,7 +191,7 @@ suite("macvlan", () => {
     }));
 
   for (const mode of ["bridge", "passthru"])
-    test(`learns a default route, but no address, from router advertisements when no gateway is set (${mode} mode)`, () =>
+    test(`a container with no configured gateway learns its default route from router advertisements (${mode} mode)`, () =>
       onSwitch(async (host) => {
         if (mode === "passthru") host.netns.exec("ip", "address", "flush", "dev", uplink, "scope", "global");
         await checkAdvertisedRoute(host, (more) => create(host, "net", mode, more));
@@ -205,7 +205,7 @@ suite("macvlan", () => {
   test("supports IPv6-only networks", () =>
     onSwitch((host) => checkIpv6Only(host, (more) => create(host, "net", "bridge", more))));
 
-  test("uses endpoint priority to choose between an advertised default route and another network's gateway", () =>
+  test("gateway priority decides whether a container's default route uses the macvlan or the bridge network", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
       const ipam = { subnets: [{}, { subnet: "2001:db8:b::/64" }] };
@@ -258,7 +258,7 @@ suite("macvlan", () => {
       assert.match(routes[0] ?? "", /^default via 2001:db8::2 dev eth0 proto 119/);
     }));
 
-  test("accepts a link-local IPv6 gateway, and a sandbox as the IPv4 gateway", () =>
+  test("a network's gateway can be a link-local IPv6 address or another container", () =>
     onSwitch(async (host) => {
       const beyond = { ipv4: "198.51.100.9", ipv6: "2001:db8:f::2" };
       host.outside.exec("ip", "address", "add", `${beyond.ipv6}/128`, "dev", "lo");
@@ -328,7 +328,7 @@ suite("macvlan", () => {
       await controller.createSandbox("second", { endpoints: [{ network }] });
     }));
 
-  test("tracks the parent interface's MTU, and reconnects sandboxes if the parent is recreated", () =>
+  test("reconnects containers after the parent interface is recreated", () =>
     onSwitch(
       async (host) => {
         const network = await create(host, "net", "bridge");

@@ -11,7 +11,7 @@ import { linkState, outsideAddresses, subnets, switchLink } from "./wire.ts";
 /** Creates a network with the driver under test. */
 export type CreateNetwork = (options?: NetworkOptions) => Promise<Network>;
 
-/** Checks that an address in use on the LAN is never given to a sandbox, by request or automatically. */
+/** Checks that an address in use on the LAN is never assigned to a sandbox, even if requested. */
 export async function checkAddressConflicts(host: TestHost, create: CreateNetwork): Promise<void> {
   const { controller, outside } = host;
   const network = await create();

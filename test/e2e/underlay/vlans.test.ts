@@ -150,7 +150,7 @@ suite("VLANs", () => {
       );
     }));
 
-  test("repair propagates a trunk's new MTU to its VLAN sub-interfaces and their sandboxes", () =>
+  test("propagates a parent interface's new MTU to VLAN sub-interfaces and containers", () =>
     withSite(async ({ hosts: [host] }) => {
       assert.ok(host);
       const { controller, netns } = host;

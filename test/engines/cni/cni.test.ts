@@ -245,7 +245,7 @@ test("weft-cni VERSION lists the supported spec versions", async () => {
     assert.equal((await cni("STATUS", { config: { cniVersion } })).status, 0);
 });
 
-test("CHECK fails if the container's endpoint has drifted, and ignores other endpoints", async () => {
+test("CHECK fails for a missing interface only if it belongs to the checked container", async () => {
   const { answer: prevResult } = await cni("ADD");
   for (const id of [endpoint.EndpointID, "other"]) {
     const drift = async () => [{ Drift: "missing" as const, Object: "link", UsedBy: [], EndpointIDs: [id] }];

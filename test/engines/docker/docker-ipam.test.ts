@@ -6,7 +6,7 @@ import type { Network } from "../../../src/network/cnm/index.ts";
 import { ClusterTime } from "../../cluster/simulation/cluster-time.ts";
 import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
 
-test("restarts the one-minute expiry when an address is released and reserved again", async () => {
+test("reserving a released IP address again starts a fresh one-minute timeout", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
   const releases: number[] = [];

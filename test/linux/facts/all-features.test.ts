@@ -7,7 +7,7 @@ import { availableToTools } from "./feature-tools.ts";
 
 needsKernel("macvlan", "ipvlan", "802.1Q", "dummy", "ESP");
 
-test("agrees with ip, nft and conntrack that a full-featured kernel has every feature", async () => {
+test("detects every optional networking feature on a kernel that has all modules", async () => {
   await withNetns(["host"], ({ host }) => {
     assert.deepEqual(
       probeFeatures(featureNames).filter(({ available }) => !available),
@@ -17,6 +17,6 @@ test("agrees with ip, nft and conntrack that a full-featured kernel has every fe
   });
 });
 
-test("a second probe finds the same features", () => {
+test("kernel feature detection gives the same result when run twice", () => {
   assert.deepEqual(probeFeatures(featureNames), probeFeatures(featureNames));
 });

@@ -12,7 +12,7 @@ test("detects the same kernel features as ip, nft and conntrack", async () => {
   });
 });
 
-test("probes features in the given order and restores the thread's network namespace", () => {
+test("probing kernel features leaves the thread in its original network namespace", () => {
   const before = readlinkSync("/proc/thread-self/ns/net");
   assert.deepEqual(probeFeatures([]), []);
   assert.deepEqual(

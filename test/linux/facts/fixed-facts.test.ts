@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { isForwarding } from "../../../src/linux/facts/index.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
-test("isForwarding() is true if the sysctl is not 0", () => {
+test("treats any non-zero IP forwarding sysctl as enabled", () => {
   const facts = new FixedFacts();
   assert.deepEqual([isForwarding(facts, 4), isForwarding(facts, 6)], [false, false]);
   facts.sysctls.set("net/ipv4/ip_forward", "1").set("net/ipv6/conf/all/forwarding", "2");
@@ -12,7 +12,7 @@ test("isForwarding() is true if the sysctl is not 0", () => {
   assert.equal(isForwarding(facts, 6), false, "a kernel without IPv6");
 });
 
-test("FixedFacts.linksWith() returns the links whose sysctl is set", () => {
+test("the fake host lists the interfaces that have forwarding enabled", () => {
   const facts = new FixedFacts();
   for (const name of ["eth1", "eth0.5", "lo", "all", "default"])
     facts.sysctls.set(`net/ipv4/conf/${name}/forwarding`, "1");

@@ -71,7 +71,7 @@ for (const [what, prepare, expected] of rows)
     assert.deepEqual(await chainsOf(prepare), expected);
   });
 
-test("FixedFacts returns the configured chains", () => {
+test("the fake host returns the firewall chains that a test configured", () => {
   const facts = new FixedFacts();
   assert.deepEqual(facts.foreignForwardChains(), []);
   facts.foreignChains = [{ family: "ip", table: "filter", chain: "FORWARD", acceptIn: "FORWARD" }];

@@ -6,7 +6,7 @@ import { withNetns } from "../../support/netns-fixture.ts";
 
 needsKernel("802.1Q");
 
-test("reports a VLAN sub-interface's tag, and its parent if both are in the same namespace", async () => {
+test("reports a VLAN sub-interface's ID and parent interface", async () => {
   await withNetns(["host", "other"], ({ host, other }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0p");
     host.exec("ip", "link", "add", "link", "eth0", "name", "voice", "type", "vlan", "id", "10");

@@ -75,7 +75,7 @@ const element = (name: string): KernelObject => ({
 const create = (object: KernelObject): Operation => ({ op: "create", object });
 const remove = (object: KernelObject): Operation => ({ op: "delete", object });
 
-test("reports external ruleset changes with the process name and the affected tables", () =>
+test("reports which process changed which nftables tables", () =>
   onHost([table], async ({ host, reported }) => {
     const filter = { family: "ip", table: "filter" } as const;
     const ours = { family: "inet", table: "weft" } as const;
@@ -234,7 +234,7 @@ test("ignores weft's own changes to its links", () =>
     assert.deepEqual(namesIn(await reported()), []);
   }));
 
-test("reports changes to a parent link, except when weft creates a sub-interface on it", () =>
+test("reports external changes to a macvlan parent interface", () =>
   onHost([], async ({ host, apply, reported }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "veth9p");
     host.exec("ip", "link", "set", "eth0", "up");
@@ -274,7 +274,7 @@ test("reports deletions of overlay FDB and neighbor entries, and ignores other n
     assert.deepEqual(await reported(), []);
   }));
 
-test("reports when weft's IPsec policies are deleted or flushed, and ignores third-party policies", () =>
+test("reports the deletion of weft's IPsec policies", () =>
   onHost([ipsecPolicy()], async ({ host, apply, reported }) => {
     const theirs = "src 192.0.2.1 dst 192.0.2.2 dir out";
     const policy = (command: string) => host.exec("ip", "xfrm", "policy", ...command.split(" "));
@@ -289,7 +289,7 @@ test("reports when weft's IPsec policies are deleted or flushed, and ignores thi
     assert.deepEqual(await reported(), [{ change: "unknown" }]);
   }));
 
-test("reports when forwarding is turned off, but ignores new links that start with forwarding off", () =>
+test("reports when someone disables IP forwarding", () =>
   onHost([], async ({ host, reported }) => {
     const forwarding = async () =>
       (await reported()).filter(({ change }) => change === "forwarding").length > 0;
@@ -303,7 +303,7 @@ test("reports when forwarding is turned off, but ignores new links that start wi
     assert.equal(await forwarding(), false);
   }));
 
-test("reports an unknown change and keeps watching when the kernel drops notifications", () =>
+test("reports that changes may have been missed when the netlink buffer overflows", () =>
   withNetns(["host"], async ({ host }) => {
     const watch = HostWatch.open(host.path, 4096);
     const reported: string[] = [];
@@ -346,7 +346,7 @@ test("resumes reporting changes to weft's links after the kernel drops notificat
     await watch.close();
   }));
 
-test("a watch does not keep the process alive", () => {
+test("watching for host network changes does not block process exit", () => {
   const file = new URL("../../../src/linux/facts/index.js", import.meta.url).href;
   const program = `
     const { HostWatch } = await import(${JSON.stringify(file)});

@@ -55,7 +55,7 @@ test("sees added and removed routes immediately", async () => {
   });
 });
 
-test("treats a default route selected by an ip rule as a route to the rule's destination prefix", async () => {
+test("lists a subnet as routed when an ip rule sends it to a VPN's routing table", async () => {
   await onHost((host, facts) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));
     addPair(host, "vpn0");
@@ -76,7 +76,7 @@ test("treats a default route selected by an ip rule as a route to the rule's des
   });
 });
 
-test("drops routes when their link is deleted or goes down", async () => {
+test("stops listing the routes of an interface that is deleted or down", async () => {
   await onHost((host, facts) => {
     for (const [name, address] of [
       ["eth0", "192.0.2.1/24"],
@@ -93,7 +93,7 @@ test("drops routes when their link is deleted or goes down", async () => {
   });
 });
 
-test("excludes routes on weft's own links, including links being deleted", async () => {
+test("omits weft's own bridges from the list of host subnets", async () => {
   await onHost((host, facts) => {
     assert.deepEqual(onLink(facts), []);
     for (const [name, group] of [
@@ -149,7 +149,7 @@ test("replacing a route leaves no stale entry", async () => {
   });
 });
 
-test("drops a route when its source address is removed", async () => {
+test("stops listing a route when its source address is removed", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     host.exec("ip", "address", "add", "192.0.2.1/32", "dev", "eth0");
@@ -160,7 +160,7 @@ test("drops a route when its source address is removed", async () => {
   });
 });
 
-test("keeps a subnet when its address moves to another link", async () => {
+test("still lists a subnet after the host's address moves to another interface", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
     addPair(host, "eth1");
@@ -222,7 +222,7 @@ test("reloads all routes after the kernel drops notifications", async () => {
   });
 });
 
-test("linkKind() returns the kind reported by the kernel", async () => {
+test("identifies an interface's type, such as bridge or veth", async () => {
   await onHost((host, facts) => {
     host.exec("ip", "link", "add", "br0", "type", "bridge");
     addPair(host, "eth0");
@@ -233,7 +233,7 @@ test("linkKind() returns the kind reported by the kernel", async () => {
   });
 });
 
-test("link() returns the MTU, MAC address and bridge, and whether weft owns the link", async () => {
+test("reads an interface's MTU, MAC address and bridge", async () => {
   await onHost((host, facts) => {
     host.exec("ip", "link", "add", "br0", "type", "bridge");
     addPair(host, "eth0");
@@ -329,7 +329,7 @@ test("rejects a missing or invalid namespace path", async () => {
   });
 });
 
-test("features() probes the kernel and leaves no objects behind", async () => {
+test("probing kernel features leaves no interfaces or files behind", async () => {
   await onHost((host, facts, dir) => {
     const before = readdirSync(dir);
     const features = facts.features();
@@ -342,7 +342,7 @@ test("features() probes the kernel and leaves no objects behind", async () => {
   });
 });
 
-test("bridgesInUse() returns the third-party bridges that have a port", async () => {
+test("lists other programs' bridges that have an interface attached", async () => {
   await withNetns(1, ([host]) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth1");
     host.exec("ip", "link", "add", "idle", "type", "bridge");
@@ -371,7 +371,7 @@ test("smallLinks() returns all links whose MTU is too small for IPv6", async () 
   });
 });
 
-test("linksWith() returns third-party links with forwarding enabled, by family and sysctl", async () => {
+test("lists the non-weft interfaces that have IP forwarding enabled", async () => {
   await onHost((host, facts) => {
     for (const name of ["b0", "a0.5", "own0"]) host.exec("ip", "link", "add", name, "type", "bridge");
     host.exec("ip", "link", "set", "own0", "group", String(linkGroup));

@@ -78,7 +78,7 @@ for (const [what, files, expected] of machines) {
   });
 }
 
-test("every platform has a test case, and no platform is detected when SMBIOS data is missing", () => {
+test("detects no cloud or hypervisor when SMBIOS data is missing", () => {
   const known = new Set(machines.map(([, , platform]) => platform));
   for (const platform of platforms) assert.ok(known.has(platform), platform);
   const dir = mkdtempSync(join(tmpdir(), "weft-dmi-"));

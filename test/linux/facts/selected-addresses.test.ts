@@ -4,7 +4,7 @@ import { parseAddress, parseInterfaceAddress, resolverLink } from "../../../src/
 import { selectedAddresses } from "../../../src/linux/facts/index.ts";
 import { FixedFacts } from "./fixed-facts.ts";
 
-test("selects host addresses by IP, CIDR or interface, skipping duplicates and IPv6 link-local ones", () => {
+test("selects host addresses by IP, CIDR or interface name", () => {
   const facts = new FixedFacts();
   const own = [
     "127.0.0.1",

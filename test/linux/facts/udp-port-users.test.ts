@@ -38,7 +38,7 @@ test("reports a process bound to the UDP port on any IPv4 or IPv6 address", () =
     }
   }));
 
-test("reports VXLAN links on the port even if they are down, are in another namespace or share weft's socket", () =>
+test("reports other programs' VXLAN interfaces that use a given UDP port", () =>
   withNetns(2, ([host, other]) => {
     addTunnel(host, "ours", 1, "up", "group", `${linkGroup}`);
     addTunnel(other, "unrelated", 2, "up");

@@ -5,7 +5,7 @@ import { isPhysicalPort } from "../../../src/linux/facts/uplink-bridges.ts";
 import { linkGroup } from "../../../src/linux/kernel/index.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 
-test("NICs and the links stacked on them count as physical ports", () => {
+test("treats NICs, bonds and VLANs as physical interfaces, but not veths or tunnels", () => {
   const isPhysical = (name: string) => isPhysicalPort({ kind: { kind: "other", name } });
   const physical = ["bond", "team", "vlan", "dsa"];
   assert.ok(isPhysicalPort({}));

@@ -43,7 +43,7 @@ function listed(facts: LinuxFacts): readonly string[] {
   return [...taken, ...routed.map((one) => `${one}>`)].sort();
 }
 
-test("reserves the IPv4 address of a nameserver given as an IPv4-mapped address", () => {
+test("treats 10.0.0.2 as in use when resolv.conf lists ::ffff:10.0.0.2", () => {
   const facts = {
     hostSubnets: () => [],
     hostRoutes: () => [],
@@ -52,7 +52,7 @@ test("reserves the IPv4 address of a nameserver given as an IPv4-mapped address"
   assert.deepEqual(usedPrefixes(facts, []).taken, ["10.0.0.2/32"]);
 });
 
-test("keeps the list of used prefixes in sync with addresses, gateways and routes in all routing tables", () =>
+test("tracks which subnets the host uses as addresses and routes change", () =>
   withNetns(["host"], ({ host }) => {
     const ip = (command: string) => host.exec("ip", ...command.split(" "));
     ip("link add eth0 type veth peer name peer0");

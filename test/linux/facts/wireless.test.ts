@@ -47,7 +47,7 @@ const ifindex = 3;
 const iftype = 5;
 const fourAddress = 83;
 
-test("wireLink() returns the role of a wireless link, and none for a wired link", async () => {
+test("reports the operating mode of a Wi-Fi interface", async () => {
   execFileSync("modprobe", ["mac80211_hwsim", "radios=0"]);
   try {
     await withNetns(["host"], ({ host }) => {

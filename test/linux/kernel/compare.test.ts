@@ -44,7 +44,7 @@ const mapped = (to: string, port: number, table = element("a").table): KernelObj
   element: { key: ["a"], data: [to, port] },
 });
 
-test("compare() returns the kind of change needed to reach the desired state", () => {
+test("decides whether a kernel resource is up to date, can be updated in place or must be recreated", () => {
   const table4 = { kind: "link", netns: hostNetns, name: "br0" } as const;
   const rows: readonly (readonly [ReturnType<typeof compare>, KernelObject, KernelObject])[] = [
     ["none", bridge(), bridge("br0", { mtu: 9000, mac, alias: "theirs" })],
@@ -107,7 +107,7 @@ test("compare() returns the kind of change needed to reach the desired state", (
     assert.equal(compare(wanted, found), expected, `${JSON.stringify(wanted)} ${JSON.stringify(found)}`);
 });
 
-test("updates a WireGuard peer's endpoint when the desired state changes, but never reports a different endpoint as drift", () => {
+test("updates a WireGuard peer's endpoint only when weft's own configuration changes", () => {
   const found = { kind: "wireguard-peer", netns: hostNetns, link: "wg", publicKey: "" } as const;
   const endpoint = { address: parseAddress("192.0.2.1"), port: 1 };
   const planned = (attempt: number) => ({

@@ -65,7 +65,7 @@ test("replies to each datagram's sender across multiple batches", async () => {
   });
 });
 
-test("receive() honors the count limit, includes empty datagrams and truncates long ones", async () => {
+test("receive() reads no more datagrams than requested", async () => {
   await withSocket(({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const one = client();
@@ -95,7 +95,7 @@ test("later datagrams do not overwrite a received message", async () => {
   });
 });
 
-test("flushes early when the reply buffer is full, and drops an oversized reply", async () => {
+test("sends queued replies early when the send buffer is full", async () => {
   await withSocket(async ({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const one = client();
@@ -111,7 +111,7 @@ test("flushes early when the reply buffer is full, and drops an oversized reply"
   });
 });
 
-test("sends more replies than the batch has slots", async () => {
+test("delivers every reply when there are more than fit in one batch", async () => {
   await withSocket(async ({ fd, client }) => {
     const batch = new DatagramBatch(small);
     const one = client();
@@ -165,7 +165,7 @@ test("replies to a sender saved from an earlier receive() call", async () => {
   });
 });
 
-test("peer() returns the address and port stored by place()", () => {
+test("round-trips any sender's IPv4 address and port", () => {
   const batch = new DatagramBatch(small);
   const byte = fc.integer({ min: 0, max: 255 });
   const address = fc.tuple(byte, byte, byte, byte).map((bytes) => bytes.join("."));

@@ -16,7 +16,7 @@ for (const grow of [growDescriptorTable, growDescriptorTableAsync]) {
     assert.equal(existsSync(`${procDir}/fd/${highest}`), false);
   });
 
-  test(`${grow.name} leaves an open descriptor intact and tolerates a number above the fd limit`, async (t) => {
+  test(`${grow.name} does not overwrite a file descriptor that is already open`, async (t) => {
     const fd = openSync(`${procDir}/status`, "r");
     t.after(() => closeSync(fd));
     await grow(fd);

@@ -59,7 +59,7 @@ const everything = [
   ipsecPolicy(),
 ];
 
-test("gives each kernel object a unique identity that does not change with its settings", () => {
+test("an interface, route or sysctl keeps the same unique key when its settings change", () => {
   assert.equal(new Set(everything.map(identityOf)).size, everything.length);
   assert.equal(identityOf(bridge("br0", { mtu: 1 })), identityOf(adopted("br0")));
   assert.equal(identityOf(sysctl("k", "1")), identityOf(sysctl("k", "2", "br0")));
@@ -71,7 +71,7 @@ test("gives each kernel object a unique identity that does not change with its s
   assert.equal(identityOf(table(hostNetns, "a")), identityOf(table(hostNetns, "b")));
 });
 
-test("a set element's identity uses its normalized key", () => {
+test("equivalent spellings of an nftables set element get the same key", () => {
   const keyed = (type: NftElementObject["type"], ...key: readonly KeyPart[]) =>
     identityOf({ ...element("a"), type, element: { key } });
   const nets = { key: ["ipv4_addr"], interval: true } as const;
@@ -97,7 +97,7 @@ test("a set element's identity uses its normalized key", () => {
     );
 });
 
-test("parentsOf() returns the objects that must exist first", () => {
+test("lists a kernel resource's dependencies, such as a VLAN's parent interface", () => {
   const box = netnsIdentityOf(sandbox);
   const link = (name: string, ns = hostNetns) => linkIdentity(ns, name);
   const rows = [
@@ -129,7 +129,7 @@ test("parentsOf() returns the objects that must exist first", () => {
   assert.deepEqual(alsoProvides(bridge()), []);
 });
 
-test("removedWith() returns only the parents whose deletion removes the object synchronously", () => {
+test("knows which kernel resources disappear immediately when their interface or namespace is deleted", () => {
   assert.deepEqual(removedWith(veth()), []); // netns cleanup is asynchronous
   const moved = bridge("eth0", { netns: sandbox, spec: { type: "moved", from: "tap0" } });
   assert.deepEqual(removedWith(moved), []); // must be moved back first

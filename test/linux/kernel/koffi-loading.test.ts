@@ -8,7 +8,7 @@ import { temporaryDir } from "../../core/store/temporary-dir.ts";
 
 const program = fileURLToPath(new URL("./koffi-loading-program.js", import.meta.url));
 
-test("process exit waits for threads that are loading koffi", (t) => {
+test("process exit waits for threads that are loading the koffi FFI library", (t) => {
   const file = join(temporaryDir(t), "done");
   const { status, signal, stderr } = spawnSync(process.execPath, [program, file], { encoding: "utf8" });
   assert.deepEqual({ status, signal, stderr }, { status: 3, signal: null, stderr: "" });

@@ -56,7 +56,7 @@ test("isNetns() distinguishes a mounted namespace from a plain file", async () =
   });
 });
 
-test("createNetns() can put the namespace in a new user namespace that maps all IDs one-to-one", async () => {
+test("can create a network namespace owned by a new user namespace", async () => {
   const ownerOf = (netns: string) => {
     const fd = openOwnerOfNetns(netns);
     try {

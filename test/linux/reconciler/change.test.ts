@@ -74,7 +74,7 @@ async function applyAll(world: World): Promise<void> {
   );
 }
 
-test("a change creates the desired objects and is idempotent", async () => {
+test("applying the same network configuration twice changes nothing the second time", async () => {
   const world = newWorld();
   await applyAll(world);
   assertObjects(world, ...kernelObjects(network, endpoint, box));
@@ -133,7 +133,7 @@ test("rolls back completely and rethrows if any step of a change fails", async (
   }
 });
 
-test("rolls back a change if an in-process resource cannot be acquired", async () => {
+test("rolls back kernel changes if registering a DNS name fails", async () => {
   const world = newWorld();
   world.handler.failOn.add("acquire name {}");
   await world.reconciler.change(new Map([["network", network]]));
@@ -151,7 +151,7 @@ test("rolls back a change if an in-process resource cannot be acquired", async (
   assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}"]);
 });
 
-test("restores an in-process resource's previous settings if updating it fails", async () => {
+test("restores a DNS listener's previous port if switching to a new port fails", async () => {
   const world = newWorld();
   const plan = (port: number) => new Map([["a", wanted(held("dns", { spec: { port } }))]]);
   await world.reconciler.change(plan(1));
@@ -166,7 +166,7 @@ test("restores an in-process resource's previous settings if updating it fails",
   assert.deepEqual(world.handler.log, ['release dns {"port":1}', 'acquire dns {"port":3}']);
 });
 
-test("rereads kernel state and rolls back when an entire batch fails", async () => {
+test("rolls back a batch of kernel operations that was interrupted partway", async () => {
   class FlakyKernel extends MemoryKernel {
     breaksAfter: number | undefined;
     override async apply(list: Parameters<MemoryKernel["apply"]>[0]) {
@@ -221,7 +221,7 @@ test("can delete an interface and reuse its name in the same change", async () =
   assertObjects(world, ...kernelObjects(box), veth("vethb"), up("eth0", sandbox));
 });
 
-test("removing an interface keeps a default route that has moved from it to a new interface", async () => {
+test("keeps a container's default route when switching to another interface and deleting the old one", async () => {
   const world = newWorld();
   const pair = (n: number) =>
     wanted(
@@ -251,7 +251,7 @@ test("removing an interface keeps a default route that has moved from it to a ne
   assert.deepEqual(operations(world), [`delete ${identityOf(route("eth1", "10.1.0.1"))}`]);
 });
 
-test("runs side effects once after a successful change, and never after a failed one", async () => {
+test("announces a container's IP address only after network setup succeeds", async () => {
   const world = newWorld();
   const plan = endpoint.map((one) =>
     one.object.kind === "up" && one.object.netns === sandbox ? { ...one, effects: [announce] } : one,
@@ -272,7 +272,7 @@ test("runs side effects once after a successful change, and never after a failed
   assert.deepEqual(world.kernel.effects, [announce]);
 });
 
-test("reports a failed side effect without failing the change", async () => {
+test("a failed IP address announcement does not fail network setup", async () => {
   const world = newWorld();
   const errors = [kernelError(), kernelError(19), undefined]; // 19 is ENODEV: the link was deleted concurrently
   world.kernel.run = async () => errors;
@@ -286,7 +286,7 @@ test("reports a failed side effect without failing the change", async () => {
   ]);
 });
 
-test("reports an error for each side effect when the whole batch fails", async () => {
+test("reports one error per IP address announcement when a whole batch fails", async () => {
   const world = newWorld();
   const broken = new Error("broken off");
   world.kernel.run = () => Promise.reject(broken);
@@ -298,7 +298,7 @@ test("reports an error for each side effect when the whole batch fails", async (
   );
 });
 
-test("plan() returns the steps without running them", async () => {
+test("a dry run lists the kernel changes without applying them", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["network", network]]));
   operations(world);

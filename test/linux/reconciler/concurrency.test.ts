@@ -62,7 +62,7 @@ const plan = new Map([
   ["box", wanted(held("ports", { type: "slow" }), table(), element("one"), held("name", { type: "name" }))],
 ]);
 
-test("writes firewall rules while ports are being bound, and registers DNS names last", async () => {
+test("writes firewall rules without waiting for host ports to be bound", async () => {
   const acquired = gate();
   const { log, reconciler, written } = slowWorld(() => acquired.opened);
   const change = reconciler.change(plan);
@@ -73,7 +73,7 @@ test("writes firewall rules while ports are being bound, and registers DNS names
   assert.deepEqual(log.slice(3), ["acquire ports", "begin name", "acquire name"]);
 });
 
-test("acquires in-process resources in rank order, and concurrently within a rank", async () => {
+test("binds host ports in parallel before registering any DNS names", async () => {
   const acquired = gate();
   const { log, reconciler } = slowWorld(() => acquired.opened);
   const things = [held("a", { type: "slow" }), held("b", { type: "slow" }), held("n", { type: "name" })];

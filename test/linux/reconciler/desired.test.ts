@@ -17,7 +17,7 @@ const announce = (address: string): Effect => ({
 const apply = (desired: Desired, changes: Changes) => desired.accept(desired.propose(changes));
 const br0 = identityOf(bridge());
 
-test("keeps an object in the desired state as long as it has an owner", () => {
+test("keeps a shared bridge in the desired state until its last user is removed", () => {
   const desired = new Desired();
   apply(
     desired,
@@ -34,7 +34,7 @@ test("keeps an object in the desired state as long as it has an owner", () => {
   assert.deepEqual([...desired.identities(), ...desired.owners()], []);
 });
 
-test("rejects conflicting values from two owners and leaves the desired state unchanged", () => {
+test("rejects two definitions of the same bridge with different MTUs", () => {
   const desired = new Desired();
   apply(desired, new Map([["a", wanted(bridge("br0", { mtu: 1400 }))]]));
   const isConflict = (error: unknown) =>
@@ -49,7 +49,7 @@ test("rejects conflicting values from two owners and leaves the desired state un
   assert.equal(desired.get(br0)?.owners.size, 2);
 });
 
-test("propose() lists the affected objects without changing the desired state", () => {
+test("previewing an update lists the affected bridges without changing the desired state", () => {
   const desired = new Desired();
   apply(desired, new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
   const proposal = desired.propose(new Map([["a", wanted(bridge("br1"), bridge("br2"))]]));
@@ -61,7 +61,7 @@ test("propose() lists the affected objects without changing the desired state", 
   assert.equal(proposal.entries.get(br0), undefined);
 });
 
-test("accept() preserves changes made since the proposal was created", () => {
+test("committing an update to the desired state does not overwrite a concurrent update", () => {
   const desired = new Desired();
   const slow = desired.propose(new Map([["a", wanted(bridge())]]));
   apply(desired, new Map([["b", wanted(bridge())]]));
@@ -76,7 +76,7 @@ test("accept() preserves changes made since the proposal was created", () => {
   assert.deepEqual(desired.wantedBy("c"), []);
 });
 
-test("deduplicates side effects across an object's owners, and drops a removed owner's effects", () => {
+test("schedules an IP address announcement once when two users of a bridge both request it", () => {
   const desired = new Desired();
   const plan = (address: string) => [
     { object: bridge(), effects: [announce(address)], effectsWhenGone: [announce(address)] },

@@ -81,7 +81,7 @@ test("creates a link after its parent, and deletes a link before its namespace",
   assert.deepEqual(linesOf(gone.deletions), [line("delete", vlan(10))]);
 });
 
-test("recreating a VLAN link also recreates the links and addresses on it", () => {
+test("recreating a VLAN interface also recreates the macvlan interface on top of it", () => {
   const rest = [netns(), adopted("eth9"), macvlan("bridge", "eth9.10")];
   const other = { ...vlan(10), spec: { type: "vlan", parent: "eth9", id: 11, protocol: "802.1Q" } } as const;
   const { deletions, creations } = compareAll([...rest, other], [...rest, vlan(10)]);
@@ -92,7 +92,7 @@ test("recreating a VLAN link also recreates the links and addresses on it", () =
   ]);
 });
 
-test("produces no steps for objects that already match the desired state", () => {
+test("changes nothing when the kernel already matches the desired state", () => {
   const objects = [
     bridge("br0", { mtu: 1400 }),
     address("br0", "10.0.0.1/24"),
@@ -104,12 +104,12 @@ test("produces no steps for objects that already match the desired state", () =>
   assert.deepEqual([...deletions, ...creations], []);
 });
 
-test("ignores properties that the desired object leaves undefined", () => {
+test("leaves a bridge's MTU and alias alone if the desired state does not specify them", () => {
   const { deletions, creations } = compareAll([bridge("br0", { mtu: 1400, alias: "x" })], [bridge()]);
   assert.deepEqual([...deletions, ...creations], []);
 });
 
-test("skips deleting objects that are removed with their link or namespace", () => {
+test("skips deleting addresses and rules that disappear with their interface or namespace", () => {
   const found = [
     netns(),
     up("lo", sandbox),
@@ -125,7 +125,7 @@ test("skips deleting objects that are removed with their link or namespace", () 
   assert.equal(implied.size, 6);
 });
 
-test("attaches a tunnel to its bridge after rules and IPsec are in place, then adds FDB entries", () => {
+test("attaches a VXLAN interface to its bridge only after the firewall and IPsec are set up", () => {
   const { creations } = compareAll([], [...overlay, ipsecPolicy(), ipsecState(), table()]);
   const tunnel = overlay.filter(({ kind }) => kind === "port");
   const entries = overlay.filter(({ kind }) => kind === "fdb");
@@ -147,7 +147,7 @@ test("skips deleting FDB and neighbor entries when their link is being deleted t
   );
 });
 
-test("deletes links, then IPsec policies, then states, so that no packet leaves unencrypted", () => {
+test("deletes a tunnel before its IPsec policy, so that no packet leaves unencrypted", () => {
   const objects = [ipsecState(), ipsecPolicy(), ...overlay];
   assert.deepEqual(linesOf(compareAll(objects, []).deletions), [
     line("delete", bridge("ov0")),
@@ -163,7 +163,7 @@ test("updates the FDB entry in place when a remote endpoint moves to another hos
   assert.deepEqual(linesOf([...deletions, ...creations]), [line("change", fdb("vx0", "192.0.2.3"))]);
 });
 
-test("deletes weft's settings from a third-party link one by one, because the link itself remains", () => {
+test("explicitly undoes each setting that weft applied to a pre-existing host interface", () => {
   const found = [adopted("eth9"), address("eth9", "10.0.0.1/24"), up("eth9")];
   const { deletions } = compareAll(found, []);
   assert.deepEqual(
@@ -172,13 +172,13 @@ test("deletes weft's settings from a third-party link one by one, because the li
   );
 });
 
-test("cleans up a runtime's namespace by deleting weft's nftables table, leaving lo up", () => {
+test("deletes weft's nftables table from a runtime-created namespace but leaves loopback up", () => {
   const external = { kind: "netns", netns: sandbox, from: "/proc/7/ns/net" } as const;
   const { deletions } = compareAll([external, up("lo", sandbox), table(sandbox), element("a", sandbox)], []);
   assert.deepEqual(linesOf(deletions), [line("delete", table(sandbox)), line("delete", external)]);
 });
 
-test("recreating a link recreates all objects on it", () => {
+test("restores a bridge's address and up state after recreating the bridge", () => {
   const before = bridge("br0", { spec: { type: "unknown" } });
   const rest = [address("br0", "10.0.0.1/24"), up("br0")];
   const { deletions, creations } = compareAll([before, ...rest], [bridge(), ...rest]);
@@ -189,7 +189,7 @@ test("recreating a link recreates all objects on it", () => {
   );
 });
 
-test("rebuilding a table also recreates its elements", () => {
+test("rebuilding an nftables table also recreates its set elements", () => {
   const { deletions, creations } = compareAll(
     [table(), element("a"), element("b")],
     [table("host", "second"), element("b"), element("c")],
@@ -322,7 +322,7 @@ test("applying a diff converges to exactly the desired state", () => {
   );
 });
 
-test("orders deletions by descending rank and creations by ascending rank", () => {
+test("sorts deletions and creations into dependency order", () => {
   fc.assert(
     fc.property(world, world, (found, wanted) => {
       const { deletions, creations } = compareAll(found, wanted);

@@ -93,7 +93,7 @@ function sniff(wire: RawLink) {
 }
 
 for (const underlay of ["192.0.2.", "fd99::"])
-  test(`sends marked packets from ${underlay}1 to ${underlay}2 only as ESP, with no loss during key rotation`, () =>
+  test(`traffic from ${underlay}1 to ${underlay}2 stays encrypted and loses no packets during key rotation`, () =>
     onEncryptedHosts(underlay, async (one, two) => {
       // Resolve the neighbor first. That can take 1 s, and queued packets would outlive their key.
       ping(one.host);
@@ -133,7 +133,7 @@ for (const underlay of ["192.0.2.", "fd99::"])
       }
     }));
 
-test("after an external flush, a host restores its inbound SAs but cannot send until it gets a new SPI", () =>
+test("a host whose IPsec SAs were flushed cannot send until it gets a new outbound SA", () =>
   onEncryptedHosts("192.0.2.", async (one, two) => {
     const { host, reconciler } = one;
     ping(host);

@@ -67,7 +67,7 @@ async function resume(world: World, ...interrupted: readonly Changes[]): Promise
   for (const { removed } of tornDown) await removed;
 }
 
-test("sync finishes an interrupted removal without recreating anything", async () => {
+test("crash recovery finishes an interrupted teardown without recreating anything", async () => {
   const objects = [netns(), file("hosts", "a\n"), bridge(), address("br0", "10.0.0.1/24"), table()];
   const first = await afterCrash(changeOf("a", ...objects, held("dns")));
   await resume(first, changeOf("a", ...objects, held("dns")));
@@ -80,7 +80,7 @@ test("sync finishes an interrupted removal without recreating anything", async (
   assert.deepEqual([...second.reconciler.desired.owners()], []);
 });
 
-test("moves a link from the container back to the host when resuming a removal", async () => {
+test("crash recovery moves a deleted container's interface back to the host", async () => {
   const objects = [netns(), moved("pg0", mac), address("eth0", "10.0.0.2/24", sandbox), up("eth0", sandbox)];
   const plan = changeOf("a", ...objects);
   const world = await afterCrash(plan, ({ kernel }) => kernel.addForeign([adopted("pg0")]));
@@ -91,7 +91,7 @@ test("moves a link from the container back to the host when resuming a removal",
   assert.deepEqual(operations(world), []);
 });
 
-test("removes only weft's objects from a runtime's namespace before unmounting it", async () => {
+test("crash recovery removes weft's rules from a container's namespace but keeps another program's interface", async () => {
   const plan = changeOf("a", runtimeNetns, up("lo", sandbox), table(sandbox), element("x", sandbox));
   const world = await afterCrash(plan);
   const tunnel: LinkObject = { ...adopted("tun0"), netns: sandbox };
@@ -105,7 +105,7 @@ test("removes only weft's objects from a runtime's namespace before unmounting i
   assertObjects(world, { ...tunnel, netns: inside }, up("lo", inside));
 });
 
-test("flushes a removed port's conntrack entries whether the crash came before or after the deletion", async () => {
+test("crash recovery flushes the conntrack entries of a port that was being unpublished", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const before = await afterCrash(plan);
   await resume(before, plan);
@@ -115,7 +115,7 @@ test("flushes a removed port's conntrack entries whether the crash came before o
   assert.deepEqual(after.kernel.effects, [deleteFlows]);
 });
 
-test("cancels an interrupted removal if another owner now needs the same object", async () => {
+test("crash recovery keeps a port rule that was due for deletion but is needed again", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
   world.reconciler.stage(new Map([["b", [{ object: table() }, port]]]));
@@ -125,7 +125,7 @@ test("cancels an interrupted removal if another owner now needs the same object"
   assertObjects(world, table(), element("p53"));
 });
 
-test("replaces an object that is pending removal if another owner needs it with a different value", async () => {
+test("crash recovery replaces a stale port rule when the port has been reassigned", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
   const other: NftElementObject = { ...element("p53"), element: { key: ["p53"], comment: "elsewhere" } };
@@ -136,7 +136,7 @@ test("replaces an object that is pending removal if another owner needs it with 
   assert.deepEqual(existing?.object, other);
 });
 
-test("uses the MAC address to avoid removing a different link with the same name", async () => {
+test("crash recovery leaves an interface alone if its name matches but its MAC address differs", async () => {
   const plan = changeOf("a", moved("pg0", mac));
   for (const [own, returned] of [
     [mac, ["pg0"]],
@@ -157,7 +157,7 @@ test("uses the MAC address to avoid removing a different link with the same name
   }
 });
 
-test("does not delete third-party objects that match an interrupted removal", async () => {
+test("crash recovery does not delete another program's interface that has the same name", async () => {
   const world = newWorld();
   const theirs: readonly KernelObject[] = [bridge(), up("br0"), sysctl("net/ipv4/ip_forward", "0")];
   world.kernel.addForeign(theirs);
@@ -166,7 +166,7 @@ test("does not delete third-party objects that match an interrupted removal", as
   assertObjects(world, ...theirs);
 });
 
-test("reports a failed removal without blocking others, and retries it on the next sync", async () => {
+test("one failed deletion does not block the rest of crash recovery", async () => {
   const first = changeOf("a", netns(), moved("pg0", mac));
   const second = changeOf("b", bridge());
   const world = await afterCrash(new Map([...first, ...second]), ({ kernel }) =>

@@ -27,7 +27,7 @@ test("replaces the outbound SA in one change without interrupting traffic", asyn
   ]);
 });
 
-test("recreates deleted IPsec objects, except the outbound SA", async () => {
+test("recreates a deleted IPsec policy and inbound SA, but never a deleted outbound SA", async () => {
   const before = newWorld();
   await before.reconciler.change(new Map([["pair", pair(0x1000)]]));
   const lost = identityOf(sending(0x1000));

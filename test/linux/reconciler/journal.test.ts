@@ -26,7 +26,7 @@ const logMartians = (value: string) => sysctl("net/ipv4/conf/all/log_martians", 
 const objectOn = (world: ReturnType<typeof newWorld>, object: KernelObject) =>
   world.kernel.all().find((found) => identityOf(found.object) === identityOf(object))?.object;
 
-test("journals only objects that cannot be tagged as weft's in the kernel", () => {
+test("keeps undo records only for host sysctls and changes to interfaces that weft did not create", () => {
   const own = (link: string) => link === "br0";
   const journaled = [
     logMartians("1"),
@@ -74,7 +74,7 @@ test("saves a sysctl's original value and restores it once nothing needs the cha
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("restores an adopted link's original addresses and state", async () => {
+test("teardown restores a pre-existing interface's original addresses and state", async () => {
   const world = newWorld();
   const before = [adopted("eth9"), address("eth9", "10.0.0.1/24")];
   world.kernel.addForeign(before);
@@ -92,7 +92,7 @@ test("restores an adopted link's original addresses and state", async () => {
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("does not journal objects on a link created by the same change", async () => {
+test("keeps no undo records for the settings of a bridge that weft creates", async () => {
   const world = newWorld();
   await world.reconciler.change(
     new Map([["a", wanted(bridge(), address("br0", "10.0.0.1/24"), up("br0"), sysctl("k", "1", "br0"))]]),
@@ -100,7 +100,7 @@ test("does not journal objects on a link created by the same change", async () =
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("a failed change leaves the journal empty", async () => {
+test("a failed change leaves no undo records behind", async () => {
   const world = newWorld();
   for (const fails of ["link", "sysctl", "nft-table"]) {
     const error = failWhen(world, ({ object, op }) => op === "create" && object.kind === fails);
@@ -117,7 +117,7 @@ test("a failed change leaves the journal empty", async () => {
   }
 });
 
-test("restores a journaled value on startup after a crash mid-change", async () => {
+test("restores a sysctl's original value after a crash mid-change", async () => {
   const world = newWorld();
   world.kernel.addForeign([logMartians("0")]);
   world.kernel.apply = () => new Promise(() => {}); // the process dies here
@@ -131,7 +131,7 @@ test("restores a journaled value on startup after a crash mid-change", async () 
   assert.deepEqual([...next.journal.entries()], []);
 });
 
-test("preserves the original value across a restart", async () => {
+test("remembers a sysctl's original value across a restart", async () => {
   const world = newWorld();
   world.kernel.addForeign([logMartians("0")]);
   await world.reconciler.change(new Map([["a", wanted(logMartians("1"))]]));
@@ -142,7 +142,7 @@ test("preserves the original value across a restart", async () => {
   assert.deepEqual(objectOn(next, logMartians("1")), logMartians("0"));
 });
 
-test("skips restoring a value whose link no longer exists", async () => {
+test("skips restoring a sysctl whose interface no longer exists", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9"), sysctl("k", "0", "eth9")]);
   const other = wanted(bridge());
@@ -164,7 +164,7 @@ test("skips restoring a value whose link no longer exists", async () => {
   assertObjects(world, bridge("br1"));
 });
 
-test("stores one journal entry per object, even if its name has special characters", async () => {
+test("stores one undo record per sysctl, even if the name has special characters", async () => {
   const store = new MemoryStore();
   const journal = new StoreJournal(store);
   const odd = sysctl("näme with ümläuts/and spaces", "");
@@ -183,7 +183,7 @@ test("stores one journal entry per object, even if its name has special characte
   );
 });
 
-test("discards entries from another host or an earlier boot", async () => {
+test("discards undo records from another host or an earlier boot", async () => {
   const store = new MemoryStore();
   const previous = (value: string) => ({ object: logMartians("1"), previous: logMartians(value) });
   await new StoreJournal(store).record([previous("0")]); // no host ID yet
@@ -205,7 +205,7 @@ test("discards entries from another host or an earlier boot", async () => {
 /** A weft bridge with an externally created link as its port. */
 const adoptedPort = wanted(bridge(), adopted("eth9"), port("eth9"), up("eth9"));
 
-test("detaches a third-party link and clears its journal entries before deleting the bridge", async () => {
+test("detaches a host NIC from weft's bridge before deleting the bridge", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -230,7 +230,7 @@ test("detaches a third-party link and clears its journal entries before deleting
   assertObjects(world, adopted("eth9"));
 });
 
-test("returns an adopted link to its original bridge", async () => {
+test("teardown returns a host NIC to its original bridge", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -239,7 +239,7 @@ test("returns an adopted link to its original bridge", async () => {
   assertObjects(world, adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9"));
 });
 
-test("leaves an adopted link alone if it was moved to another bridge externally", async () => {
+test("teardown does not detach a NIC that someone else has moved to another bridge", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -249,7 +249,7 @@ test("leaves an adopted link alone if it was moved to another bridge externally"
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("detaches a third-party link from the bridge on startup if nothing needs it anymore", async () => {
+test("startup detaches a host NIC from a bridge that is no longer needed", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -264,7 +264,7 @@ test("detaches a third-party link from the bridge on startup if nothing needs it
 const replugNic = (world: ReturnType<typeof newWorld>) =>
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
 
-test("does not apply a deleted link's journal entries to a new link with the same name", async () => {
+test("does not restore a deleted interface's settings onto a new interface with the same name", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -277,7 +277,7 @@ test("does not apply a deleted link's journal entries to a new link with the sam
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("restores a replugged link to the state it had when it reappeared", async () => {
+test("teardown leaves a replugged NIC up if someone else brought it up", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -304,7 +304,7 @@ test("brings up a replugged NIC and brings it down again on teardown", async () 
   assert.deepEqual([...world.journal.entries()], []);
 });
 
-test("drops a journal entry if the setting was reverted externally and could not be reapplied", async () => {
+test("stops tracking the up state of an interface that someone else has brought down", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
@@ -318,7 +318,7 @@ test("drops a journal entry if the setting was reverted externally and could not
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("drops an adopted bridge's journal entries when the bridge is deleted externally", async () => {
+test("stops tracking the settings of a pre-existing bridge that someone else has deleted", async () => {
   const world = newWorld();
   const theirs = wanted(adopted("br9"), address("br9", "10.9.0.1/24"), sysctl("k", "1", "br9"), up("br9"));
   world.kernel.addForeign([adopted("br9")]);
@@ -350,7 +350,7 @@ test("restores a setting on teardown even if weft could not tell whether its wri
   assert.equal(objectOn(world, port("eth9")), undefined);
 });
 
-test("leaves a link up if it was already up before weft adopted it", async () => {
+test("teardown leaves an interface up if it was up before weft used it", async () => {
   const world = newWorld();
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
   world.reconciler.stage(new Map([["a", wanted(adopted("eth9"), up("eth9"))]]));
@@ -359,7 +359,7 @@ test("leaves a link up if it was already up before weft adopted it", async () =>
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
-test("rejects a corrupt journal entry and reports its key", async () => {
+test("names the corrupt undo record when loading fails", async () => {
   const store = new MemoryStore();
   const corrupt = { object: logMartians("1"), previous: { ...logMartians("0"), value: 0 } };
   await store.transact((transaction) => transaction.put("journal/key", corrupt));

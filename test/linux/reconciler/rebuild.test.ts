@@ -80,7 +80,7 @@ async function rebuildWithBadElements(kernel: Kernel): Promise<void> {
   );
 }
 
-test("rebuilds a table and skips rejected elements (in-memory kernel)", async () => {
+test("rebuilding an nftables table skips invalid set elements (in-memory kernel)", async () => {
   const kernel = new MemoryKernel();
   await rebuildWithBadElements(kernel);
 });
@@ -96,7 +96,7 @@ function onLinux(work: (kernel: LinuxKernel, host: TestNetns) => Promise<void>):
   });
 }
 
-test("rebuilds a table in one transaction and skips rejected elements (Linux)", () =>
+test("rebuilds an nftables table atomically despite invalid set elements (Linux)", () =>
   onLinux(async (kernel, host) => {
     const socket = host.netlink(NETLINK_NETFILTER);
     const before = getGeneration(socket);
@@ -105,7 +105,7 @@ test("rebuilds a table in one transaction and skips rejected elements (Linux)", 
     assert.equal(getGeneration(socket), before + 2);
   }));
 
-test("keeps the old table and still adds new elements if a rebuild fails", () =>
+test("keeps using the old nftables table if the kernel rejects the replacement", () =>
   onLinux(async (kernel) => {
     const bad = table("bad");
     const rules = [rule("inet", [jump("nowhere")])];
@@ -122,7 +122,7 @@ test("keeps the old table and still adds new elements if a rebuild fails", () =>
     assert.deepEqual(await elements(kernel), identities(port(1), port(2)));
   }));
 
-test("user rules survive restarts and rebuilds but are deleted with the table", () =>
+test("user-added nftables rules survive a rebuild of weft's table (Linux)", () =>
   onLinux(async (kernel, host) => {
     await start(kernel).change(plan(table("first"), port(1)));
     host.exec("nft", "add set inet weft mine { type ipv4_addr; }");
@@ -143,7 +143,7 @@ test("user rules survive restarts and rebuilds but are deleted with the table", 
     assert.equal(host.exec("nft", "list ruleset"), "");
   }));
 
-test("user rules survive restarts and rebuilds (in-memory kernel)", async () => {
+test("user-added nftables rules survive a rebuild of weft's table (in-memory kernel)", async () => {
   const kernel = new MemoryKernel();
   await start(kernel).change(plan(table("first"), port(1)));
   const { definition } = table("first");

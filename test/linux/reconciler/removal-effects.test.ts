@@ -38,7 +38,7 @@ for (const how of ["change", "tearDown"] as const) {
     assert.deepEqual(flushedPorts(world), []);
   });
 
-  test(`${how}() flushes conntrack entries for ports that are deleted along with their table`, async () => {
+  test(`${how}() flushes every port's conntrack entries when the whole nftables table is deleted`, async () => {
     const world = newWorld();
     await world.reconciler.change(owned(1, 2));
     operations(world);
@@ -49,7 +49,7 @@ for (const how of ["change", "tearDown"] as const) {
   });
 }
 
-test("does not flush conntrack entries while another owner still uses the port", async () => {
+test("flushes a shared port's conntrack entries only when its last user is removed", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   await world.reconciler.change(changeOf("b", portOf(1)));
@@ -61,7 +61,7 @@ test("does not flush conntrack entries while another owner still uses the port",
   assert.deepEqual(flushedPorts(world), [1]);
 });
 
-test("runs the old value's cleanup when an object's value is replaced", async () => {
+test("replacing a port rule flushes the old rule's conntrack entries", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   const object: NftElementObject = { ...element("p1"), element: { key: ["p1"], comment: "elsewhere" } };
@@ -73,14 +73,14 @@ test("runs the old value's cleanup when an object's value is replaced", async ()
   assert.deepEqual(flushedPorts(world), [7, 1]);
 });
 
-test("does not flush conntrack entries for ports that survive a table rebuild", async () => {
+test("rebuilding the nftables table does not flush conntrack entries for unchanged ports", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
   await world.reconciler.change(changeOf("a", { object: table(hostNetns, "second") }, portOf(1)));
   assert.deepEqual(flushedPorts(world), []);
 });
 
-test("runs a link's cleanup only after its background deletion completes", async () => {
+test("flushes a bridge's conntrack entries only after the bridge has been deleted", async () => {
   const world = newWorld();
   const link: Wanted = { object: bridge(), effectsWhenGone: [deleteFlows(1)] };
   await world.reconciler.change(changeOf("a", link));
@@ -95,7 +95,7 @@ test("runs a link's cleanup only after its background deletion completes", async
   assert.deepEqual(flushedPorts(world), [1], "effects run even if the reconciler closes during the deletion");
 });
 
-test("does not flush conntrack entries for ports that remain after a failed deletion or a rollback", async () => {
+test("does not flush conntrack entries for a port whose removal failed", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1, 2));
   failWhen(world, ({ op, object }) => op === "delete" && identityOf(object) === identityOf(element("p1")));

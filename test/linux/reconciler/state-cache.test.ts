@@ -32,13 +32,13 @@ const cacheOf = (...objects: readonly PlannedObject[]) => {
 const remaining = (cache: StateCache) => [...cache.identities()];
 const identities = (...objects: readonly PlannedObject[]) => objects.map(identityOfPlanned);
 
-test("removing an object also removes everything nested inside it", () => {
+test("removing a namespace from the cache also removes everything inside it", () => {
   const cache = cacheOf(netns(), table(sandbox), element("a", sandbox), bridge(), table());
   cache.remove(netnsIdentityOf(sandbox));
   assert.deepEqual(remaining(cache), identities(bridge(), table()));
 });
 
-test("removing a veth pair removes the objects on its peer interface", () => {
+test("removing a veth from the cache also removes its peer's address and state", () => {
   const far = linkIdentity(sandbox, "eth0");
   const cache = cacheOf(
     netns(),
@@ -83,7 +83,7 @@ test("keeps an open socket in the cache when its namespace is removed", () => {
   assert.deepEqual(remaining(cache), identities(bridge()));
 });
 
-test("keeps a third-party link's addresses when the link is removed from the cache", () => {
+test("keeps a host NIC's addresses cached after weft stops tracking the NIC", () => {
   const own: KernelObject = address("eth9", "10.0.0.1/24");
   const cache = cacheOf(adopted("eth9"), own);
   cache.remove(linkIdentity(hostNetns, "eth9"));

@@ -67,7 +67,7 @@ async function running() {
   return world;
 }
 
-test("leaves up-to-date kernel objects untouched after a restart", async () => {
+test("makes no kernel changes after a restart if nothing has drifted", async () => {
   const before = await running();
   const world = before.restarted();
   world.reconciler.stage(new Map([["a", plan]]));
@@ -78,7 +78,7 @@ test("leaves up-to-date kernel objects untouched after a restart", async () => {
   assert.deepEqual(await world.reconciler.drift(), []);
 });
 
-test("reports a modified rule once", async () => {
+test("reports a tampered nftables table as a single repair", async () => {
   const world = await running();
   await world.kernel.apply([{ op: "change", object: table(undefined, "tampered"), previous: table() }]);
   const { repaired } = await world.reconciler.syncRules();
@@ -89,7 +89,7 @@ test("reports a modified rule once", async () => {
   );
 });
 
-test("syncRules() does not delete a table until pending link deletions have finished", async () => {
+test("syncRules() deletes an nftables table only after pending interface deletions finish", async () => {
   const world = await running();
   const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   const { repaired } = await world.reconciler.syncRules();
@@ -100,14 +100,14 @@ test("syncRules() does not delete a table until pending link deletions have fini
   assert.ok(indexOf(bridge()) >= 0 && indexOf(bridge()) < indexOf(table()), deleted.join("\n"));
 });
 
-test("leaves in-process resources such as the DNS listener alone when there is no drift", async () => {
+test("does not restart the DNS listener when nothing has drifted", async () => {
   const world = await running();
   await world.reconciler.sync();
   assert.deepEqual(world.handler.log, ["acquire dns {}"]);
   assert.deepEqual(operations(world), []);
 });
 
-test("repeats side effects, such as address announcements, that a crash may have skipped", async () => {
+test("resends address announcements that a crash may have skipped", async () => {
   const world = (await running()).restarted();
   world.reconciler.stage(new Map([["a", plan]]));
   world.kernel.removeForeign([up("eth0", sandbox)]);
@@ -117,7 +117,7 @@ test("repeats side effects, such as address announcements, that a crash may have
   assert.equal(world.kernel.effects.length, 2);
 });
 
-test("removes orphaned weft objects and keeps third-party ones", async () => {
+test("removes weft's orphaned interfaces and rules but keeps those of other programs", async () => {
   const world = (await running()).restarted();
   const foreign = [bridge("docker0"), up("docker0"), address("docker0", "172.17.0.1/16"), adopted("eth9")];
   world.kernel.addForeign(foreign);
@@ -150,7 +150,7 @@ test("the startup sync continues after failures and returns them", async () => {
   );
 });
 
-test("reports a failed veth once, without cascading failures for the objects on it", async () => {
+test("reports a single error when a veth cannot be created, with no follow-on errors", async () => {
   const world = newWorld();
   world.reconciler.stage(new Map([["a", plan]]));
   const error = failWhen(world, ({ object }) => object.kind === "link" && object.spec.type === "veth");
@@ -198,7 +198,7 @@ test("reports a name collision with a third-party link and leaves that link alon
 });
 
 for (const when of ["after a start", "before a crash"] as const)
-  test(`leaves a third-party link intact when a weft link with the same name is removed ${when}`, async () => {
+  test(`keeps another program's interface when a weft interface of the same name is removed ${when}`, async () => {
     const world = newWorld();
     const plan = (own: KernelObject, name: string) =>
       wanted(own, sysctl(`k/${name}`, "1", name), address(name, "10.0.0.1/24"), up(name));
@@ -276,7 +276,7 @@ test("reports and repairs every kind of drift", async () => {
   assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}", "acquire dns {}"]); // its namespace was recreated
 });
 
-test("close() releases the remaining resources if one fails, and leaves kernel objects in place", async () => {
+test("close() releases the remaining resources even if the DNS listener fails to stop", async () => {
   const world = await running();
   await world.reconciler.change(new Map([["b", wanted(held("other"))]]));
   const before = identitiesOn(world);
@@ -286,7 +286,7 @@ test("close() releases the remaining resources if one fails, and leaves kernel o
   assert.deepEqual(identitiesOn(world), before);
 });
 
-test("yields to the event loop while diffing many objects", async () => {
+test("yields to the event loop while diffing thousands of nftables elements", async () => {
   const { reconciler } = newWorld();
   const elements = Array.from({ length: 5000 }, (_, i) => element(`link${i}`));
   await reconciler.change(new Map([["owner", wanted(table(), ...elements)]]));

@@ -69,7 +69,7 @@ test("removes firewall rules and listeners immediately, and everything else in t
   assert.deepEqual(operations(world).length, 4);
 });
 
-test("waits for a pending removal before recreating the same object", async () => {
+test("waits for an interface's pending deletion before recreating the interface", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
@@ -85,7 +85,7 @@ test("waits for a pending removal before recreating the same object", async () =
   assertObjects(world, ...plan.map(({ object }) => object).filter(({ kind }) => kind !== "held"));
 });
 
-test("a background removal does not block changes to other objects", async () => {
+test("a slow background deletion does not block the creation of an unrelated bridge", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
@@ -141,7 +141,7 @@ test("teardown continues after failures and reports them all", async () => {
   );
 });
 
-test("emits an event for a failed removal even if it is not awaited", async () => {
+test("emits an event when a background deletion fails", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["a", wanted(bridge())]]));
   failWhen(world, ({ op }) => op === "delete");

@@ -102,7 +102,7 @@ function checkRecords(world: World): void {
   assert.equal(leases.length, owned.size);
 }
 
-test("fifty concurrent callers leave consistent records, in any order", () =>
+test("state stays consistent under fifty concurrent API callers (simulated host)", () =>
   fc.assert(
     fc.asyncProperty(fc.integer({ min: 0, max: 1_000_000 }), (seed) =>
       withFakeHost((world) => runConcurrently(world, seed, 50), { seed: String(seed) }),
@@ -110,7 +110,7 @@ test("fifty concurrent callers leave consistent records, in any order", () =>
     { numRuns: 60, seed: 20_261_121 },
   ));
 
-test("fifty concurrent callers leave consistent records on Linux", () =>
+test("state stays consistent under fifty concurrent API callers (Linux)", () =>
   withLinux((world) => runConcurrently(world, 4711, 50)));
 
 onBoth("exactly one of several conflicting concurrent requests succeeds", async (world) => {

@@ -49,7 +49,7 @@ async function kill(child: ChildProcess): Promise<void> {
   }
 }
 
-test("rejects a second controller in the same namespace or root directory and reports the first one's PID", () =>
+test("refuses to start a second controller and reports the running controller's PID", () =>
   withDir((dir) =>
     withNetns(2, async ([host, other]: readonly [TestNetns, TestNetns]) => {
       const root = join(dir, "a");
@@ -131,7 +131,7 @@ test("rejects a relative root directory or a missing network namespace", () =>
     );
   }));
 
-test("reports restore failures while opening the controller", () =>
+test("reports a bridge that cannot be restored at startup", () =>
   withDir((dir) =>
     withNetns(1, async ([host]) => {
       const root = join(dir, "a");

@@ -38,7 +38,7 @@ async function whileFlooded(
 }
 
 suite("resolver under attack from a sandbox", () => {
-  test("UDP floods do not starve another sandbox", () =>
+  test("one container's UDP flood does not block DNS for another container", () =>
     withResolvers(silence, async (rig) => {
       const random = seeded(1);
       const garbage = () => Buffer.from(Array.from({ length: 40 + random(200) }, () => random(256)));
@@ -177,7 +177,7 @@ suite("resolver under attack from a sandbox", () => {
       await until("all connections are closed", () => openFdCount() === fds);
     }));
 
-  test("answers half-closed connections before closing them", () =>
+  test("answers queries from TCP clients that have closed their sending side", () =>
     withResolvers(silence, async ({ calm, red }) => {
       const fds = openFdCount();
       const bytes = Buffer.concat([framed(queryFor("web")), framed(queryFor("half.good.test"))]);
@@ -192,7 +192,7 @@ suite("resolver under attack from a sandbox", () => {
       await until("every descriptor is closed", () => openFdCount() === fds);
     }));
 
-  test("answers any loopback source address and tolerates spoofed sources", () =>
+  test("keeps answering after receiving queries with spoofed source addresses", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
       for (const address of ["127.0.0.2", "127.200.3.4", "127.0.0.11"]) {
         assert.equal(decodeResponse(await askFrom(red, address)).rcode, "NOERROR", address);

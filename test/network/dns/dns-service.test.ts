@@ -29,7 +29,7 @@ async function withService(use: (service: DnsService) => Promise<void>): Promise
   assert.equal(openFdCount(), before);
 }
 
-test("a sandbox's lookups reflect names as they are published and withdrawn", async () => {
+test("a container name resolves only while it is registered", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     service.view(sandbox, { networks: [net] });
@@ -58,7 +58,7 @@ test("a sandbox's lookups reflect names as they are published and withdrawn", as
   });
 });
 
-test("applies updates from the same tick in order, and flush() waits for all of them", async () => {
+test("applies back-to-back DNS record updates in order", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     const publish = (address: string) =>
@@ -101,7 +101,7 @@ test("the service answers while the calling thread is blocked", async () => {
   });
 });
 
-test("serves each sandbox independently, so stopping one does not affect another", async () => {
+test("stopping one container's DNS server does not affect another container", async () => {
   await withService(async (service) => {
     const [mine, theirs] = [boundPair(), boundPair()];
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
@@ -119,7 +119,7 @@ test("serves each sandbox independently, so stopping one does not affect another
   });
 });
 
-test("refuses to serve a sandbox that is already being served", async () => {
+test("refuses to start a second DNS server for the same container", async () => {
   await withService(async (service) => {
     const [first, second, third] = [boundPair(), boundPair(), boundPair()];
     const before = openSockets().length;
@@ -135,7 +135,7 @@ test("refuses to serve a sandbox that is already being served", async () => {
   });
 });
 
-test("serve rejects an unusable socket and can be retried", async () => {
+test("starting a DNS server can be retried after it fails on a closed socket", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     closeSync(sockets.fds.udpFd);
@@ -158,7 +158,7 @@ test("close stops all servers, and later calls fail", async () => {
   assert.equal(openFdCount(), before);
 });
 
-test("a worker crash emits an event, fails pending calls and leaks no descriptors", async () => {
+test("a worker thread crash fails pending calls without leaking file descriptors", async () => {
   for (const takesOver of [false, true]) {
     const before = openFdCount();
     const service = new DnsService(new URL("./crashing-worker.js", import.meta.url));
@@ -176,7 +176,7 @@ test("a worker crash emits an event, fails pending calls and leaks no descriptor
   }
 });
 
-test("ready rejects if the worker cannot start", async () => {
+test("startup fails if the DNS worker thread cannot start", async () => {
   const service = new DnsService(new URL("./no-such-worker.js", import.meta.url));
   await assert.rejects(service.ready, (error) => isWeftError(error, "INTERNAL"));
 });

@@ -10,7 +10,7 @@ function takeAll(slots: FairShare<string>, claimant: string): number {
   return taken;
 }
 
-test("a single client gets at most half of the free slots", () => {
+test("a single client gets at most half of the remaining capacity", () => {
   const slots = new FairShare<string>(96);
   assert.equal(takeAll(slots, "a"), 48);
   assert.equal(takeAll(slots, "b"), 24);
@@ -32,7 +32,7 @@ test("competing clients converge to equal shares", () => {
   assert.ok(a >= 29 && a <= 31 && b >= 29 && b <= 31, `${a} and ${b} of 90`);
 });
 
-test("a new client always gets a slot, and slot counts stay consistent", () => {
+test("existing clients always leave capacity for a new client", () => {
   const step = fc.record({ who: fc.constantFrom("a", "b", "c", "d"), take: fc.boolean() });
   fc.assert(
     fc.property(fc.integer({ min: 16, max: 60 }), fc.array(step, { maxLength: 300 }), (total, steps) => {

@@ -52,7 +52,7 @@ function filterWith(others: NameRules["others"], report = async () => {}) {
   return { filter, ask, forwarded, lookups, time };
 }
 
-test("forwards only names that the rules allow", async () => {
+test("forwards queries only for names on the allowlist", async () => {
   const { ask, forwarded, lookups } = filterWith("refuse");
   const allowed = ["a.example.org", "A.b.Example.ORG", "exact.test"];
   const denied = ["example.org", "badexample.org", "a.example.org.evil.test", "a.exact.test"];
@@ -65,7 +65,7 @@ test("forwards only names that the rules allow", async () => {
   );
 });
 
-test("holds back a response until traffic to its addresses is allowed, and caps the response's TTL", async () => {
+test("delays a DNS response until the firewall allows the resolved addresses", async () => {
   let open = () => {};
   const { ask } = filterWith(
     "refuse",
@@ -80,7 +80,7 @@ test("holds back a response until traffic to its addresses is allowed, and caps 
   assert.deepEqual((await answer)?.ttls, [5, 900, 5]);
 });
 
-test("reports lookups of unmatched names only when reporting is enabled", async () => {
+test("reports lookups of names outside the allowlist only when reporting is enabled", async () => {
   for (const [others, count] of [
     ["forward", 0],
     ["forward and report", 1],
@@ -90,7 +90,7 @@ test("reports lookups of unmatched names only when reporting is enabled", async 
   }
 });
 
-test("queues a limited number of queries until the container's rules are known", async () => {
+test("queues up to 32 queries until the container's DNS allowlist is loaded", async () => {
   const { filter, ask, forwarded } = filterWith("wait");
   const answers = Array.from({ length: 33 }, (_, at) => ask(at === 0 ? "exact.test" : "other.test"));
   assert.deepEqual([await answers[32], forwarded], [undefined, []]);

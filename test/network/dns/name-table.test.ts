@@ -11,7 +11,7 @@ function lookup(table: NameTable, network: Id, name: string, family: Family): re
   return table.addresses(network, name, family)?.map(addressFromBytes).sort();
 }
 
-test("a name resolves to the addresses of every endpoint that publishes it", () => {
+test("a name shared by several endpoints resolves to all their addresses", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["Web", "first"], addresses: addresses("10.0.0.1", "fd00::1") });
   table.publish(net1, web2, { names: ["web"], addresses: addresses("10.0.0.2") });
@@ -29,7 +29,7 @@ test("a name resolves to the addresses of every endpoint that publishes it", () 
   assert.deepEqual(table.size, { networks: 0, endpoints: 0 });
 });
 
-test("publish replaces the endpoint's previous names and addresses", () => {
+test("registering an endpoint again replaces its previous names and addresses", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["old", "kept"], addresses: addresses("10.0.0.1") });
   table.publish(net1, web1, { names: ["kept", "new"], addresses: addresses("10.0.0.9") });
@@ -51,7 +51,7 @@ test("reverse lookup returns the first valid name published for an address", () 
   assert.equal(table.nameOf(net2, parseAddress("10.0.0.1")), undefined);
 });
 
-test("keeps a name that has no addresses and deduplicates shared addresses", () => {
+test("returns an address only once when several endpoints share it", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["bare"], addresses: [] });
   assert.deepEqual(lookup(table, net1, "bare", 4), []);
@@ -92,7 +92,7 @@ class Model {
   }
 }
 
-test("the name table matches a naive reference implementation", () => {
+test("lookups match a reference implementation after random record updates", () => {
   const names = ["a", "A", "b", "a.b", "C"];
   const all = addresses("10.0.0.1", "10.0.0.2", "fd00::1", "fd00::2");
   const [networks, endpoints] = [

@@ -56,7 +56,7 @@ test("tries an exact match first, then <name>.<network>", () => {
   for (const [name, v4, why] of table) assert.deepEqual(lookup(view, name, 4), v4, `${name}: ${why}`);
 });
 
-test("falls back to a later network if the first has no address of the requested family", () => {
+test("an IPv6 lookup skips networks on which the name has only IPv4 addresses", () => {
   const view = createView(sampleTable(), { networks: [front, back] });
   assert.deepEqual(lookup(view, "web", 6), ["fd02::1"]);
   assert.deepEqual(lookup(view, "front-only", 6), []);
@@ -88,7 +88,7 @@ test("PTR records come from the first network that has the address", () => {
   assert.deepEqual(view.pointers(parseAddress("10.4.0.1")), []);
 });
 
-test("a link alias overrides a published name only in the sandbox that has the link", () => {
+test("a --link alias overrides a DNS name only for the container that defines the alias", () => {
   const table = sampleTable();
   const networks = [front, back];
   const links = [
@@ -130,7 +130,7 @@ test("a link alias overrides a published name only in the sandbox that has the l
   assert.deepEqual(lookup(view, "db", 4), ["10.1.0.9"], "follows the link target to a new endpoint");
 });
 
-test("an alias with only IPv4 addresses also hides the published name's IPv6 addresses", () => {
+test("an IPv4-only alias hides the IPv6 addresses of a container with the same name", () => {
   const links = addresses("192.0.2.1", "192.0.2.2").map((address) => ({ alias: "Web", address }));
   const view = createView(sampleTable(), {
     networks: [back],
@@ -143,7 +143,7 @@ test("an alias with only IPv4 addresses also hides the published name's IPv6 add
   assert.equal(lookup(view, "seven", 6), undefined);
 });
 
-test("the first network wins when several links share an alias", () => {
+test("a --link alias defined on several networks resolves on the container's first network", () => {
   const table = sampleTable();
   const links = [
     { alias: "x", network: back.id, name: "web" },
@@ -154,7 +154,7 @@ test("the first network wins when several links share an alias", () => {
   assert.deepEqual(lookup(view, "x", 6), ["fd02::1"], "the first link with an IPv6 address wins");
 });
 
-test("underNetwork matches a network's name and its subdomains", () => {
+test("recognizes DNS names that end in an attached network's name", () => {
   const view = createView(sampleTable(), { networks: [front, back, { id: idOf(7), name: "bad..name" }] });
   for (const name of ["front", "x.front", "y.x.front", "back.end", "x.back.end"]) {
     assert.equal(view.underNetwork(name), true, name);
@@ -164,7 +164,7 @@ test("underNetwork matches a network's name and its subdomains", () => {
   }
 });
 
-test("splits multi-label names the same way as a reference implementation", () => {
+test("resolves <name>.<network> when either part contains dots", () => {
   const names = ["a", "b", "a.b", "b.a", "a.b.a"];
   const networks = names.map((name, i) => ({ id: idOf(i), name }));
   const entry = fc.record({ at: fc.nat(networks.length - 1), name: fc.constantFrom(...names) });
@@ -265,7 +265,7 @@ test("prefers a service in the container's own stack regardless of network order
   assert.deepEqual(lookup(createView(table, { networks: [front], stacks: ["shop"] }), "db", 4), ["10.1.0.1"]);
 });
 
-test("a service name takes precedence over an alias, unless the client is in the stack that defines the alias", () => {
+test("a service name takes precedence over an alias from another Docker stack", () => {
   const table = new NameTable();
   const serve = (
     number: number,

@@ -51,7 +51,7 @@ test("a dot inside a label is escaped", () => {
   assert.equal(readName(Buffer.of(0), 0)?.key, "");
 });
 
-test("skipName returns the offset after the root label or a pointer", () => {
+test("skipName finds the end of both plain and compressed DNS names", () => {
   assert.equal(skipName(Buffer.from("01610000", "hex"), 0), 3);
   assert.equal(skipName(Buffer.from("0161c00cff", "hex"), 0), 4);
   assert.equal(skipName(Buffer.from("0161", "hex"), 0), undefined);

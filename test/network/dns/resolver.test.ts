@@ -30,7 +30,7 @@ function summary(resolution: Resolution, type: Type): string {
   return [resolution.rcode, ...records].join(" ");
 }
 
-test("answers known names, with NODATA if there is no record of the requested type", () => {
+test("answers a known name with only the records of the requested type", () => {
   const cases: readonly (readonly [name: string, type: Type, expected: string])[] = [
     ["web", "A", "0 10.0.0.1"],
     ["web", "AAAA", "0 fd00::1"],
@@ -126,7 +126,7 @@ test("returns all addresses in random order", () => {
   }
 });
 
-test("resolve never throws", () => {
+test("resolving arbitrary names and record types never throws", () => {
   fc.assert(
     fc.property(fc.string({ maxLength: 60 }), fc.nat(65535), (name, type) => {
       const key = encodeName(name) === undefined ? "x" : name;

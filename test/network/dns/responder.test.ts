@@ -134,7 +134,7 @@ test("error responses echo whatever could be parsed from the query", async () =>
   assert.equal(empty.id, 4711);
 });
 
-test("answers and echoes only the first question", async () => {
+test("answers only the first question of a multi-question query", async () => {
   const questions = [
     { name: "web", type: "A" as const },
     { name: "many", type: "A" as const },

@@ -90,7 +90,7 @@ async function withResolver(use: (rig: Rig) => Promise<void>, worker?: URL): Pro
 
 const webAt = (...texts: readonly string[]) => ({ names: ["web"], addresses: addresses(...texts) });
 
-test("restores all names and sandboxes after a worker crash", () =>
+test("restores every container's DNS records and settings after a worker thread crash", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     resolver.publish(net.id, endpoint, webAt("10.0.0.9"));
@@ -136,7 +136,7 @@ test("replays updates and calls made while the worker was down", () =>
     assert.equal((await rig.ask(other, "web")).rcode, "NXDOMAIN");
   }));
 
-test("backs off between restarts and resets the delay after a minute of uptime", () =>
+test("backs off exponentially when the worker thread keeps crashing", () =>
   withResolver(async (rig) => {
     const { timers, services } = rig;
     const waits: number[] = [];
@@ -199,7 +199,7 @@ test("rejects calls and keeps retrying if the worker script is missing", () =>
     new URL("./no-such-worker.js", import.meta.url),
   ));
 
-test("reports an error and retries if a sandbox's sockets cannot be reopened after a crash", () =>
+test("retries if a container's DNS sockets cannot be reopened after a crash", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     let opens = true;
@@ -232,7 +232,7 @@ test("reports an error and retries if a sandbox's sockets cannot be reopened aft
     assert.equal(timers.running, 0);
   }));
 
-test("close() rejects pending calls and cancels the restart if the worker is down", async () => {
+test("close() cancels the pending restart of a crashed worker thread", async () => {
   const before = openFdCount();
   const rig = new Rig();
   await rig.resolver.serve(sandbox, rig.open(sandbox));

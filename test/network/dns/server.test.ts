@@ -48,7 +48,7 @@ test("sends each UDP response to the client that sent the query", async () => {
   });
 });
 
-test("delivers async responses over UDP and TCP, but drops any that finish after the server closes", async () => {
+test("delivers delayed responses only while the server is open", async () => {
   let release: () => void = () => {};
   const gate = new Promise<void>((resolve) => {
     release = resolve;
@@ -180,7 +180,7 @@ test("evicts idle connections before those with a pending query", async () => {
   });
 });
 
-test("never evicts another sandbox's connection at the global connection limit", async () => {
+test("one container cannot evict another container's TCP connection at the global limit", async () => {
   let left = 1;
   const slots = {
     take: () => left > 0 && left-- > 0,
@@ -320,7 +320,7 @@ test("survives connection resets and partial messages", async () => {
   });
 });
 
-test("closes both descriptors if either is unusable", async () => {
+test("startup closes both the UDP and TCP sockets if either is unusable", async () => {
   const file = () => openSync("/dev/null", "r");
   const table: readonly (readonly [make: () => readonly [udp: number, tcp: number], why: string])[] = [
     [() => [file(), boundTcp().fd], "a file for UDP"],

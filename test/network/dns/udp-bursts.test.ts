@@ -36,7 +36,7 @@ async function withServer(respond: Respond, use: (rig: Rig) => Promise<void>): P
 const echo: Respond = (message) => message;
 const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
-test("answers a whole burst in order even when it spans several system calls", async () => {
+test("answers a burst of 300 queries in order", async () => {
   await withServer(echo, async ({ client, counters }) => {
     const [a, b] = [client(), client()];
     for (const question of numbered(150)) {
@@ -126,7 +126,7 @@ test("routes out-of-order async responses to the right clients", async () => {
   });
 });
 
-test("unanswered messages do not affect other responses in a batch", async () => {
+test("ignoring some queries in a burst does not affect responses to the rest", async () => {
   const odd: Respond = (message) => (Number(message.toString()) % 2 === 0 ? undefined : message);
   await withServer(odd, async ({ client }) => {
     const one = client();
@@ -159,7 +159,7 @@ test("sends responses of the maximum datagram size", async () => {
   });
 });
 
-test("closed clients and send errors do not affect other responses", async () => {
+test("a failed send to one client does not affect responses to other clients", async () => {
   const respond: Respond = (message) => (`${message}` === "too long" ? Buffer.alloc(65_508) : message);
   await withServer(respond, async ({ client, counters }) => {
     const live = client();

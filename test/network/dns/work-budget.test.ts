@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { costOf, currentTick, WorkBudget } from "../../../src/network/dns/work-budget.ts";
 
-test("refills the budget every event-loop iteration and resumes waiters in order", async () => {
+test("defers work over the per-iteration limit to later event-loop iterations, in order", async () => {
   const budget = new WorkBudget(3);
   const log: string[] = [];
   const start = currentTick();
@@ -26,7 +26,7 @@ test("refills the budget every event-loop iteration and resumes waiters in order
   assert.deepEqual(log, ["a1", "a1", "a1", "b2", "b2", "b2", "a3", "b3"]);
 });
 
-test("waiting repeatedly does not accumulate setImmediate callbacks", async (t) => {
+test("repeatedly deferring work does not accumulate setImmediate callbacks", async (t) => {
   const budget = new WorkBudget(1);
   const scheduled = t.mock.method(globalThis, "setImmediate");
   await new Promise<void>((resolve) => {
@@ -41,7 +41,7 @@ test("waiting repeatedly does not accumulate setImmediate callbacks", async (t) 
   assert.ok(scheduled.mock.callCount() <= 2 * 52, `${scheduled.mock.callCount()} calls`);
 });
 
-test("large responses and forwarded queries use more of the budget", () => {
+test("large responses and forwarded queries count as more work than small local answers", () => {
   assert.deepEqual(
     [
       undefined,

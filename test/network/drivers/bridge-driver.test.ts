@@ -383,7 +383,7 @@ const plans: readonly (readonly [string, Overrides, Partial<BridgeFacts>, readon
 ];
 
 for (const [what, more, hostFacts, expected] of plans) {
-  test(`bridge network plan: ${what}`, async () => {
+  test(`computes a bridge network's host configuration: ${what}`, async () => {
     const options = { [bridgeOption.name]: "br", ...more.options };
     const network = await create({ ...more, options }, hostFacts);
     assert.deepEqual(
@@ -393,7 +393,7 @@ for (const [what, more, hostFacts, expected] of plans) {
   });
 }
 
-test("a network has an underlay if its bridge has a port that weft did not create", async () => {
+test("treats a network as LAN-attached if its bridge contains an interface that weft did not create", async () => {
   const driver = new BridgeDriver(facts);
   assert.equal(driver.underlay.of(await create({})), undefined);
   const parents = parentFacts({ links: [hostLink("eth2")] });
@@ -407,7 +407,7 @@ test("a network has an underlay if its bridge has a port that weft did not creat
   assert.equal(driver.underlay.of(await create({ internal: true }, theirs)), undefined);
 });
 
-test("refreshState returns new state only if the bridge's ports or parent interface changed", async () => {
+test("updates a network's stored state only if its bridge ports or parent interface changed", async () => {
   const options = { [bridgeOption.name]: "br", [bridgeOption.parent]: "eth2" };
   const parents = parentFacts({ links: [hostLink("eth2")] });
   const network = await create({ options }, { parents });
@@ -420,7 +420,7 @@ test("refreshState returns new state only if the bridge's ports or parent interf
   assert.equal(again({ underlayPorts: () => ["eth2"], parents: larger })?.parent?.mtu, 9000);
 });
 
-test("restores a link's IPv6 sysctls once its MTU is large enough again", async () => {
+test("restores an interface's IPv6 sysctls once its MTU is large enough for IPv6 again", async () => {
   const hostFacts: Partial<BridgeFacts> = {
     linksWithAdvertisedRoute: () => ["eth0"],
     forwardingLinks: (family) => (family === 6 ? ["default", "eth1"] : ["eth1"]),
@@ -448,7 +448,7 @@ test("restores a link's IPv6 sysctls once its MTU is large enough again", async 
   assert.deepEqual(grown, network.answer);
 });
 
-test("refreshState accepts older records that have no underlay ports", async () => {
+test("accepts network state from an older version that did not record the bridge's physical ports", async () => {
   const { underlayPorts: _ports, ...previous } = (await create({})).answer;
   assert.equal(new BridgeDriver(facts).refreshState({ ...(await create({})), answer: previous }), undefined);
 });
@@ -481,7 +481,7 @@ const throwingFacts: BridgeFacts = {
   },
 };
 
-test("plans a veth pair, bridge port, addresses and an address announcement for an endpoint", async () => {
+test("connects an endpoint to the bridge with a veth pair and assigns its addresses", async () => {
   const network = await create({
     ipv6: true,
     pools: [v4, v6],
@@ -618,7 +618,7 @@ const rejections: readonly (readonly [
   ),
 ];
 
-test("allows a network to overlap a host subnet if the overlap is harmless or explicitly permitted", async () => {
+test("allows a subnet to overlap the host's when an option such as inhibit_ipv4 permits it", async () => {
   const hostSubnets = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "up0", joined: true }];
   const own = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "br", joined: true }];
   const options = { [bridgeOption.name]: "br" };
@@ -757,7 +757,7 @@ for (const [what, more, hostFacts, others, pattern] of [...rejections, ...parent
   });
 }
 
-test("checks for each address family whether the host was already forwarding", async () => {
+test("network creation checks whether IPv4 and IPv6 forwarding were already enabled", async () => {
   const families: Family[] = [];
   await create({}, { forwardedBefore: (family) => families.push(family) > 9 });
   assert.deepEqual(families, [4, 6]);

@@ -52,12 +52,12 @@ const commands: Readonly<Record<string, readonly string[]>> = {
   missing: [],
 };
 
-test("suggests commands for each link type, and none for a link that is not on a LAN", () => {
+test("suggests commands for putting containers on the LAN, depending on the host interface type", () => {
   for (const [link, expected] of Object.entries(commands))
     assert.deepEqual(commandsIn(adviceFor(link, "172.18.0.0/16")), expected, link);
 });
 
-test("suggests commands for the requested subnet and warns about manual steps", () => {
+test("warns that routes and DHCP must be moved manually when suggesting a LAN bridge", () => {
   const advice = adviceFor("eth0", "10.0.9.0/24");
   assert.deepEqual(commandsIn(advice), [
     "weft network create -d macvlan -o parent=eth0 --subnet 10.0.9.0/24 net",

@@ -29,7 +29,7 @@ function lease(address: string, init: Partial<Lease> = {}): Lease {
   };
 }
 
-describe("lease keys", () => {
+describe("database keys for allocated IP addresses", () => {
   it("builds the key from the driver, pool ID and address", () => {
     assert.equal(
       leaseKey(lease("10.0.1.7")),
@@ -51,7 +51,7 @@ describe("lease keys", () => {
   });
 });
 
-describe("lease storage", () => {
+describe("storing allocated IP addresses", () => {
   it("writes leases, lists them by pool and deletes them", async () => {
     const store = new MemoryStore();
     const other = lease("10.0.1.1", { poolId: "LocalDefault/10.0.0.0/16", kind: "gateway", owner: "n1" });

@@ -13,13 +13,13 @@ test("DNAT for a port published on loopback applies only to locally generated pa
   assert.deepEqual(prerouting?.rules.slice(1), output?.rules);
 });
 
-test("maps each IPv6 address to a distinct loopback address for the proxy", () => {
+test("gives each IPv6 host address its own 127.x address for the userland proxy", () => {
   const [one, other] = ["::1", "fd00::1"].map((text) => addressForProxy(parseAddress(text)));
   assert.match(`${one} ${other}`, /^127\.1\d\d\.\S+ 127\.1\d\d\./);
   assert.notEqual(one, other);
 });
 
-test("translates a VIP only for the host's own traffic and treats each host as one client", () => {
+test("the host's DNAT rules for a service VIP apply only to locally generated traffic", () => {
   const targets = ["10.0.0.3", "10.0.0.4"].map((text) => ({ address: parseAddress(text), weight: 1 }));
   const planFor = (client: string) => planVip(hostNetns, parseAddress("10.0.0.2"), "client", targets, client);
   const [table] = planFor("one");

@@ -18,7 +18,7 @@ function shares(slots: readonly IpAddress[], targets: readonly BalancerTarget[])
   );
 }
 
-test("interleaves a few weighted backends using as few slots as possible", () => {
+test("interleaves weighted backends into the shortest possible round-robin sequence", () => {
   for (const [given, expected] of [
     [[], ""],
     [[7], "1"],
@@ -34,7 +34,7 @@ test("interleaves a few weighted backends using as few slots as possible", () =>
     );
 });
 
-test("assigns slots in proportion to weight, regardless of backend order", () => {
+test("gives each backend a round-robin share proportional to its weight", () => {
   const equal = fc.integer({ min: 1, max: 300 }).map((length) => Array.from({ length }, () => 1));
   fc.assert(
     fc.property(fc.oneof(weights, equal), (given) => {
@@ -49,7 +49,7 @@ test("assigns slots in proportion to weight, regardless of backend order", () =>
   );
 });
 
-test("uses the smallest load-balancing table that fits all backends", () => {
+test("sizes the round-robin sequence according to the number of backends", () => {
   const filled = (length: number) => roundRobinSlots(targetsWith(Array.from({ length }, () => 1))).length;
   assert.deepEqual([6, 7, 31, 60, 61, 300, 421, 10_081].map(filled), [6, 56, 31, 60, 366, 300, 2105, 10_080]);
 });

@@ -39,7 +39,7 @@ test("parses a bracketed IPv6 address", () => {
   assert.deepEqual(findPlugin("net", dirs), { host: "::1", port: 8080 });
 });
 
-test("lists the searched paths for a missing plugin and prevents path traversal", () => {
+test("lists the searched paths when a plugin is not found", () => {
   write("secret.sock");
   for (const name of ["none", "../secret", "", "..", "vendor/net:latest"])
     assert.throws(() => findPlugin(name, dirs), {

@@ -113,7 +113,7 @@ test("rejects a response that exceeds the size limit", async () => {
   });
 });
 
-test("aborts a call when its signal fires", async () => {
+test("cancels a plugin request when the caller aborts", async () => {
   const caller = new AbortController();
   await listen(createServer(withActivation(() => caller.abort())), join(root, "run/net.sock"));
   await assert.rejects(plugin().call("NetworkDriver.Join", {}, { signal: caller.signal }), {
@@ -147,7 +147,7 @@ test("discovers a plugin that starts late or changes its address", async () => {
   await late.call("NetworkDriver.Join", {});
 });
 
-test("reports a leak if the plugin rejects a cleanup call, or if the final cleanup attempt cannot find the plugin", async () => {
+test("reports a resource leak when a plugin cleanup call fails permanently", async () => {
   await assert.rejects(plugin().undo("NetworkDriver.Leave", {}), { code: "DRIVER_NOT_FOUND" });
   assert.equal(leaks.length, 0);
   await plugin({ isFinal: true }).undo("NetworkDriver.Leave", {});

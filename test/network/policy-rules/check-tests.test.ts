@@ -73,7 +73,7 @@ const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
   ],
 ];
 
-test("checks a policy's tests against every matching peer and port, even in audit mode", () => {
+test("checks a policy's allow/deny assertions against every matching peer and port", () => {
   for (const mode of ["enforce", "audit"] as const)
     for (const [one, failure] of cases)
       assert.deepEqual(
@@ -83,7 +83,7 @@ test("checks a policy's tests against every matching peer and port, even in audi
       );
 });
 
-test("policy tests account for overlap between DNS names, CIDRs and containers", () => {
+test("policy assertions account for overlap between DNS names, CIDRs and containers", () => {
   const fails = (rule: PolicyPeer, to: PolicyPeer, expect: PolicyTest["expect"] = "deny") =>
     failedTests([{ ...db, egress: [{ to: [rule] }], tests: [{ to, port: 443, expect }] }], containers)
       .length > 0;
@@ -111,7 +111,7 @@ test("policy tests account for overlap between DNS names, CIDRs and containers",
   );
 });
 
-test("rejects a policy test as too broad only if too many rules match the tested port", () => {
+test("rejects a policy assertion as too broad when too many rules match its port", () => {
   const failures = (portAt: (at: number) => number) => {
     const ingress = Array.from({ length: 2000 }, (_, at) => ({
       from: [{ cidr: `10.${at >> 7}.${2 * (at & 127)}.0/24` }],
@@ -128,7 +128,7 @@ test("rejects a policy test as too broad only if too many rules match the tested
   );
 });
 
-test("reports the path of each selector that matches no container", () => {
+test("points out each policy selector that matches no container", () => {
   const policy: Policy = {
     ...db,
     select: role("bd"),
@@ -163,7 +163,7 @@ test("the connectivity matrix groups containers that policies treat identically"
   );
 });
 
-test("a formatted peer round-trips through YAML", () => {
+test("a policy's from/to selector round-trips through YAML", () => {
   const peers: readonly PolicyPeer[] = [
     {},
     { dns: "*.a.org" },

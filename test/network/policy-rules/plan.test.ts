@@ -222,7 +222,7 @@ test("blocks all traffic to and from a container whose labels are not known yet"
   );
 });
 
-test("image labels can isolate a container but never grant access", () => {
+test("labels inherited from an image can restrict a container's traffic but never grant access", () => {
   const ofImage = (one: PolicyEndpoint) => ({ ...one, labels: "", imageLabels: one.labels });
   const passes = (...endpoints: PolicyEndpoint[]) =>
     kernelOf(elementsOf(fixtureOf([db], { endpoints })))("10.1.0.3", "10.1.0.4", tcp80);
@@ -232,7 +232,7 @@ test("image labels can isolate a container but never grant access", () => {
   );
 });
 
-test("filters broadcasts for isolated containers, and applies anti-spoofing checks to local containers", () => {
+test("anti-spoofing rules tie each local container's veth to its MAC and IP address", () => {
   const fixture = fixtureOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
   assert.deepEqual(keysOf(fixture, "open"), ["veth-c0"]);
   assert.deepEqual(keysOf(fixture, "own4"), [
@@ -242,7 +242,7 @@ test("filters broadcasts for isolated containers, and applies anti-spoofing chec
   assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5"]);
 });
 
-test("a container's extra addresses follow its policy and cannot include another container's IP", () => {
+test("a container's additional allowed addresses cannot include another container's IP", () => {
   const extra = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
   const fixture = fixtureOf([db], { endpoints: [api, { ...first, extra }] });
   assert.deepEqual(keysOf(fixture, "further4"), [
@@ -300,13 +300,13 @@ test("enforces policies on traffic that uses Docker's gateway bridge", () => {
   );
 });
 
-test("plans a floating IP only once, and only for a single address inside the subnet", () => {
+test("a floating IP shared by two containers gets a single firewall entry", () => {
   const extra = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
   const fixture = fixtureOf([db], { endpoints: [first, second].map((one) => ({ ...one, extra })) });
   assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
 });
 
-test("assigns distinct numbers to groups with colliding hashes", () => {
+test("gives two sets of policy peers distinct IDs even if their hashes collide", () => {
   const groups = new NumberedGroups(1);
   const numberOf = (key: string) =>
     groups.numberOf({ key, hash: 7, peers: [], selectors: [], ranges: [], patterns: [] });
@@ -316,7 +316,7 @@ test("assigns distinct numbers to groups with colliding hashes", () => {
   );
 });
 
-test("a proxied port accepts the clients that its backends allow, but accepts no clients if the backends disagree", () => {
+test("a proxied port rejects all clients if its backends have different ingress policies", () => {
   const proxiedTo = (...servers: PolicyEndpoint[]) => {
     const port = {
       family: 4,
@@ -357,7 +357,7 @@ test("a proxied port accepts the clients that its backends allow, but accepts no
   );
 });
 
-test("nftables elements stay the same when rules are added, and are never shared between networks", () => {
+test("adding a policy rule leaves existing nftables set elements unchanged", () => {
   const texts = (fixture: PolicyInput) =>
     elementsOf(fixture).map((one) => `${identityOf(one)} ${one.element.data}`);
   const before = texts(fixtureOf([db], { endpoints: [api, first] }));
@@ -375,7 +375,7 @@ test("nftables elements stay the same when rules are added, and are never shared
   );
 });
 
-test("gives each DNS rule its own group for resolved addresses", () => {
+test("tracks resolved addresses separately for each DNS egress rule", () => {
   const grants = (dns: string, ports?: number[]) =>
     planPolicies(fixtureOf([{ ...db, egress: [{ to: [{ dns }], ...(ports && { ports }) }] }])).nameGrants(
       first,

@@ -16,7 +16,7 @@ test("parseLocalPortRange returns the fallback range for invalid input", () => {
     assert.deepEqual(parseLocalPortRange(text), fallbackRange, text);
 });
 
-test("parseReservedPorts parses the kernel's format", () => {
+test("parses the ip_local_reserved_ports sysctl", () => {
   assert.deepEqual(parseReservedPorts("\n"), []);
   assert.deepEqual(parseReservedPorts("8080,9000-9010,65535\n"), [
     { first: 8080, last: 8080 },
@@ -26,7 +26,7 @@ test("parseReservedPorts parses the kernel's format", () => {
   assert.deepEqual(parseReservedPorts("8080,x,9-8,70000"), [{ first: 8080, last: 8080 }]);
 });
 
-test("ephemeralSettings reads the host's sysctls", () => {
+test("reads the ephemeral port range and reserved ports from sysctls", () => {
   const sysctls = new Map([
     ["net/ipv4/ip_local_port_range", "40000\t40009"],
     ["net/ipv4/ip_local_reserved_ports", "40001"],
@@ -42,7 +42,7 @@ test("ephemeralSettings reads the host's sysctls", () => {
   );
 });
 
-test("portsAfter yields each unreserved port once, wrapping around to the given port", () => {
+test("the ephemeral port search wraps around and visits each unreserved port once", () => {
   const part = fc.tuple(fc.integer({ min: 990, max: 1060 }), fc.nat({ max: 9 }));
   const reserved = fc.array(
     part.map(([first, more]) => ({ first, last: first + more })),

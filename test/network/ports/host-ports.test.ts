@@ -36,7 +36,7 @@ const failsWith =
   (code: "PORT_IN_USE" | "PORTS_EXHAUSTED" | "HOST_ADDRESS_MISSING", text: string) => (e: unknown) =>
     isWeftError(e, code) && e.message.includes(text);
 
-test("binds the same port on every requested address and returns the bindings in request order", () => {
+test("binds the same port on every requested host address", () => {
   const { sockets, ports } = setup();
   const bindings = ports.allocate("owner", [
     request("8080:80"),
@@ -133,7 +133,7 @@ test("rolls back the whole allocation if one port is unavailable", () => {
   assert.deepEqual([sockets.opened, ports.bindings], [[], []]);
 });
 
-test("reserve() reclaims free ports after a restart and returns the conflicts", () => {
+test("rebinds published ports after a restart and reports any that are now in use", () => {
   const { sockets, ports } = setup();
   const before = ports.allocate("owner", [
     request("80:80"),
@@ -173,7 +173,7 @@ test("reserve() reclaims free ports after a restart and returns the conflicts", 
   assert.deepEqual(sockets.opened, []);
 });
 
-test("an owner cannot release, look up or reserve another owner's ports", () => {
+test("one container cannot release or take over another container's host ports", () => {
   const { sockets, ports } = setup();
   const bindings = ports.allocate("one", [request("80:80")]);
   const [first] = bindings;
@@ -189,7 +189,7 @@ test("an owner cannot release, look up or reserve another owner's ports", () => 
   assert.deepEqual(sockets.opened, []);
 });
 
-test("treats ports set aside for other owners as taken", () => {
+test("does not allocate a host port that is reserved but not yet bound", () => {
   const { ports } = setup();
   const reserved = hostPortOf("192.0.2.1:40000/tcp");
   const isReserved = (one: HostPort) => hostPortsConflict(one, reserved);
@@ -204,7 +204,7 @@ test("treats ports set aside for other owners as taken", () => {
   ports.close();
 });
 
-test("keeps the IPv6 port reserved when the IPv4 half of a dual-stack socket is released", () => {
+test("releasing a dual-stack port for IPv4 keeps the port reserved for IPv6", () => {
   const { ports, sockets } = setup();
   const [v4, v6] = ports.allocate("owner", [request("80:80")]);
   assert.ok(v4 !== undefined && v6 !== undefined);
@@ -239,7 +239,7 @@ test("a bind error identifies the conflicting IP family", () => {
   }
 });
 
-test("batch() calls onReserve once, before entering the namespace", () => {
+test("reserving several ports in one batch fires the onReserve callback only once", () => {
   const sockets = new MemoryPortSockets();
   const calls: string[] = [];
   let netns = "home";
@@ -269,7 +269,7 @@ test("batch() calls onReserve once, before entering the namespace", () => {
   assert.equal(ports.size, 3);
 });
 
-test("releasing the IPv4 half of a dual-stack port throws if the IPv6 half cannot be rebound", () => {
+test("releasing a dual-stack port for IPv4 throws if rebinding the port for IPv6 fails", () => {
   const { ports, sockets } = setup();
   const [v4, v6] = ports.allocate("owner", [request("80:80")]);
   assert.ok(v4 !== undefined && v6 !== undefined);

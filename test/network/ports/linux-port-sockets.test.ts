@@ -77,7 +77,7 @@ for (const v6only of ["0", "1"])
       }
     }));
 
-test("LinuxPortSockets passes the PortSockets compliance test", async () => {
+test("real Linux sockets pass the shared port-binding contract tests", async () => {
   await withHost((_ports, host) => checkPortSockets(new LinuxPortSockets(host.path)));
 });
 
@@ -138,7 +138,7 @@ test("rejects an IPv6 address that failed duplicate address detection", async ()
   });
 });
 
-test("a port reserved on a missing address accepts connections once the address is added", async () => {
+test("can bind a port on an IP address that is added to the host later", async () => {
   await withHost(async (ports, host) => {
     for (const address of ["192.0.2.77", "2001:db8::77"]) {
       const text = isIpv6(parseAddress(address)) ? `[${address}]` : address;
@@ -247,7 +247,7 @@ test("throws if the network namespace does not exist", async () => {
   );
 });
 
-test("stays in the host namespace during a batch and switches back afterward", () =>
+test("enters the host network namespace once to bind a batch of ports", () =>
   withHost((ports, host) => {
     const own = readlinkSync("/proc/thread-self/ns/net");
     const binding = (hostPort: number): PortBinding => ({

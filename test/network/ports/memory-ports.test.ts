@@ -30,7 +30,7 @@ test("MemoryPortSockets simulates occupied ports and missing addresses", () => {
   assert.throws(() => sockets.close(1 << 24), RangeError);
 });
 
-test("MemoryPortProxies passes the PortProxies compliance test", async () => {
+test("the in-memory fake proxy passes the same contract tests as the real proxy", async () => {
   const target = parseAddress("10.0.0.2");
   const samples = ["a", "b", "c"].map(
     (id, fd) => ({ id, protocol: "tcp", fd, target, targetPort: 80 }) as const,
@@ -38,7 +38,7 @@ test("MemoryPortProxies passes the PortProxies compliance test", async () => {
   await checkPortProxies(new MemoryPortProxies(), samples);
 });
 
-test("MemoryPortProxies simulates a crash", async () => {
+test("the in-memory fake proxy emits a failure event on a simulated crash", async () => {
   const proxies = new MemoryPortProxies();
   const failures: WeftError[] = [];
   proxies.failures.subscribe((error) => failures.push(error));

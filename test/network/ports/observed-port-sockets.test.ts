@@ -8,7 +8,7 @@ function port(protocol: HostPort["protocol"], address: string, hostPort: number)
   return { protocol, hostAddress: parseAddress(address), hostPort };
 }
 
-test("ObservedPortSockets predicts the result of a real bind without binding the port", async () => {
+test("predicts whether binding a port would succeed without actually binding", async () => {
   await withNetns(1, async ([host]) => {
     host.exec("ip", "link", "set", "lo", "up");
     host.exec("ip", "link", "add", "d0", "up", "type", "bridge");

@@ -54,7 +54,7 @@ test("does not deliver stale events to a reused descriptor number", () => {
   for (const fd of [...fds, poller.fd]) sys.close(fd);
 });
 
-test("a DescriptorLedger closes descriptors that another instance recorded in shared memory", () => {
+test("file descriptors tracked in shared memory can be closed on behalf of a crashed worker", () => {
   const memory = newLedgerMemory();
   const ledger = new DescriptorLedger(memory);
   const isOpen = (fd: number) => existsSync(`/proc/self/fd/${fd}`);

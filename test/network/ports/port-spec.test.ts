@@ -119,7 +119,7 @@ test("parsePortSpec throws only INVALID_PORT on arbitrary input", () => {
   );
 });
 
-test("parsePortSpecs removes duplicates but keeps distinct host ports for one container port", () => {
+test("removes duplicate port mappings", () => {
   const texts = ["80:80", "80:80/tcp", "81:80", "80", "80/tcp", "79-80:79-80", "0.0.0.0:80:80"];
   assert.deepEqual(parsePortSpecs(texts).map(formatPortSpec), [
     "80:80/tcp",

@@ -78,7 +78,7 @@ test("closes connections when the target is unreachable or the client disconnect
   });
 });
 
-test("queues new clients once the connection limit is reached, until other connections close", async () => {
+test("queues new clients while the proxy is at its connection limit", async () => {
   await withEngine({ maxConnections: 150, maxConnectionsPerPort: 100 }, async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
     fixture.engine.serve(fixture.publish("8080:80", "8081:80"));
@@ -126,7 +126,7 @@ test("one port cannot exhaust the global connection limit", async () => {
   });
 });
 
-test("does not busy-loop on a stalled reader after both sides have sent FIN", async () => {
+test("does not busy-loop while a closing connection still has unread data", async () => {
   await withEngine({}, async (fixture) => {
     shrinkBuffers(fixture);
     const length = 49_152;

@@ -70,7 +70,7 @@ async function serveUdp(fixture: ProxiedHost, port: number): Promise<UdpSocket> 
   return server;
 }
 
-test("proxies TCP from every host address to an IPv4-only sandbox", async () => {
+test("proxies TCP from IPv4 and IPv6 host addresses to an IPv4-only container", async () => {
   await withService(async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
     await fixture.service.serve(fixture.publish("8080:80"));
@@ -203,7 +203,7 @@ test("supports TCP half-close from either side", async () => {
   });
 });
 
-test("resets one side of a connection when the other side refuses or resets it", async () => {
+test("propagates TCP resets between the client and the container", async () => {
   await withService(async (fixture) => {
     await fixture.service.serve(fixture.publish("8080:80"));
     const refused = connectTcp(fixture.host, "::1", 8080);
@@ -332,7 +332,7 @@ test("recreates a UDP session after an ICMP port unreachable error", async () =>
   });
 });
 
-test("stopping a proxy closes only its own connections and allows republishing the port", async () => {
+test("stopping one port's proxy leaves connections on other ports open", async () => {
   await withService(async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
@@ -368,7 +368,7 @@ test("stopping a proxy closes only its own connections and allows republishing t
   });
 });
 
-test("serve is all-or-nothing and rejects duplicate IDs", async () => {
+test("starts none of the proxies in a batch if one is invalid", async () => {
   await withService(async (fixture) => {
     const [first, ...rest] = fixture.publish("8080:80", "8081:80", "5353:53/udp");
     assert.ok(first !== undefined);
@@ -402,7 +402,7 @@ test("serve is all-or-nothing and rejects duplicate IDs", async () => {
   });
 });
 
-test("ProxyService passes the PortProxies compliance test", async () => {
+test("the userland proxy passes the same contract tests as the in-memory fake", async () => {
   await withProxiedHost(async (fixture) => {
     const before = openFdCount();
     await checkPortProxies(
@@ -430,7 +430,7 @@ test("serves 1,000 ports concurrently", async () => {
   });
 });
 
-test("close resets all connections and rejects later calls", async () => {
+test("shutting down the proxy resets all open connections", async () => {
   await withService(async (fixture) => {
     const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
@@ -492,7 +492,7 @@ test("reports a worker crash without leaking descriptors or losing port reservat
   });
 });
 
-test("start rejects if the worker cannot start or cannot enter the namespace", async () => {
+test("fails to start if the proxy's worker thread cannot be initialized", async () => {
   const before = openFdCount();
   const internal = (error: unknown) => isWeftError(error, "INTERNAL");
   const worker = new URL("./no-such-worker.js", import.meta.url);

@@ -24,7 +24,7 @@ function restartingProxies() {
   return { proxies, started, startErrors, failures, served };
 }
 
-test("starts the proxy service lazily on the first serve call", async () => {
+test("does not start the proxy service until a port is published", async () => {
   const { proxies, started, served } = restartingProxies();
   await proxies.stop(["a"]);
   assert.equal((await proxies.stats()).ports, 0);
@@ -38,7 +38,7 @@ test("starts the proxy service lazily on the first serve call", async () => {
   await proxies.close();
 });
 
-test("prestart starts at most one service, and a failed start is retried", async () => {
+test("warming up the proxy service repeatedly starts only one instance", async () => {
   const { proxies, started, startErrors, served } = restartingProxies();
   startErrors.push(new Error("no thread"));
   proxies.prestart();
@@ -66,7 +66,7 @@ test("restarts a crashed proxy service with the same ports", async () => {
   await proxies.close();
 });
 
-test("serve rejects if the service cannot start, and the next call retries", async () => {
+test("retries a failed proxy startup when the next port is published", async () => {
   const { proxies, started, startErrors, served } = restartingProxies();
   startErrors.push(new Error("no thread"));
   await assert.rejects(proxies.serve([proxy("a")]), /no thread/);
@@ -92,7 +92,7 @@ test("does not replay a rejected request after a crash", async () => {
   await assert.rejects(proxies.serve([proxy("b")]), (error) => isWeftError(error, "CONTROLLER_CLOSED"));
 });
 
-test("handles concurrent requests in order and settles each independently", async () => {
+test("one failed proxy request does not affect concurrent requests", async () => {
   const { proxies, started, served } = restartingProxies();
   const results = await Promise.allSettled([
     proxies.serve([proxy("a")]),

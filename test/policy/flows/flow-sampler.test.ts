@@ -53,7 +53,7 @@ test("omits IGMP, MLD and policy-blocked traffic from the connection report", as
   assert.deepEqual(await sample(), ["0 db east -/icmp 1", "0 db 203.0.113.1 -/47 1"]);
 });
 
-test("reports new denials since the last sample, and notes if the traffic is now allowed", async () => {
+test("reports traffic that was denied since the previous sample", async () => {
   const { fixture, web, sample } = setUp();
   const count = (packets: number) => {
     fixture.facts.elements.set("refused4", [

@@ -59,7 +59,7 @@ test("a manager reports the whole cluster's flows, while a worker reports only i
   assert.deepEqual(await reader(world, {}, 2).taken(), [allowed, "host2: db api:80 allowed 1 -"]);
 });
 
-test("streams new flows in follow mode, and enables bridge conntrack only while the stream is open", async () => {
+test("enables bridge connection tracking only while a client is streaming flows", async () => {
   const world = await policyFixture();
   const { fixture, flow, sandboxes, during } = world;
   const { facts, kernel } = fixture.host(1);
@@ -128,7 +128,7 @@ test("attributes a denied flow to the container that had the IP at the time", as
     assert.match((await reader(world, { follow }).taken()).join(), /missing host2 (the )?node is /);
 });
 
-test("filters flows by name, service, task slot, address and port", () => {
+test("filters flows by source, destination, port and network", () => {
   const passes = (query: Partial<FlowQuery>) => flowFilter({ denied: false, ...query })(sampleFlow);
   const [matching, nonMatching] = [
     [

@@ -51,7 +51,7 @@ async function validate(
   return { kept, reasons, weights: kept.map(({ backend }) => backend?.weight) };
 }
 
-test("accepts no more serving backends than a node has tasks, and overrides the weights that the node claims", async () => {
+test("a node cannot attract extra traffic by advertising more load balancer backends or higher weights", async () => {
   const claimed = (weights: readonly number[], service = web) =>
     weights.map((weight, i) => endpoint(i + 10, weight, service));
   assert.deepEqual((await validate(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);
@@ -61,7 +61,7 @@ test("accepts no more serving backends than a node has tasks, and overrides the 
     assert.deepEqual((await validate(claimed([1, 0], other))).weights, [undefined, undefined]);
 });
 
-test("accepts at most one serving and one non-serving backend per task", async () => {
+test("a node can advertise at most one active and one inactive load balancer backend per task", async () => {
   for (const [announced, expected] of [
     ["11111111", "11000---"],
     ["00000000", "000-----"],
@@ -78,7 +78,7 @@ test("accepts at most one serving and one non-serving backend per task", async (
   }
 });
 
-test("keeps the backend that served most recently when a node announces too many backends", async () => {
+test("keeps the most recently active load balancer backend when a node advertises too many", async () => {
   // Each pair is [announced weight, previously accepted weight].
   const latestFirst = [
     [1, 3],

@@ -34,7 +34,7 @@ async function engineWith(t: TestContext, state: object, serve: (connection: Dup
   return { api: new EngineApi(socket), posts };
 }
 
-test("sends the exec config and stdin EOF to the engine, and demultiplexes stdout and stderr", async (t) => {
+test("splits the output of a Docker exec into stdout and stderr", async (t) => {
   const { api, posts } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 3 }, (connection) =>
     connection.resume().once("end", () => {
       const frames = Buffer.concat([frame(1, "out"), frame(2, "err")]);
@@ -68,7 +68,7 @@ test("loses no output when the process exits before reading all of stdin", async
   );
 });
 
-test("forwards resizes and signals to a TTY process, and sends SIGHUP on client disconnect", async (t) => {
+test("forwards terminal resizes and signals to an interactive exec process", async (t) => {
   const script = "trap 'echo usr1' USR1; echo ready; while :; do sleep 0.02; done";
   const child = spawn("sh", ["-c", script], { detached: true });
   t.after(() => child.kill("SIGKILL"));

@@ -10,7 +10,7 @@ function configOf(spec: Partial<ServiceSpecInput>) {
   return JSON.parse(JSON.stringify(containerConfig(taskRecord({}, spec))));
 }
 
-test("leaves the command, stop signal and log config unset so that the defaults apply", () => {
+test("omits unspecified container settings so that Docker's defaults apply", () => {
   const { Cmd, StopSignal, Entrypoint, Healthcheck, HostConfig } = configOf({
     Container: { Command: { Image: "box" }, NetworkMode: "host" },
   });

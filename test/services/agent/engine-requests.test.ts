@@ -108,7 +108,7 @@ test("removes a container that fails to start", async (t) => {
   assert.deepEqual([requests.length, requests.at(-1)], [3, "DELETE /containers/c1?force=1&v=1"]);
 });
 
-test("a running container inherits the image health check and supports exec, logs and stop", async (t) => {
+test("supports exec, logs and stop on a running Podman container", async (t) => {
   const { executor, requests } = await podmanWith(t, {
     "GET /containers/json": listed,
     "GET /containers/c1/json": inspected({ OOMKilled: true }),

@@ -72,7 +72,7 @@ test("keeps removing images after one removal fails", async () => {
   assert.deepEqual(fixture.unusedImages, []);
 });
 
-test("managers retain the current and previous image of a service without tasks", async () => {
+test("keeps the current and previous images of a service that is scaled to zero", async () => {
   const fixture = await ServiceFixture.create(2);
   const { cluster } = fixture;
   const services = Services.of(fixture.manager);

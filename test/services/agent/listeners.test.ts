@@ -40,7 +40,7 @@ test("a task that listens only on loopback is marked as running after 30 s, with
   ]);
 });
 
-test("keeps withholding traffic after the 30 s timeout if a task has not opened a required port", async () => {
+test("sends no traffic to a task until the task listens on a required port", async () => {
   const fixture = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
   fixture.listeners = listening("127.0.0.1");
   assert.deepEqual(await fixture.after(100_000), [
@@ -51,7 +51,7 @@ test("keeps withholding traffic after the 30 s timeout if a task has not opened 
   assert.deepEqual(await fixture.after(10_000), ["102000 weight 1", "102000 running"]);
 });
 
-test("stops waiting for a task to open its port after 30 s if the port is not required", async () => {
+test("marks a task as running after 30 s even if an optional port is still closed", async () => {
   const fixture = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
   assert.deepEqual(await fixture.after(40_000), [
     "30000 weight 1",

@@ -65,7 +65,7 @@ test("a failed task reports an out-of-memory kill", async () => {
   assert.deepEqual(await fixture.after(0), ["0 failed: exited with code 137 (out of memory)"]);
 });
 
-test("adopts a running task after a daemon restart without restarting or re-reporting it", async () => {
+test("reattaches to a running task's container after a daemon restart", async () => {
   const task = taskRecord({ status: { state: "running" } }, { Health });
   const { fixture } = await started(task, (one) => {
     one.addContainer(task.id).isConnected = false;
@@ -73,26 +73,26 @@ test("adopts a running task after a daemon restart without restarting or re-repo
   assert.deepEqual(await fixture.after(60_000), ["0 weight 1"]);
 });
 
-test("reuses a container that was started but not reported before a daemon crash", async () => {
+test("does not start a second container if the daemon crashed during task startup", async () => {
   const task = taskRecord({ status: { state: "preparing" } });
   const { fixture } = await started(task, (one) => void one.addContainer(task.id));
   const events = await fixture.after(0);
   assert.deepEqual([events.includes("0 start"), lastOf(events)], [false, "0 running"]);
 });
 
-test("fails a task whose container is missing, and never starts a finished task", async () => {
+test("marks a task as failed if its container was removed externally", async () => {
   const { fixture } = await started(taskRecord({ status: { state: "running" } }));
   await fixture.putTask(taskRecord({ status: { state: "failed" } }));
   assert.deepEqual(await fixture.after(0), ["0 failed: container was removed externally"]);
 });
 
-test("reports a still-running orphaned task exactly once", async () => {
+test("tells the manager when a task that was presumed lost is still running", async () => {
   const task = taskRecord({ status: { state: "orphaned" } });
   const { fixture } = await started(task, (one) => void one.addContainer(task.id));
   assert.deepEqual(await fixture.after(60_000), ["0 weight 1", "0 running"]);
 });
 
-test("stops and removes a container with no task record, even if its label is malformed", async () => {
+test("removes a leftover container that belongs to no known task", async () => {
   const fixture = await AgentFixture.create();
   fixture.addContainer("any text");
   fixture.agent.start();
@@ -116,7 +116,7 @@ test("routes traffic to a task only while it is healthy", async () => {
   ]);
 });
 
-test("a task that never becomes healthy or never connects is marked as failed and receives no traffic", async () => {
+test("sends no traffic to a task that never becomes ready", async () => {
   for (const [fault, end] of [
     [{ healthStatus: 1 }, "4062.5 failed: unhealthy: health check exited with code 1"],
     [
@@ -132,7 +132,7 @@ test("a task that never becomes healthy or never connects is marked as failed an
   }
 });
 
-test("updates the backend weight when the node weight changes", async () => {
+test("updates a task's load balancer weight when the node's weight label changes", async () => {
   const { fixture } = await started();
   await fixture.after(0);
   await fixture.put(nodeTable, ids.node, nodeRecord(ids.node, { labels: { "weft.weight": "5" } }));
@@ -161,7 +161,7 @@ test("keeps trying to start a task while no manager is reachable", async () => {
   assert.deepEqual(fixture.jobs.failing(), []);
 });
 
-test("retries on a full disk and fails the task after 20 errors", async () => {
+test("gives up starting a task after 20 disk-full errors", async () => {
   const { fixture } = await started(taskRecord(), (one) => {
     one.faults.start = new WeftError("DISK_FULL", "no room");
   });
@@ -184,7 +184,7 @@ test("resends a task's status until the manager has recorded it", async () => {
   assert.deepEqual(await fixture.after(0), ["20000 running"]);
 });
 
-test("starts at most 8 tasks concurrently and sends at most 40 reports per request", async () => {
+test("starts at most 8 tasks concurrently", async () => {
   const fixture = await AgentFixture.create();
   for (let i = 0; i < 50; i++) await fixture.putTask(taskRecord());
   fixture.onStart = () => fixture.clock.sleep(1000);
@@ -218,7 +218,7 @@ test("a running task survives repeated short engine outages", async () => {
   }
 });
 
-test("writes secrets before a task starts, removes them when it exits, and cleans up stale secrets", async () => {
+test("a task's secret files exist only for the lifetime of the task", async () => {
   const fixture = await AgentFixture.create();
   const secrets = [{ secret: ids.service, target: "/run/secrets/key", uid: 0, gid: 0, mode: 0o444 }];
   const [task, other] = [taskRecord({ secrets }), taskRecord()];
@@ -235,7 +235,7 @@ test("writes secrets before a task starts, removes them when it exits, and clean
   assert.deepEqual([...fixture.secretFiles.keys()], [other.id]);
 });
 
-test("uses the configured external engine only for tasks that have an image and have not started yet", async () => {
+test("runs new image-based tasks on Docker or Podman when one is configured", async () => {
   for (const [Command, isAdded, isStarted, expected] of [
     [{ Image: "box" }, true, false, "engine"],
     [{ Image: "box" }, false, false, "runtime"],
@@ -283,7 +283,7 @@ test("a hung image pull does not block other pulls or task shutdown", async () =
   assert.equal(lastOf(await fixture.after(0)), "1000 shutdown");
 });
 
-test("lists only the named local volumes of image-based tasks", async () => {
+test("the list of volumes used by tasks excludes anonymous volumes, NFS volumes and bind mounts", async () => {
   const fixture = await AgentFixture.create();
   const volume = (Source: string, Options = {}) =>
     ({ Type: "volume", Source, Target: `/${Source}x`, Volume: { Options } }) as const;

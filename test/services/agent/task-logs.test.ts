@@ -25,7 +25,7 @@ async function withOutput(lines: readonly string[]) {
   return { fixture, task, ask, texts, reader };
 }
 
-test("sends each log line once, splits long lines and ends the response", async () => {
+test("splits log lines that exceed the maximum length", async () => {
   const { fixture, task, ask, texts } = await withOutput(["one", "", "x".repeat(maxLineLength + 1)]);
   await ask();
   await fixture.putTask(task);

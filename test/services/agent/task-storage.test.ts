@@ -34,7 +34,7 @@ function executorWith(...volumes: Partial<StoredVolume>[]): TaskExecutor {
   };
 }
 
-test("classifies each mount by its actual backing storage", async () => {
+test("classifies each mount as a host directory, local volume, network volume or disposable storage", async () => {
   for (const [mount, existing, kind] of [
     [bind("/etc"), [], "directory"],
     [bind("/etc", { ReadOnly: true }), [], "disposable"],
@@ -59,12 +59,12 @@ test("classifies each mount by its actual backing storage", async () => {
   );
 });
 
-test("reports an image volume as unmounted unless its exact path is mounted", () => {
+test("reports VOLUME paths in an image that have no matching mount", () => {
   assert.equal(unmountedVolumes(taskWith(volume()), ["/data/", "/data/db", "/logs"]), "/data/db, /logs");
   assert.equal(unmountedVolumes(taskWith(volume()), ["/data"]), undefined);
 });
 
-test("lists each engine's copy of a volume and whether the copy is empty", async (t) => {
+test("lists same-named volumes in Docker and the built-in runtime separately", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
   t.after(() => rmSync(root, { recursive: true }));
   mkdirSync(join(root, "empty"));
@@ -83,7 +83,7 @@ test("lists each engine's copy of a volume and whether the copy is empty", async
   );
 });
 
-test("prepares a held task but does not start it until the hold is lifted", async () => {
+test("does not start a prepared task until the manager gives permission", async () => {
   const fixture = await AgentFixture.create();
   const task = taskRecord({ spec: { isHeld: true } });
   await fixture.putTask(task);

@@ -82,7 +82,7 @@ test("exposes services, tasks, networks and nodes, but not commands or environme
   await assert.rejects(call("/tasks?filters=[1"), { code: "INVALID_REQUEST" });
 });
 
-test("makes Traefik route to the VIP by adding the lbswarm label that its version expects", async () => {
+test("adds the label that makes Traefik route to a service's virtual IP", async () => {
   const { swarm } = await twoServices();
   const [web, db] = ["web", "db"].map(
     (name) => swarm.services.find(({ Spec }) => Spec.Name === name) ?? assert.fail(),
@@ -111,7 +111,7 @@ test("makes Traefik route to the VIP by adding the lbswarm label that its versio
   }
 });
 
-test("on a worker, the socket answers pings but rejects service queries with a placement hint", async (t) => {
+test("rejects Docker API service queries on a worker node", async (t) => {
   const fixture = await ServiceFixture.create(2);
   const run = mkdtempSync(join(tmpdir(), "weft-discovery-"));
   const socket = new DiscoverySocket({
@@ -141,7 +141,7 @@ test("on a worker, the socket answers pings but rejects service queries with a p
   assert.match(await get("/services"), /^403 .*Add the constraint node.role==manager to the service/);
 });
 
-test("drops clients that pipeline requests, and evicts the oldest connection when the connection limit is reached", async (t) => {
+test("closes the oldest connection when the connection limit is reached", async (t) => {
   const { node } = (await ServiceFixture.create(1)).host(1);
   const run = temporaryDir(t);
   const socket = new DiscoverySocket({ run, node, clock: { monotonic: () => 0 }, jobs: testJobs() });

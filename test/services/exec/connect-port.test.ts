@@ -11,7 +11,7 @@ import { connectPort } from "../../../src/services/exec/connect-port.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 import { runProgram } from "../../support/peers/programs.ts";
 
-test("connects to a port on whichever address it is bound to, and explains failures", () =>
+test("connects to a container port regardless of which local address the server listens on", () =>
   withNetns(1, async ([{ path }]) => {
     await runProgram(path, "sh", ["-c", "ip link set lo up; ip address add 192.0.2.7/32 dev lo"]);
     const listeners = { "127.0.0.1": 1, "::1": 2, "192.0.2.7": 3, "0.0.0.0": 4 };

@@ -31,7 +31,7 @@ function listenAt(path: string): number {
   return fd;
 }
 
-test("checks that the container is running when a stream opens and on every connection", async () => {
+test("refuses to forward a connection to a stopped container", async () => {
   const { deps, namespaces } = depsWith();
   const target = containerTarget(deps, record);
   await assert.rejects(target.connect(80), {

@@ -67,7 +67,7 @@ test("delivers a stdin EOF sent before the process starts", async (t) => {
   assert.equal(await text(fake.input), "");
 });
 
-test("detaches from the process without sending stdin EOF when the connection drops", async (t) => {
+test("a dropped client connection does not send EOF to the process's stdin", async (t) => {
   const fake = new FakeProcess();
   const { channel, conn } = open(t, { exec: async () => fake });
   const process = channel.exec(shell);
@@ -188,7 +188,7 @@ test("closes a half-closed forwarded connection when the client disconnects", as
   await until("the daemon has closed its socket", () => socket.destroyed);
 });
 
-test("lets the client read and close while its writes are blocked", async () => {
+test("an exec client can still read and disconnect when its send buffer is full", async () => {
   const [conn, daemonSide] = streamPair();
   conn.write(Buffer.alloc(100_000));
   const channel = new Channel(conn, "the task");

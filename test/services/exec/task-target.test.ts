@@ -8,7 +8,7 @@ import { Services } from "../../../src/services/index.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { FakeProcess } from "./fake-target.ts";
 
-test("rejects streams to tasks that are remote, not running or being shut down", async () => {
+test("allows exec only into tasks that are running on the local node", async () => {
   const fixture = await ServiceFixture.create(2);
   await fixture.serve("web", { Replicas: 2 });
   const [[remote = ""] = [], [local = ""] = []] = fixture.tasks();

@@ -20,7 +20,7 @@ const commands: Readonly<Record<string, (services: Services) => Promise<unknown>
 };
 
 for (const subnet of ["10.50.0.0/28", "fd50::/124"])
-  test(`reclaims the nodes' spare addresses to allocate a VIP in ${subnet}`, async () => {
+  test(`reclaims unused IPs from nodes when ${subnet} has none left for a service VIP`, async () => {
     for (const [name, command] of Object.entries(commands)) {
       const fixture = await ServiceFixture.create();
       const { cluster } = fixture;
@@ -39,7 +39,7 @@ for (const subnet of ["10.50.0.0/28", "fd50::/124"])
     }
   });
 
-test("the subnet-full error names the unreachable node that still holds spare addresses", async () => {
+test("the subnet-full error names an unreachable node whose unused IPs cannot be reclaimed", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster } = fixture;
   const tiny = { ...front, name: "tiny", subnets: [{ subnet: "10.50.0.0/30" }] };

@@ -82,7 +82,7 @@ test("keeps VIPs and auto-assigned ports across updates and rollbacks", async ()
   assert.deepEqual(virtualTable.list(world.store), [first]);
 });
 
-test("adds the ingress network to a service that has no other suitable network", async () => {
+test("attaches a service to the ingress network as a fallback", async () => {
   const world = await worldWithNetworks();
   for (const [given, Ports, expected] of [
     [[], [], "ingress"],
@@ -124,7 +124,7 @@ test("enables IPv6 on the ingress network only if every node's MTU is large enou
   }
 });
 
-test("pauses a failed update if the rollback needs a port that another service has taken", async () => {
+test("pauses a failed update instead of rolling back if the old published port is now taken", async () => {
   const world = await worldWithNetworks();
   await world.put({ Ports: [port], Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -196,7 +196,7 @@ for (const [before, after, during, final] of [
     assert.equal(networksIn(world), final);
   });
 
-test("detaches a service from an old network even if the last task using that network is on a node that is down", async () => {
+test("a task on a dead node does not block detaching a service from a network", async () => {
   const world = await worldWithNetworks();
   const lost = await world.addNode();
   await world.put({ Container: on("app"), Constraints: ["node.role==worker"] });

@@ -124,7 +124,7 @@ test("warns when a service alias would resolve to another stack's service", asyn
   }
 });
 
-test("recommends peers.NAME over tasks.NAME for peer discovery if a service has readiness checks", async () => {
+test("warns against using tasks.NAME DNS for peer discovery in a service with readiness checks", async () => {
   const { services } = await deployed();
   const Health = { Args: ["true"] };
   for (const [fields, Command, isWarned] of [

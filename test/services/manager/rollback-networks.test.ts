@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { hasEnded, taskTable, templateTable, virtualTable } from "../../../src/services/model/records.ts";
 import { worldOf } from "./service-world.ts";
 
-test("every live task keeps its VIP during an automatic rollback to another network", async () => {
+test("running tasks keep their service VIP while a network change is rolled back", async () => {
   const world = await worldOf(1);
   const { store } = world;
   const createNetwork = (name: string) => {
@@ -34,7 +34,7 @@ test("every live task keeps its VIP during an automatic rollback to another netw
   );
 });
 
-test("a task that restarts during a paused update keeps the VIP of its old network", async () => {
+test("a service keeps its VIP when a task restarts during a paused update", async () => {
   const world = await worldOf(1);
   await world.put({ Container: { Command: { Image: "app:1" } } });
   await world.run(1000);

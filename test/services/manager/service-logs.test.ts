@@ -6,7 +6,7 @@ import { serviceLogs } from "../../../src/services/manager/service-logs.ts";
 import type { TaskRecord } from "../../../src/services/model/records.ts";
 import { worldOf } from "./service-world.ts";
 
-test("drops forged or unrelated log lines and reports unresponsive nodes", async () => {
+test("drops log lines that a node sends for another node's or service's tasks", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 2 });
   await world.services.create(

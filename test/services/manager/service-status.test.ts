@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { worldOf } from "./service-world.ts";
 
-test("reports a port that a node could not open, unless that node is down", async () => {
+test("service status lists published ports that a live node failed to bind", async () => {
   const world = await worldOf(2);
   await world.put({ Ports: [{ Published: 80, Target: 80 }] });
   const status = () => world.services.status(world.services.all())[0] ?? assert.fail();
@@ -25,7 +25,7 @@ for (const [failedSlot, Replicas, isSettled, problems] of [
   [2, 1, true, 0],
   [1, 0, false, 0],
 ] as const)
-  test(`updates the status immediately when a service is scaled from 2 to ${Replicas} after replica ${failedSlot} fails`, async () => {
+  test(`status reflects scaling to ${Replicas} replicas immediately after replica ${failedSlot} fails`, async () => {
     const world = await worldOf(1);
     await world.put({ Replicas: 2 });
     await world.run(2000);

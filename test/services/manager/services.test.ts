@@ -13,7 +13,7 @@ test("rejects an update based on a stale service version", async () => {
   assert.equal(world.services.find("web").spec.Replicas, 2);
 });
 
-test("ignores a late report that would revert a task's state or change a terminal state", async () => {
+test("ignores task status reports that arrive out of order", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(1000);

@@ -44,7 +44,7 @@ for (const [fields, tasks, why] of placements)
     );
   });
 
-test("lowering MaxReplicasPerNode moves tasks and does not block a start-first update", async () => {
+test("lowering MaxReplicasPerNode moves excess tasks to other nodes", async () => {
   const world = await twoMachines();
   await world.put({ Replicas: 2, Constraints: ["node.role==manager"], Update: { Order: "start-first" } });
   await world.run(1000);
@@ -55,7 +55,7 @@ test("lowering MaxReplicasPerNode moves tasks and does not block a start-first u
   assert.deepEqual([spread(world), world.services.find("web").update?.state], [[1, 1], "completed"]);
 });
 
-test("constraints match platforms, roles and labels using Docker's spellings", async () => {
+test("supports Docker Swarm's placement constraints for platform, role and labels", async () => {
   const { nodes } = await twoMachines();
   for (const [constraint, hosts] of [
     ["node.platform.os == linux", "host1,host2"],

@@ -38,7 +38,7 @@ for (const [Update, state, commands] of [
     assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["mended", "mended"]]);
   });
 
-test("a service that has never listened on its port runs with a warning and can be updated", async () => {
+test("allows updating a service that has never listened on its published port", async () => {
   const world = await serving("deaf");
   assert.match(
     statusOf(world)
@@ -51,7 +51,7 @@ test("a service that has never listened on its port runs with a warning and can 
   assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["deaf2", "deaf2"]]);
 });
 
-test("does not wait for a restarted task to open its port, except during an update", async () => {
+test("a task restarted after a crash counts as running even if its port is closed", async () => {
   const world = await serving("good");
   await world.put(version("better"));
   await world.run(60_000);
@@ -87,7 +87,7 @@ async function reportPorts(world: ServiceWorld, port: number, closed: string[] =
     });
 }
 
-test("pauses an update if the new task does not open a port that the old task was listening on", async () => {
+test("pauses an update if the new version no longer listens on a published port", async () => {
   const world = await serving("good");
   await reportPorts(world, 80, ["443/udp"]);
   await world.put(version("deaf"));
@@ -95,7 +95,7 @@ test("pauses an update if the new task does not open a port that the old task wa
   assert.equal(statusOf(world).update?.state, "paused");
 });
 
-test("reports a port change as complete only after the nodes have checked the new port", async () => {
+test("changing a service's target port completes only after nodes have checked for a listener", async () => {
   const world = await serving("good");
   await reportPorts(world, 80);
   assert.equal(statusOf(world).isSettled, true);

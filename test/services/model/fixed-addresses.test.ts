@@ -44,7 +44,7 @@ const vipsOf = ({ manager }: ServiceFixture) =>
 const fixedIn = ({ manager }: ServiceFixture) =>
   [...fixedTable.entries(manager.store).keys()].map((key) => key.slice(65));
 
-test("assigns a requested VIP even if a node holds that address as a spare", async () => {
+test("a service can request a VIP that a node has preallocated but is not using", async () => {
   const fixture = await ServiceFixture.create(2);
   assert.equal(await fixture.run(2, "box"), "10.0.0.1");
   await fixture.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
@@ -123,7 +123,7 @@ test("moves a static IP with its task when the node is drained or fails", async 
   assert.deepEqual(fixedIn(fixture), []);
 });
 
-test("does not auto-assign an address that a later service in the stack requests", async () => {
+test("automatic IP allocation skips static IPs requested elsewhere in the same stack", async () => {
   const fixture = await ServiceFixture.create(1);
   const services = [
     { Container: { ...at("").Container, Networks } },
@@ -209,7 +209,7 @@ test("moves in-use static IPs between a stack's services in a single deployment"
   });
 });
 
-test("schedules tasks with static IPs in a subnet that has no addresses to spare", async () => {
+test("starts tasks with static IPs in a nearly full subnet", async () => {
   const fixture = await ServiceFixture.create(2);
   await fixture.cluster.during(
     fixture.host(1).node.networks.create({ ...front, name: "tiny", subnets: [{ subnet: "10.82.0.0/29" }] }),

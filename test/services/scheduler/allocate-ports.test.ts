@@ -35,7 +35,7 @@ test("normalizes a port's host address and rejects an invalid one", async () => 
   await assert.rejects(create("c", "10.0.0"), { code: "INVALID_PORT" });
 });
 
-test("nodes running older versions do not see ports that are bound to a specific host address", async () => {
+test("hides ports published on a specific host address from older weft versions", async () => {
   const world = await worldOf(1);
   const { id } = await world.services.create(
     specOf("a", "eth0:80:80", "published=81,target=80,mode=host,host-ip=eth0"),
@@ -47,7 +47,7 @@ test("nodes running older versions do not see ports that are bound to a specific
   assert.deepEqual([virtual?.boundPorts?.length, hostPortsOf(template).length], [1, 1]);
 });
 
-test("tasks with the same host-mode port share a node only if their addresses cannot overlap", async () => {
+test("does not schedule tasks with potentially conflicting host ports on the same node", async () => {
   const world = await worldOf(1);
   for (const [name, address] of Object.entries({ a: "eth0", b: "127.0.0.1", c: "10.0.0.1", d: "" })) {
     await world.services.create(specOf(name, `published=80,target=80,mode=host,host-ip=${address}`));

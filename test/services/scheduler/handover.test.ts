@@ -47,7 +47,7 @@ const liveHosts: Readonly<Record<string, NodeStatus>> = {
 
 for (const [move, act] of Object.entries(moves))
   for (const [condition, status] of Object.entries(liveHosts))
-    test(`${move} waits for the old task to release shared storage if its daemon ${condition}`, async () => {
+    test(`${move} does not start a second task on shared storage while the old node's daemon ${condition}`, async () => {
       for (const mount of [nfs, directory]) {
         const world = await runningOnFirstNode([mount], { Failover: "auto" });
         world.statuses.set(nodeAt(world, 1).id, status);
@@ -102,7 +102,7 @@ for (const [what, mounts, fields, failsOver] of [
     );
   });
 
-test("reschedules a task from a down node once failover is enabled or the node is removed", async () => {
+test("a task with an NFS volume leaves a dead node only after the user enables failover or removes the node", async () => {
   for (const removes of [false, true]) {
     const world = await runningOnFirstNode([nfs]);
     const node = nodeAt(world, 1);
@@ -120,7 +120,7 @@ test("reschedules a task from a down node once failover is enabled or the node i
   }
 });
 
-test("scaling to zero does not complete while a task may still be using its volume on a node that is down", async () => {
+test("scaling to zero waits for an unreachable task that may still be writing to a volume", async () => {
   const world = await runningOnFirstNode([volume()]);
   world.silent.add(nodeAt(world, 1).id);
   await world.put({ Replicas: 0 });

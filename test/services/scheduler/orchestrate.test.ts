@@ -40,7 +40,7 @@ test("a global service runs one task on each node that satisfies its constraints
   assert.deepEqual(counts(world), [0, 1, 1]);
 });
 
-test("a host-mode port allows one task per node, and extra tasks stay pending with a reason", async () => {
+test("schedules at most one replica per node when a service publishes a host-mode port", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
   await world.run(2000);
@@ -97,7 +97,7 @@ for (const [order, min, max] of [
     for (const { container } of world.running) assert.deepEqual(container.Command.Args, ["nginx"]);
   });
 
-test("applies the failure action when the first task of an update fails", async () => {
+test("a failed update pauses, rolls back or continues according to FailureAction", async () => {
   for (const [FailureAction, state, program] of [
     ["pause", "paused", "broken"],
     ["rollback", "rolled-back", "httpd"],
@@ -161,7 +161,7 @@ test("keeps the pace of a rolling update despite clock skew between managers", a
   assert.equal(world.running.filter(({ spec }) => spec.version === 1).length, 3);
 });
 
-test("keeps tasks running while an update with an unsatisfiable constraint is applied and rolled back", async () => {
+test("keeps old tasks running when an update has an unsatisfiable placement constraint", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 3 });
   await world.run(2000);
@@ -202,7 +202,7 @@ for (const successor of ["runs", "fails", "fails for good"])
     assert.equal(world.running.length, successor === "runs" ? 2 : 0);
   });
 
-test("reschedules a replacement task without downtime when its node loses a required label", async () => {
+test("a rolling update has no downtime when the new task's node loses a required label", async () => {
   const world = new ServiceWorld();
   const labels = { trusted: "yes" };
   const [first, second] = [await world.addNode({ labels }), await world.addNode({ labels })];
@@ -246,7 +246,7 @@ test("reschedules a rejected task on another node", async () => {
   assert.deepEqual(counts(world), [0, 2]);
 });
 
-test("converges to one running task per slot after any sequence of events", () =>
+test("converges to one running task per replica after random scaling, updates and failures", () =>
   fc.assert(
     fc.asyncProperty(
       fc.array(
@@ -329,7 +329,7 @@ test("resets the failure count after a task has run for more than five minutes",
   assert.equal(await failuresAfterRunOf(300_000), 0);
 });
 
-test("retains the last four finished tasks per slot", async () => {
+test("keeps a history of four finished tasks per replica", async () => {
   const world = await worldOf(1);
   await world.put({ Restart: { Delay: 0.1 } });
   const ended: string[] = [];

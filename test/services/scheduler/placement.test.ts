@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { shortId } from "../../../src/core/index.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 
-test("deprioritizes a node for ten minutes after it rejects one of the service's tasks", async () => {
+test("deprioritizes a node for ten minutes after a task fails to start there", async () => {
   for (const [laterMs, expected] of [
     [590_000, "host2"],
     [610_000, "host1"],
@@ -26,7 +26,7 @@ test("deprioritizes a node for ten minutes after it rejects one of the service's
 const spreadOf = ({ nodes, running }: ServiceWorld) =>
   nodes.map(({ id }) => running.filter(({ node }) => node === id).length);
 
-test("spreads tasks evenly once nodes stop rejecting them", async () => {
+test("spreads tasks evenly after a temporary startup failure on all nodes", async () => {
   for (const nodes of [2, 3, 5])
     for (const Replicas of [2, 3, 7])
       for (const faultMs of [1000, 4000, 12_000]) {
@@ -44,7 +44,7 @@ test("spreads tasks evenly once nodes stop rejecting them", async () => {
       }
 });
 
-test("schedules all tasks on the only node that accepts them", async () => {
+test("schedules all replicas on one node if startup fails on every other node", async () => {
   for (const Replicas of [1, 4]) {
     const world = await worldOf(4);
     world.faultState = "rejected";
@@ -55,7 +55,7 @@ test("schedules all tasks on the only node that accepts them", async () => {
   }
 });
 
-test("when every node has rejected the tasks and only one recovers, schedules them all on that node", async () => {
+test("moves all replicas to the only node that recovers from a cluster-wide startup failure", async () => {
   for (const nodes of [2, 3, 4])
     for (const Replicas of [2, 4, 7]) {
       const world = await worldOf(nodes);
@@ -91,7 +91,7 @@ test("keeps tasks evenly spread across start-first and stop-first updates", asyn
     }
 });
 
-test("retries nodes round-robin when all of them have rejected a task", async () => {
+test("tries each node in turn when a task fails to start everywhere", async () => {
   const world = await worldOf(2);
   const tried: string[] = [];
   world.faultState = "rejected";
@@ -101,7 +101,7 @@ test("retries nodes round-robin when all of them have rejected a task", async ()
   assert.deepEqual(tried.slice(0, 4), ["host1", "host2", "host1", "host2"]);
 });
 
-test("hostname templates expand to short IDs, and node.id constraints accept short or full IDs", async () => {
+test("ID placeholders in a hostname template expand to short IDs", async () => {
   for (const length of [12, 64]) {
     const world = await worldOf(2);
     const node = world.nodes[1]?.id ?? assert.fail();

@@ -30,7 +30,7 @@ async function afterOutage({ isClusterWide }: { isClusterWide: boolean }) {
   };
 }
 
-test("after a power loss, one replica starts immediately and the others wait for their nodes", async () => {
+test("after a cluster-wide power loss, replicas do not all move to the first node that boots", async () => {
   const { boot, nodes } = await afterOutage({ isClusterWide: true });
   assert.equal(nodes(), "1");
   await boot(2);
@@ -38,11 +38,11 @@ test("after a power loss, one replica starts immediately and the others wait for
   assert.equal(nodes(), "123");
 });
 
-test("a leader change alone does not delay failover", async () => {
+test("electing a new leader does not delay rescheduling tasks from dead nodes", async () => {
   assert.equal((await afterOutage({ isClusterWide: false })).nodes(), "111");
 });
 
-test("reschedules replicas whose nodes return too late after an outage, and reports the imbalance", async () => {
+test("reschedules replicas from nodes that stay down too long after a cluster-wide outage", async () => {
   const { world, boot, nodes } = await afterOutage({ isClusterWide: true });
   const crowded = () => world.services.status()[0]?.crowdedNode;
   world.now += recoveryMs;

@@ -18,7 +18,7 @@ async function oneTask(isPinned: boolean) {
   return { world, first, node, id, task };
 }
 
-test("keeps an orphaned task when its node returns, unless the task is no longer wanted", async () => {
+test("keeps a task on a reconnected node if the task is still needed", async () => {
   const reasons: Readonly<
     Record<string, (fixture: Awaited<ReturnType<typeof oneTask>>) => Promise<unknown>>
   > = {
@@ -50,7 +50,7 @@ test("keeps an orphaned task when its node returns, unless the task is no longer
   }
 });
 
-test("a node cannot report its own task as orphaned, and cannot revive a task while marked as down", async () => {
+test("a node that is marked as down cannot report a task as running", async () => {
   const { world, node, id, task } = await oneTask(true);
   const report = (State: TaskRecord["status"]["state"]) =>
     world.services.report(node.id, { Tasks: [{ Task: id, State, Message: "" }] });
@@ -75,7 +75,7 @@ test("an update does not wait for a disconnected node to stop its task", async (
   assert.ok(world.running.some((task) => task.node === first.id));
 });
 
-test("reschedules a task that a ready node has not accepted within 30 s, and records why", async () => {
+test("reschedules a task that a node has not acknowledged within 30 s", async () => {
   const { world, first, node } = await oneTask(false);
   world.statuses.set(first.id, { state: "ready", code: "ready", reason: "" }); // stalled agent
   await world.put({ Replicas: 2 });
@@ -93,7 +93,7 @@ test("reschedules a task that a ready node has not accepted within 30 s, and rec
   );
 });
 
-test("extends the 30 s deadline for accepting a task when the heartbeat timeout is long", async () => {
+test("a longer heartbeat timeout gives nodes more time to acknowledge a task", async () => {
   const { world, first } = await oneTask(false);
   const keyring = newKeyring("key", 0);
   const setTimeoutTo = (heartbeatTimeout: number) =>
@@ -153,7 +153,7 @@ for (const State of ["preparing", "starting"] as const)
     );
   });
 
-test("gives a task longer to start if its node was offline, or if its image might have a health check", async () => {
+test("extends the task startup timeout for offline nodes and for images that may have a health check", async () => {
   const hour = 3_600_000;
   for (const [fields, isOffline, waitMs, expected] of [
     [{}, false, hour, "rejected"],

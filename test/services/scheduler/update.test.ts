@@ -17,7 +17,7 @@ test("applies the update delay between tasks but not after the last one", async 
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [2, "completed"]);
 });
 
-test("replaces a stopped task first and counts it toward update parallelism", async () => {
+test("a rolling update replaces stopped replicas before running ones", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 3, Restart: { Condition: "none" }, Update: { Parallelism: 1, Monitor: 10 } });
   await world.run(2000);
@@ -181,7 +181,7 @@ test("a rollback does not complete until a crashed task has restarted", async ()
   assert.deepEqual([updateOf(world).state, world.running.length], ["rolled-back", 1]);
 });
 
-test("restarts the monitor period after a leader change", async () => {
+test("a new leader restarts the period in which updated tasks are monitored for failure", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(2000);
@@ -195,7 +195,7 @@ test("restarts the monitor period after a leader change", async () => {
   assert.equal(updateOf(world).state, "completed");
 });
 
-test("does not attribute a rolled-back update's failure to the next service version", async () => {
+test("a failed update stays attributed to the service version that caused the failure", async () => {
   const world = await worldOf(1);
   await world.put({ Update: { FailureAction: "rollback" } });
   await world.run(2000);
@@ -298,7 +298,7 @@ for (const absence of ["paused", "away", "unready", "down"] as const)
     }
   });
 
-test("a task that fails after its monitor period does not pause the update", async () => {
+test("a task failure after the update's monitoring window does not pause the update", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2, Update: { Monitor: 2, Delay: 20 } });
   await world.run(2000);
@@ -312,7 +312,7 @@ test("a task that fails after its monitor period does not pause the update", asy
   );
 });
 
-test("a new service becomes stable only after its tasks survive the monitor period", async () => {
+test("reports a new service as stable only after its tasks have stayed up for several seconds", async () => {
   const world = await worldOf(1);
   await world.put({});
   await world.run(4000);

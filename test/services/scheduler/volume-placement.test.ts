@@ -53,7 +53,7 @@ for (const [what, disrupt] of Object.entries(disruptions))
     }
   });
 
-test("binds only writable local volumes to a node, and only once a replicated task has started", async () => {
+test("pins a writable local volume to the node where a replica first starts", async () => {
   for (const [mount, fields, fault, count] of [
     [volume(), {}, undefined, 1],
     [volume(), {}, "no such program", 0],
@@ -72,7 +72,7 @@ test("binds only writable local volumes to a node, and only once a replicated ta
   }
 });
 
-test("keeps the volume binding when a later task is rejected", async () => {
+test("a volume stays pinned to its node when a replacement task fails to start", async () => {
   const world = await worldOf(2);
   await world.services.create(specWith("web", [volume()]));
   await world.run(2000);
@@ -147,7 +147,7 @@ const deployments: Readonly<
 };
 
 for (const [what, [services, copies, expected]] of Object.entries(deployments))
-  test(`initial placement with ${what}`, async () => {
+  test(`takes volume locations into account on the first deployment with ${what}`, async () => {
     for (const ordered of [services, services.toReversed()]) {
       const world = await worldOf(3);
       const claims = new Map(
@@ -169,7 +169,7 @@ for (const [what, [services, copies, expected]] of Object.entries(deployments))
     }
   });
 
-test("keeps a volume bound to its node despite a conflicting constraint or a copy elsewhere", async () => {
+test("rejects a placement constraint that would separate a service from its volume", async () => {
   const world = await worldOf(2);
   await world.services.create(specWith("web", [a]));
   await world.run(2000);

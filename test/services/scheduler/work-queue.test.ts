@@ -212,7 +212,7 @@ for (const [title, slice] of [
     });
   });
 
-test("batched scheduling places tasks on the same nodes as a single full pass", async () => {
+test("scheduling tasks in batches gives the same placement as scheduling all at once", async () => {
   const placementWith = async (slice: BatchLimits) => {
     const world = new ServiceWorld("slices", slice);
     for (let i = 0; i < 7; i++) await world.addNode({ machine });
@@ -247,7 +247,7 @@ async function idleWorld() {
   return { world, due };
 }
 
-test("queues only the slots affected by a task report, node change or service change", async () => {
+test("reconciles only the replicas that a change affects", async () => {
   const { world, due } = await idleWorld();
   await world.fail(world.running.find(({ name }) => name.startsWith("db.")) ?? assert.fail());
   assert.deepEqual(due(), [["db", 1]]);
@@ -283,7 +283,7 @@ test("schedules a large service in batches without starving a small one", async 
   );
 });
 
-test("keeps slots queued when the transaction fails", async (t) => {
+test("retries scheduling after a failed database write", async (t) => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2 });
   const transact = world.store.transact.bind(world.store);
@@ -319,7 +319,7 @@ test("unschedulable tasks do not block retries of tasks with a different spec", 
   );
 });
 
-test("reconciles the same slots when a transaction is retried after a conflict", async (t) => {
+test("still creates every replica when a database transaction is retried after a conflict", async (t) => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2 });
   const transact = world.store.transact.bind(world.store);
@@ -336,7 +336,7 @@ test("reconciles the same slots when a transaction is retried after a conflict",
   assert.equal(world.services.tasks().length, 2);
 });
 
-test("a new leader removes a deleted service's leftover task template", async () => {
+test("a new leader cleans up task configuration left by a deleted service", async () => {
   const { world } = await idleWorld();
   const [template = assert.fail()] = templateTable.list(world.store);
   const id = "f".repeat(64) as Id; // 64 hexadecimal digits
@@ -348,7 +348,7 @@ test("a new leader removes a deleted service's leftover task template", async ()
   assert.equal(templateTable.has(world.store, id), false);
 });
 
-test("reconciliation and service changes wait for the task index to catch up", async (t) => {
+test("the scheduler waits for its task cache to be up to date before writing", async (t) => {
   const { world } = await idleWorld();
   const { mock } = t.mock.method(world.store, "transact");
   await world.services.remove("db");
@@ -357,7 +357,7 @@ test("reconciliation and service changes wait for the task index to catch up", a
   assert.ok(flags.length > 1 && flags.every((one) => one), String(flags));
 });
 
-test("keeps retrying pending tasks after a commit is applied but reported as failed", async (t) => {
+test("keeps scheduling pending tasks after a successful database write is reported as failed", async (t) => {
   const world = new ServiceWorld("lost answer", { slots: 1, nodeVisits: 1, retries: 1 });
   const node = await world.addNode({ machine });
   await world.put({ Replicas: 3, Constraints: ["node.labels.zone==a"] });
@@ -375,7 +375,7 @@ test("keeps retrying pending tasks after a commit is applied but reported as fai
   );
 });
 
-test("an update waits for all newly added replicas to be scheduled before stopping old tasks", async () => {
+test("an update that also scales up schedules the extra replicas before stopping old tasks", async () => {
   const world = new ServiceWorld("late update", { slots: 1, nodeVisits: 1, retries: 1 });
   await world.addNode();
   await world.put({ Replicas: 2 });
@@ -388,7 +388,7 @@ test("an update waits for all newly added replicas to be scheduled before stoppi
   );
 });
 
-test("a task with an unscheduled replacement does not count toward MaxReplicasPerNode", async () => {
+test("a task that is waiting to be replaced does not count toward MaxReplicasPerNode", async () => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2, MaxReplicasPerNode: 1 });
   await world.run(1000);

@@ -9,7 +9,7 @@ import { SecretFiles } from "../../../src/services/secrets/index.ts";
 
 const [task, secret] = ["a", "b"].map((digit) => digit.repeat(64)) as [Id, Id]; // hexadecimal digits
 
-test("mounts a task's secrets read-only from unswappable memory and removes them with the task", async (t) => {
+test("mounts a task's secrets read-only from memory that is never swapped", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-secrets-"));
   mountPrivateDir(join(root, "run"));
   t.after(() => {

@@ -39,11 +39,11 @@ async function secretWorld() {
   };
 }
 
-test("replicates secret tables only to managers", () => {
+test("replicates secrets only to manager nodes", () => {
   assert.deepEqual(new Set(secretFeature.tables.map(({ audience }) => audience)), new Set(["managers"]));
 });
 
-test("creates, lists and removes secrets and configs, and reveals the data of configs but not of secrets", async () => {
+test("inspect shows the contents of a config but not of a secret", async () => {
   const { world, secrets, configs, versions } = await secretWorld();
   const { Id } = await secrets.create(secret("key", "hush", { tier: "db" }));
   await configs.create(secret("key", "loud"));
@@ -195,7 +195,7 @@ test("skips the restart delay once missing registry credentials are supplied", a
   assert.equal(world.running.length, 1);
 });
 
-test("rejects a rollback that needs a removed secret, but allows it once the secret is recreated", async () => {
+test("rejects a rollback that needs a deleted secret", async () => {
   const { world, secrets } = await secretWorld();
   await secrets.create(secret("key"));
   await world.services.create(service("db", { Secrets: [{ Name: "key" }] }));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { coverageOf, reportCoverage } from "./report.ts";
 
-test("counts a line as covered if any process ran it, and ignores non-code lines", () => {
+test("merges line coverage from multiple processes", () => {
   const text = 'import "x";\n// why\nfunction f(a) {\n  if (a)\n    one();\n\n  two();\n  three();\n}\n';
   const without = (from: string, to: string) => {
     const whole = { startOffset: 0, endOffset: text.length, count: 1 };

@@ -61,7 +61,7 @@ function startAgent(where: TestNetns): Promise<Agent> {
 }
 
 suite("simulated ufw rules", () => {
-  test("ufw forwards only pings and blocks inbound ports that are not allowed", () =>
+  test("the ufw fixture blocks forwarded and inbound traffic by default, except pings", () =>
     withNeighbors(async ({ host, near }) => {
       await loadUfw(host.path);
       for (const family of families) {
@@ -80,7 +80,7 @@ suite("simulated ufw rules", () => {
 });
 
 suite("simulated firewalld rules", () => {
-  test("firewalld forwards only to uplinks and blocks inbound ports that are not allowed", () =>
+  test("the firewalld fixture blocks inbound ports that are not explicitly allowed", () =>
     withNeighbors(async ({ host, near, far }) => {
       await loadFirewalld(host.path, { uplinks: ["up0"], tcpPorts: [22, agentPort] });
       for (const family of families) {
@@ -97,7 +97,7 @@ suite("simulated firewalld rules", () => {
 });
 
 suite("third-party firewall rule diff", () => {
-  test("reports one line per change and ignores counters and weft's table", () =>
+  test("the firewall diff lists only changes to rules that weft does not manage", () =>
     withNetns(1, async ([host]) => {
       assert.deepEqual(await foreignRules(host.path), []);
       await loadUfw(host.path);
@@ -138,7 +138,7 @@ suite("third-party firewall rule diff", () => {
       ]);
     }));
 
-  test("reports a moved rule as removed and added", () => {
+  test("the firewall diff shows a reordered rule as a removal and an addition", () => {
     assert.deepEqual(changedRules(["a", "b", "c"], ["b", "c", "a"]), ["- a", "+ a"]);
     assert.deepEqual(changedRules(["a", "a", "b"], ["a", "b", "b"]), ["- a", "+ b"]);
     assert.deepEqual(changedRules([], ["a"]), ["+ a"]);

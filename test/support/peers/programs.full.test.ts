@@ -4,12 +4,12 @@ import { withNetns } from "../netns-fixture.ts";
 import { findProgram, ownNetns, runProgram, startServer } from "./programs.ts";
 
 suite("external tool helpers", () => {
-  test("finds a binary by name and reports a missing one", () => {
+  test("findProgram returns a binary's path, or throws if the binary is not installed", () => {
     assert.match(findProgram("nft"), /\/nft$/);
     assert.throws(() => findProgram("no-such-program"), { message: "no-such-program is not installed" });
   });
 
-  test("runs a command in a namespace, passes stdin, and reports stderr on failure", () =>
+  test("runs a command inside a network namespace", () =>
     withNetns(1, async ([host]) => {
       host.exec("ip", "link", "add", "mark0", "type", "bridge");
       assert.match(await runProgram(host.path, "ip", ["-brief", "link"]), /mark0/);

@@ -38,7 +38,7 @@ test("cleans up a partial cache entry and retries from scratch", () => {
   });
 });
 
-test("removes partial entries left by dead processes but not by live ones", () => {
+test("removes incomplete cache directories left by dead processes", () => {
   inTemporaryDir((_dir, cached) => {
     const [dead, living] = [`${cached}.999999999`, `${cached}.${process.ppid}`];
     for (const unfinished of [dead, living]) mkdirSync(unfinished, { recursive: true });

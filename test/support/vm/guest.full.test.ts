@@ -91,7 +91,7 @@ import { test } from "node:test";
 test("fails", () => { throw new Error("as it should"); });
 `;
 
-test("reports test failures from the VM and keeps the VM's file writes off the host", async () => {
+test("a test failure inside the VM fails the test run on the host", async () => {
   const marker = `weft-guest-${process.pid}`;
   await inCheckout({ passing: passing(marker), failing }, async (dir) => {
     const { child, closed } = runTests(dir, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });
@@ -112,7 +112,7 @@ test("reports test failures from the VM and keeps the VM's file writes off the h
   });
 });
 
-test("a full run executes each test file exactly once, on either the host or the guest", async () => {
+test("runs each test file exactly once, either on the host or in the VM", async () => {
   const dist = path.join(repositoryDir(), "dist/test/support/needs-kernel.js");
   const plain = 'import { test } from "node:test";\ntest("ran in " + process.pid, () => {});\n';
   const needing = `import { needsKernel } from ${JSON.stringify(dist)};\n\nneedsKernel("802.1Q", "dummy");\n\n${plain}`;

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { repositoryDir } from "../fixture-file.ts";
 import { divide, findTestFiles, kernelTests, neededFeatures, type TestFile, usesPeer } from "./test-files.ts";
 
-test("parses single-line and multiline needsKernel calls", () => {
+test("reads the kernel features that a test file declares with needsKernel()", () => {
   const rows: readonly (readonly [string, readonly string[]])[] = [
     ["", []],
     ['needsKernel("802.1Q");', ["802.1Q"]],
@@ -27,7 +27,7 @@ test("rejects malformed needsKernel calls and unknown features", () => {
   for (const [message, text] of rows) assert.throws(() => neededFeatures("a.test.ts", text), message);
 });
 
-test("assigns a test file to the guest only if the host is missing a feature it needs", () => {
+test("runs a test file in the VM only if the host kernel lacks a required feature", () => {
   const file = (source: string, ...needs: TestFile["needs"]): TestFile => ({ source, compiled: "", needs });
   const files = [file("none"), file("here", "bridge"), file("there", "bridge", "vxlan"), file("esp", "ESP")];
   const names = (half: readonly TestFile[]) => half.map(({ source }) => source);
@@ -59,7 +59,7 @@ test("rejects an uncompiled test file instead of silently skipping it", () => {
   }
 });
 
-test("classifies files that directly or indirectly create a namespace as kernel tests", () => {
+test("detects test files that create a network namespace, even through a helper", () => {
   const root = repositoryDir();
   const files = findTestFiles(root, []);
   const kernel = new Set(kernelTests(root, files).map(({ source }) => source));
@@ -75,7 +75,7 @@ test("classifies files that directly or indirectly create a namespace as kernel 
     assert.ok(!kernel.has(`test/${name}.test.ts`), name);
 });
 
-test("detects which test files need Docker downloaded before the guest starts", () => {
+test("detects which test files need Docker binaries", () => {
   const root = repositoryDir();
   const needs = (word: string) => usesPeer(root, findTestFiles(root, [word]), "docker-releases.ts");
   assert.deepEqual([needs("cluster/docker/ipvlan"), needs("e2e/vlan-trunk")], [true, false]);

@@ -32,7 +32,7 @@ for (const [search, scope, names] of [
     assert.equal(namesOf(matchesOf(fabric, { search, scope })), names);
   });
 
-test("withPeers adds only direct clients and servers", () => {
+test("withPeers extends search results to the containers that talk directly with a match", () => {
   const app = matchesOf(fabric, { search: "shop_app.1", scope: "" }) ?? assert.fail();
   assert.equal(namesOf(withPeers(fabric, app)), "app.1 cache.1 db.1 proxy.1");
 });

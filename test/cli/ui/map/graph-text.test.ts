@@ -93,7 +93,7 @@ test("escapes special characters in labels", () => {
   );
 });
 
-test("truncates long names and does not color warnings red", () => {
+test("truncates very long container names", () => {
   const problems = fabric.problems.map(({ isLoss: _, ...problem }) => ({
     ...problem,
     Level: "warning" as const,

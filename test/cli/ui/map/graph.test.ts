@@ -29,7 +29,7 @@ function linesOf({ cards, lines }: Graph): readonly string[] {
     .sort();
 }
 
-test("the network view shows one card per service, aggregating its tasks' engines and traffic", () => {
+test("the network view combines all tasks of a service into one card", () => {
   const graph = draw({});
   assert.deepEqual(groupsOf(graph), {
     nodes: "node1 node2 node3!",
@@ -72,7 +72,7 @@ test("an expanded service shows a separate card and edges for each task", () => 
   assert.ok(linesOf(graph).includes("shop_app shop_cache.2 allowed 6379/tcp 1800"));
 });
 
-test("creates groups for external hosts and for empty networks other than the built-in ones", () => {
+test("groups external hosts into inbound clients and outbound servers", () => {
   const items = [
     plainItem("node", "a"),
     plainItem("network", "bridge", "a"),
@@ -91,7 +91,7 @@ test("creates groups for external hosts and for empty networks other than the bu
   assert.equal(groupsOf(draw({}, { ...fabric, items: [...items, plainItem("node", "b")] }))["new on a"], "");
 });
 
-test("draws connectivity loss as an edge between nodes, and truncates long port lists", () => {
+test("draws lost connectivity as an edge between the two affected nodes", () => {
   const problem = {
     Code: "disk" as const,
     Reason: "disk/test",
@@ -114,7 +114,7 @@ test("draws connectivity loss as an edge between nodes, and truncates long port 
   ]);
 });
 
-test("collapses the cards on a large map, except for pinned and failing ones", () => {
+test("keeps failing services visible when a large map is collapsed", () => {
   const large = fabricOf({ ...withFaults(sampleCluster({ nodes: 20, stacks: 2, replicas: 20 })), flows: [] });
   const fold: View["fold"] = (cards) => foldCards(cards, ({ title }) => title === "shop_report");
   const graph = draw({ groupBy: "node", fold }, large);
@@ -172,7 +172,7 @@ test("keeps external servers in a separate group even when there are 100 network
   assert.equal(groupsOf(draw({ fold }, { ...fabric, items })).outbound, "s0 s1 s2 97 more");
 });
 
-test("counts only local tasks when the service's details aren't available, as on a worker", () => {
+test("a service's replica count covers only local tasks when viewed from a worker", () => {
   const items = [plainItem("service", "web"), { ...plainItem("container", "web.1"), service: "service:web" }];
   assert.equal(draw({}, { ...fabric, items }).cards[0]?.subtitle, "1/1 here");
 });

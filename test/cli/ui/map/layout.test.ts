@@ -63,7 +63,7 @@ function picture(graph: Graph, { cells }: Layout): readonly string[] {
   return Array.from(rows, (row = []) => Array.from(row, (title = ".") => title).join(" "));
 }
 
-test("cards stay inside their group's frame, keep their position across updates, and never overlap", () =>
+test("cards never move or overlap as the network map updates", () =>
   forEachLayout(({ graph, layout, before, grid, width }) => {
     for (const { id, group } of graph.cards) {
       const cell = layout.cells.get(id) ?? assert.fail(id);
@@ -92,7 +92,7 @@ test("cards stay inside their group's frame, keep their position across updates,
       }
   }));
 
-test("edges run from client to server, stay inside the window and never cross a card", () =>
+test("edges connect clients to servers without crossing any card", () =>
   forEachLayout(({ graph, layout, grid, width }) => {
     const boxes = new Map(Array.from(layout.cells, ([id, cell]) => [id, grid.card(cell)]));
     const touches = (id: string, [x, y]: Point = [0, 0]) =>
@@ -138,7 +138,7 @@ test("the node view places nodes side by side, each above its containers", () =>
   assert.equal(picture(graph, layoutOf(graph, 4))[0], "node1 node2 node3");
 });
 
-test("resizes a group's frame as cards are added and removed, reusing free cells", () => {
+test("resizes the box around a network as services are added and removed", () => {
   let layout: Layout | undefined;
   const show = (...names: readonly string[]) => {
     const graph = graphWith({ only: new Set(names.map((name) => `service:shop_${name}`)) });

@@ -22,7 +22,7 @@ test("converts the trace form to a request or returns a validation error", () =>
     assert.match(String(traceRequestOf({ ...ends, port: "" })), /Enter a source and a destination/);
 });
 
-test("suggests a port that the client has used, or else a port that other clients are allowed to use", () => {
+test("suggests a port for a packet trace based on observed traffic", () => {
   const cluster = sampleCluster();
   const flows = cluster.flows.map((flow) => ({
     ...flow,
@@ -40,7 +40,7 @@ test("suggests a port that the client has used, or else a port that other client
     assert.equal(likelyPort(fabric, item(client), item(server)), port);
 });
 
-test("highlights the cards along a trace's forward path, but not its return path", () => {
+test("highlights only the forward path of a traced packet on the map", () => {
   const cardOf = new Map([
     ["container:web@a", "web"],
     ["container:web@b", "other web"],
@@ -59,7 +59,7 @@ test("highlights the cards along a trace's forward path, but not its return path
   );
 });
 
-test("resolves the selected card to a probe target or explains why there is none", () => {
+test("resolves the item selected on the map to a packet trace destination", () => {
   const cluster = sampleCluster();
   const networks = {
     local: ["loc"],
@@ -106,14 +106,14 @@ test("resolves the selected card to a probe target or explains why there is none
     );
 });
 
-test("a probe from a node to a service targets a running task", () => {
+test("a packet trace from a node to a service targets a running task", () => {
   const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
   const item = (name: string) => fabric.items.find((one) => one.name === name) ?? assert.fail();
   for (const items of [fabric.items, fabric.items.toReversed()])
     assert.deepEqual(targetOf({ ...fabric, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
 });
 
-test("on a standalone host, a probe to the host targets the client's gateway", () => {
+test("a packet trace from a container to a standalone host targets the container's gateway", () => {
   const fabric = fabricOf({
     ...sampleCluster({ nodes: 0, stacks: 0 }),
     networks: [sampleNetwork],

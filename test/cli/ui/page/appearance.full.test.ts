@@ -85,7 +85,7 @@ test("shows getting-started instructions on an empty host", () =>
     await assertReadable(map, "empty");
   }));
 
-test("collapses 1000 standalone containers but still finds them by search", () => {
+test("search finds a container hidden in a collapsed group of 1000", () => {
   const containers = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
   return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
     const positions = await map.positions();
@@ -182,7 +182,7 @@ test("renders HTML in names and messages as plain text", () => {
   });
 });
 
-test("keeps long names distinct and readable, and lets the user hide the tables", () => {
+test("keeps long, similar container names distinguishable", () => {
   const names = ["payment", "invoice"].map(
     (word) => `customer-portal-production-${word}-worker-eu-central-1`,
   );
@@ -199,7 +199,7 @@ test("keeps long names distinct and readable, and lets the user hide the tables"
   });
 });
 
-test("expanding a service does not move other cards, and the filter menu applies to its tasks", () =>
+test("expanding a service into tasks does not move anything else on the map", () =>
   withMapOf(daemonOf(sampleCluster), async (map) => {
     const positions = await map.positions();
     await map.card("shop_db").click();

@@ -64,7 +64,7 @@ test("rejects any request that has no token before it reaches the daemon", () =>
     assert.deepEqual(calls, []);
   }));
 
-test("allows only same-origin requests and top-level navigation, even with the token", () =>
+test("rejects cross-origin requests other than page navigation, even with a valid token", () =>
   withPage({}, async ({ send, path, origin }) => {
     const link = { "sec-fetch-site": "cross-site", "sec-fetch-dest": "document" };
     for (const [headers, get, post] of [
@@ -110,7 +110,7 @@ test("sets strict security headers on every response", () =>
     }
   }));
 
-test("exposes only the trace and matrix calls of the daemon API", () =>
+test("exposes only the daemon's packet trace and policy matrix APIs to the browser", () =>
   withPage({}, async ({ send, path, origin, calls }) => {
     const status = async (line: string, body?: string) =>
       (await send(line.replace(" ", ` ${path}`), { origin }, body)).statusCode;
@@ -155,7 +155,7 @@ test("the browser login URL works only once, and only for the OS user running we
     assert.equal((await send(`GET ${ticketPath}`)).statusCode, 403);
   }));
 
-test("streams a full snapshot followed by changes, and stops watching when the page disconnects", () => {
+test("streams a full snapshot of the network map followed by incremental updates", () => {
   let cluster = { ...sampleCluster(), flows: [] };
   const streams: AbortSignal[] = [];
   const events: AllOperations["events"] = ({ signal }) => {
@@ -182,7 +182,7 @@ test("streams a full snapshot followed by changes, and stops watching when the p
   });
 });
 
-test("allows at most four streams, and opens none for HEAD or pipelined requests", () =>
+test("allows at most four concurrent map update streams", () =>
   withPage({}, async ({ send, path, origin }) => {
     assert.equal((await send(`HEAD ${path}fabric`, { origin })).statusCode, 400);
     const socket = connect(Number(new URL(origin).port), "127.0.0.1");
@@ -194,7 +194,7 @@ test("allows at most four streams, and opens none for HEAD or pipelined requests
     await until("a stream slot is free", async () => (await status()) === 200);
   }));
 
-test("pipelined requests on one connection start only one watch", (context) =>
+test("pipelined requests on one connection start only one map update stream", (context) =>
   withPage({}, async ({ path, origin, clock }) => {
     const sleep = context.mock.method(clock, "sleep");
     const socket = connect(Number(new URL(origin).port), "127.0.0.1");
@@ -213,6 +213,6 @@ test("replaces bidi control characters in daemon responses before forwarding the
     },
   ));
 
-test("does not trust a connection that is missing from the kernel's socket table", () => {
+test("does not trust a connection whose Unix user cannot be determined", () => {
   assert.equal(isFromSameUser(new Socket()), false);
 });

@@ -52,7 +52,7 @@ function withWatch(
 const none = /^(\[\]|"")$/;
 const never = () => new Promise<never>(() => {});
 
-test("makes only read-only calls and refreshes immediately on an event", () =>
+test("refreshes the network map as soon as the daemon emits an event", () =>
   withWatch({}, async ({ watch, change, shows, calls }) => {
     await watch.untilComplete();
     assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings.length], [[], 2]);
@@ -78,14 +78,14 @@ test("makes only read-only calls and refreshes immediately on an event", () =>
     assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
   }));
 
-test("a node event reruns the probes and doctor checks early", () =>
+test("reruns node pings and health checks early when a node changes", () =>
   withWatch({}, async ({ change, clock, calls }) => {
     change("node");
     for (const wanted of ["pingNodes", "clusterDoctor"])
       await clock.until(wanted, () => calls.filter(([name]) => name === wanted).length > 1, 5000);
   }));
 
-test("a hung node does not delay service updates, and the map reports the missing data", () =>
+test("keeps updating services on the map while a node is hung", () =>
   withWatch({ clusterContainers: never }, async ({ change, shows }) => {
     change("service", sampleCluster({ replicas: 2 }));
     await shows("items", /shop_db\.2/);
@@ -101,7 +101,7 @@ test("keeps showing the containers of an unresponsive node", () =>
     await shows("items", /"state":"node unreachable"/);
   }));
 
-test("keeps the last map during an outage and reopens streams after a daemon restart", () => {
+test("keeps showing the last known map while the daemon is down", () => {
   let [isDown, hasRestarted] = [false, false];
   const policies = () => {
     if (isDown) throw new WeftError("DAEMON_UNREACHABLE", "it is gone");
@@ -205,7 +205,7 @@ test("rechecks a new problem with exponential backoff", () => {
   });
 });
 
-test("shows notices for a restarting container, an unchecked node and aggregated flows", () =>
+test("shows warnings on the map for restarting containers and incomplete data", () =>
   withWatch(
     { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
     async ({ change, shows }) => {
@@ -218,7 +218,7 @@ test("shows notices for a restarting container, an unchecked node and aggregated
     },
   ));
 
-test("starts probing once the host joins a cluster as a worker", () => {
+test("starts pinging other nodes once the host joins a cluster as a worker", () => {
   let error = new WeftError("NOT_IN_CLUSTER", "no");
   return withWatch({ nodes: () => Promise.reject(error) }, async ({ change, shows }) => {
     error = new WeftError("NOT_A_MANAGER", "no");
@@ -227,7 +227,7 @@ test("starts probing once the host joins a cluster as a worker", () => {
   });
 });
 
-test("picks up a node's new address without reopening the stream", () =>
+test("attributes traffic to the right node after the node's IP address changes", () =>
   withWatch({}, async ({ change, shows }) => {
     const Address = "198.51.100.7";
     change("service", {

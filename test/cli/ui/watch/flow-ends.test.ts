@@ -23,7 +23,7 @@ test("classifies node and overlay addresses as internal at either end of a flow"
     }
 });
 
-test("resolves a data path address to its node, and leaves known endpoints and LAN hosts unchanged", () => {
+test("attributes traffic sent to a node's data path IP address to that node", () => {
   const records = {
     ...sampleCluster(),
     nodes: [sampleNode, { ...sampleNode, UniqueName: "east.1f1f1f1f1f1f", DataAddress: "10.9.0.2" }],

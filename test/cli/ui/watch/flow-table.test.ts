@@ -14,7 +14,7 @@ function newTable() {
   return { time, table, add, rows };
 }
 
-test("averages the rate over the last ten seconds and ignores cumulative totals", () => {
+test("averages a flow's byte rate over the last ten seconds", () => {
   const { time, add, rows } = newTable();
   add({ Count: 5, Bytes: 1e9 }, "total");
   add();
@@ -30,7 +30,7 @@ test("averages the rate over the last ten seconds and ignores cumulative totals"
   assert.deepEqual(rows(), ["allowed 8 0"]);
 });
 
-test("tracks allowed and denied external clients separately, and expires outdated denials", () => {
+test("tracks allowed and denied traffic from external clients separately", () => {
   const { time, table, add, rows } = newTable();
   const from = (Name: string) => ({ From: { Kind: "external", Name, Address: Name } }) as const;
   add({ ...from("192.0.2.8"), Verdict: "denied", Bytes: undefined });
@@ -42,7 +42,7 @@ test("tracks allowed and denied external clients separately, and expires outdate
   assert.deepEqual(rows(), ["allowed 1 1000"]);
 });
 
-test("keys flows by endpoints, port and protocol, and merges all external clients", () => {
+test("keeps one row per combination of client, server, port and protocol", () => {
   const { add, rows } = newTable();
   for (const fields of [
     {},

@@ -115,7 +115,7 @@ test("shows local networks and containers once per node, and cluster networks on
   );
 });
 
-test("shows nodes with duplicate hostnames separately, and marks drained nodes", () => {
+test("shows nodes with the same hostname separately", () => {
   const items = itemsIn({
     nodes: [
       { ...sampleNode, Availability: "drain" },
@@ -133,7 +133,7 @@ test("infers services from local tasks on a worker", () => {
   assert.deepEqual(items.find(({ id }) => id === "service:web")?.networks, ["network:web@node1"]);
 });
 
-test("omits commands and environment variables, and truncates long labels", () => {
+test("keeps container commands and environment variables out of the web UI", () => {
   const Spec = ServiceSpec.parse({
     Name: "web",
     Labels: { long: "x".repeat(9000), own: "1" },
@@ -156,7 +156,7 @@ test("omits commands and environment variables, and truncates long labels", () =
   });
 });
 
-test("a container cannot use image labels to pose as a task, nor pose as another node's task", () => {
+test("a container cannot pose as a service task by forging labels", () => {
   for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
     assert.doesNotMatch(
       JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...taskSummary, Name }] }] })),
@@ -181,7 +181,7 @@ test("a container cannot use image labels to pose as a task, nor pose as another
   );
 });
 
-test("omits a container's uptime if another engine runs it or its node is unreachable", () => {
+test("shows uptime only for containers that weft itself runs on a reachable node", () => {
   for (const [Engine, Failure, status] of [
     [undefined, undefined, { Status: "Up 3 minutes" }],
     ["docker", undefined, {}],

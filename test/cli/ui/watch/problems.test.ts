@@ -15,7 +15,7 @@ const failed = (from: number, to: number, ...Problems: NodePing["Problems"]): No
 });
 const answered = (from: number, to: number): NodePing => ({ ...failed(from, to), RoundTripMs: 1 });
 
-test("explains a disconnected node and a failing service before the doctor checks have run", () => {
+test("reports node and service failures without waiting for weft doctor results", () => {
   assert.deepEqual(problemsOf(healthy, [], []), []);
   const [node = "", service = ""] = problemsOf(faulty, [], []).map(
     ({ about, Found, Advice }) => `${about} ${Found} ${Advice}`,
@@ -68,7 +68,7 @@ for (const [what, pings, lost] of [
     );
   });
 
-test("uses the doctor's advice for a connectivity loss once it is available", () => {
+test("prefers advice from weft doctor over generic advice for packet loss between nodes", () => {
   const adviceWith = (...Items: Finding[]) =>
     problemsOf(
       healthy,
@@ -84,7 +84,7 @@ test("uses the doctor's advice for a connectivity loss once it is available", ()
   assert.equal(adviceWith(finding("cluster-probes", "ESP")), "mend it");
 });
 
-test("attaches findings to their node or container, merges duplicates and drops stale ones", () => {
+test("links each weft doctor result to the affected node or container", () => {
   const old = [
     finding("service", "shop_db"),
     finding("cluster-reachability"),
@@ -115,7 +115,7 @@ test("attaches findings to their node or container, merges duplicates and drops 
   );
 });
 
-test("reports restarting and unhealthy containers, and lists quorum loss first", () => {
+test("lists quorum loss ahead of restarting and unhealthy containers", () => {
   const Items = [
     sampleSummary,
     { ...sampleSummary, Name: "loop", State: "restarting" as const },
@@ -152,7 +152,7 @@ test("keeps problems separate for nodes with the same hostname", () => {
   );
 });
 
-test("does not prioritize a quorum problem reported by another node", () => {
+test("does not list quorum loss first if only a remote node reports the loss", () => {
   assert.equal(
     problemsOf(faulty, [], [{ Node: "node2", Items: [finding("cluster-quorum")] }]).at(-1)?.Check,
     "cluster: managers",

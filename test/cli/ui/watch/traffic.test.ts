@@ -104,7 +104,7 @@ test("aggregates flows by service when there are many tasks, and shows a notice"
   assert.deepEqual(fabricOf(cluster).gaps, []);
 });
 
-test("when there are too many flows, drops the quietest ones and their servers and shows a notice", () => {
+test("hides the lowest-traffic flows when there are more than 2000", () => {
   const flows = Array.from(
     { length: 2001 },
     (_, Bytes): Flow => ({
@@ -150,7 +150,7 @@ test("lists one traffic row per port and policy verdict", () => {
   assert.deepEqual([traffic[0]?.fromName, traffic[0]?.toName], ["external (latest: 192.0.2.9)", "db@node2"]);
 });
 
-test("a flood from one node does not cause other nodes' flows to be aggregated", () => {
+test("keeps per-task traffic detail for other nodes when one node reports thousands of flows", () => {
   const normal = sampleCluster();
   const flood = Array.from({ length: 2000 }, (_, Port): Flow => ({ ...sampleFlow, Node: "node3", Port }));
   assert.ok(

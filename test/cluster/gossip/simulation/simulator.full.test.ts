@@ -17,7 +17,7 @@ const init = (nodes: number, loss: number): SimulationInit => ({
   encrypt: false,
 });
 
-test("the model reproduces the times from Serf's online simulator", () => {
+test("the gossip convergence model matches HashiCorp Serf's online simulator", () => {
   const times = (nodes: number, loss: number, ...some: readonly number[]) =>
     some.map((share) => modelTime(nodes, loss, share));
   assert.deepEqual(times(10, 0, 0.5, 0.9, 0.99, 1), [400, 800, 1000, 1600]);
@@ -39,7 +39,7 @@ for (const nodes of [100, 1000])
       assert.ok((result.detection.all ?? Number.POSITIVE_INFINITY) < 25_000);
     });
 
-test("the same seed gives the same results, and the chart renders", () => {
+test("the gossip simulation gives the same results for the same seed", () => {
   const [first, second] = [1, 2].map(() => ({
     ...simulate({ ...init(20, 0.1), encrypt: true }),
     realSeconds: 0,

@@ -35,7 +35,7 @@ test("timers fire in deadline order, breaking ties by creation order", () => {
   );
 });
 
-test("a timer can schedule another, and the clock advances only as far as requested", () => {
+test("a repeating timer fires only as far as the virtual clock is advanced", () => {
   const timers = new VirtualTimers();
   let runs = 0;
   const again = () => {

@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { findLogin, removeLogin, saveLogin } from "../../../../src/containers/images/index.ts";
 
-test("prefers weft's credentials, then Docker's, then Podman's", (t) => {
+test("looks for registry credentials in weft's config first, then Docker's, then Podman's", (t) => {
   const HOME = mkdtempSync(join(tmpdir(), "weft-home-"));
   t.after(() => rmSync(HOME, { recursive: true }));
   const variables = { HOME, XDG_RUNTIME_DIR: join(HOME, "run") };

@@ -22,7 +22,7 @@ const bridge = (name: string): KernelObject => ({
   spec: { type: "bridge" },
 });
 
-test("onOperation can inject a failure into any operation", async () => {
+test("the fake kernel skips the rest of a batch after an injected failure", async () => {
   const kernel = new MemoryKernel();
   const error = new KernelError({ errno: 16, call: "test", object: "b" });
   kernel.onOperation = ({ object }) => (object.kind === "link" && object.name === "b" ? error : undefined);
@@ -31,7 +31,7 @@ test("onOperation can inject a failure into any operation", async () => {
   assert.deepEqual(kernel.operations, operations.slice(0, 1));
 });
 
-test("tracks which objects weft owns, even after an external change", async () => {
+test("the fake kernel distinguishes weft's bridges from those of other programs", async () => {
   const kernel = new MemoryKernel();
   await kernel.apply([{ op: "create", object: bridge("own") }]);
   kernel.addForeign([bridge("own"), bridge("theirs")]);

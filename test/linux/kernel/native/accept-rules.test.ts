@@ -68,7 +68,7 @@ for (const [program, object] of [
   ["iptables", four],
   ["ip6tables", six],
 ] as const) {
-  test(`${program} lists the accept rule in standard syntax and can save and restore it`, () =>
+  test(`${program} can list, save and restore weft's FORWARD accept rule`, () =>
     onHost(async ({ host, run, found }) => {
       host.exec(program, "-P", "FORWARD", "DROP");
       host.exec(program, "-A", "FORWARD", "-p", "tcp", "-j", "ACCEPT");
@@ -86,7 +86,7 @@ for (const [program, object] of [
     }));
 }
 
-test("recognizes the accept rule in any syntax or position, and ignores similar rules", () =>
+test("distinguishes weft's FORWARD accept rule from similar iptables rules", () =>
   onHost(async ({ host, run, found }) => {
     host.exec("iptables", "-P", "FORWARD", "DROP");
     for (const [mark, target] of [
@@ -150,7 +150,7 @@ test("recognizes the accept rule as encoded by iptables before 1.8.9", () =>
     assert.equal(listRules(socket, chain, chain.chain).length, 1);
   }));
 
-test("adds the accept rule to native inet and ip6 chains, and handles a ruleset flush", () =>
+test("adds weft's accept rule to another firewall's native nftables chains", () =>
   onHost(async ({ host, kernel, run, found }) => {
     const chain = "{ type filter hook forward priority filter + 10; policy drop; }";
     host.exec("nft", `add table inet filter; add chain inet filter forward ${chain}`);
@@ -183,7 +183,7 @@ test("a flushed accept rule is reported as missing and can be added again", () =
     assert.deepEqual(rules(host), [printed]);
   }));
 
-test("moves the accept rule back to the end of the chain after another rule is appended", () =>
+test("keeps weft's accept rule last in FORWARD when someone appends a rule", () =>
   onHost(async ({ host, kernel, run, found }) => {
     const specific = "-A FORWARD -s 10.9.9.9/32 -j DROP";
     const misplaced = { ...four, misplaced: true } as const;
@@ -202,7 +202,7 @@ test("moves the accept rule back to the end of the chain after another rule is a
     }
   }));
 
-test("removes the accept rule from a chain that the forward chain no longer jumps to", () =>
+test("removes weft's accept rule from a firewall chain that is no longer in use", () =>
   onHost(async ({ host, run, found }) => {
     const called = acceptRule("inet", "t", "a");
     const base = (name: string) =>

@@ -132,7 +132,7 @@ for (const [what, effects, left] of rows) {
     }));
 }
 
-test("a missing namespace fails only the flow deletions that target it", () =>
+test("a missing network namespace does not prevent conntrack cleanup in other namespaces", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {

@@ -29,7 +29,7 @@ const element = (set: keyof typeof sets, value: SetElement): KernelObject => ({
   element: value,
 });
 
-test("normalizes set elements before comparing them, and ignores temporary ones", () =>
+test("treats equivalent spellings of an nftables set element as equal", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {

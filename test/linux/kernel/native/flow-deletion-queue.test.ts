@@ -33,7 +33,7 @@ class ManualBatches {
 }
 
 suite("FlowDeletionQueue", () => {
-  test("combines requests that arrive while a batch is running into the next batch", async () => {
+  test("batches conntrack deletions that arrive while another deletion is running", async () => {
     const batches = new ManualBatches();
     const first = batches.queue.add([effect(1)]);
     await batches.untilStarted(1);
@@ -49,7 +49,7 @@ suite("FlowDeletionQueue", () => {
     );
   });
 
-  test("a failed batch rejects only its own requests", async () => {
+  test("a failed batch of conntrack deletions does not affect the next batch", async () => {
     const batches = new ManualBatches();
     const failing = assert.rejects(batches.queue.add([effect(1)]), /no socket/);
     await batches.untilStarted(1);

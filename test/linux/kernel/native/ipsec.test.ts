@@ -10,7 +10,7 @@ needsKernel("ESP");
 
 ipsecStateCompliance("Linux", onLinuxHost);
 
-test("ignores third-party IPsec states and reports an SPI conflict with one", () =>
+test("reports a conflict when another program's IPsec SA uses the same SPI", () =>
   onLinux(async ({ kernel, host }) => {
     const theirs = "src 192.0.2.1 dst 192.0.2.2 proto esp spi 0x1000 reqid 1 mode transport";
     const algorithm = ["aead", "rfc4106(gcm(aes))", `0x${"01".repeat(36)}`, "128"];

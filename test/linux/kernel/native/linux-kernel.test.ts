@@ -35,7 +35,7 @@ const bridge = (name: string, more: Partial<LinkObject> = {}): LinkObject => ({
 const veth = (netns: string, mtu?: number): LinkObject =>
   bridge("veth0", { spec: { type: "veth", peer: { netns, name: "eth0" } }, mtu });
 
-test("updates a file in place, and removes a directory when its last file is deleted", async () => {
+test("updates a container's hosts file without changing the inode", async () => {
   await onLinux(async ({ kernel, fileDir }) => {
     const file = (name: string, content: string): KernelObject => ({
       kind: "file",
@@ -59,7 +59,7 @@ test("updates a file in place, and removes a directory when its last file is del
   });
 });
 
-test("adopts a runtime's network namespace by path and rejects paths that are not namespaces", async () => {
+test("bind-mounts a container runtime's existing network namespace", async () => {
   await onLinux(async ({ kernel, host, netnsDir }) => {
     const child = host.start("unshare", ["--net", "sleep", "60"]);
     const theirs = `/proc/${child.pid}/ns/net`;
@@ -86,7 +86,7 @@ test("adopts a runtime's network namespace by path and rejects paths that are no
   });
 });
 
-test("rolls back a new link if a follow-up request fails", async () => {
+test("deletes a newly created bridge if configuring it fails", async () => {
   await onLinux(async ({ kernel, host }) => {
     const [outcome] = await create(kernel, bridge("br0", { alias: "x".repeat(300) }));
     assert.ok(isKernelError(outcome));
@@ -146,7 +146,7 @@ test("does not mistake an unmounted namespace file for a namespace", async () =>
   });
 });
 
-test("reports the leftover file of an abandoned namespace so that it gets removed", async () => {
+test("finds the leftover mount point file of an unused network namespace", async () => {
   await onLinux(async ({ kernel, netnsDir }) => {
     const netns = path.join(netnsDir, "box");
     writeFileSync(netns, "");
@@ -175,7 +175,7 @@ test("links can be created and read while other links are being deleted", async 
   });
 });
 
-test("an address announcement updates the MAC in a peer's neighbor cache", async () => {
+test("announcing a container's IP address updates the MAC in the host's neighbor cache", async () => {
   await onLinux(async ({ kernel, host, netnsDir }) => {
     const box = path.join(netnsDir, "box");
     const mac = parseMac("02:00:00:00:00:02");

@@ -83,7 +83,7 @@ const state = async (kernel: LinuxKernel, definition: Definition) => {
   return existing === undefined ? "absent" : compare(table(definition), existing);
 };
 
-test("a table rebuild preserves the user chain and everything its rules reference", () =>
+test("rebuilding weft's nftables table preserves an admin's custom rules", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {
@@ -118,7 +118,7 @@ test("a table rebuild preserves the user chain and everything its rules referenc
     }
   }));
 
-test("a table rebuild restores a missing user chain", () =>
+test("rebuilding weft's nftables table recreates a missing chain for custom rules", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {

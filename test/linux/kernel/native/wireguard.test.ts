@@ -75,7 +75,7 @@ test("configures a WireGuard device and reads it back without exposing the priva
     assert.doesNotMatch(inspect(found.get(identityOf(device))), /private/i);
   }));
 
-test("moves or removes a single allowed IP, and tolerates removal after the link is deleted", () =>
+test("moves or removes one of a WireGuard peer's allowed IPs without affecting the others", () =>
   onLinux(async ({ kernel, host }) => {
     const [moved, removed] = [route("10.0.0.1/32", 1), route("10.0.0.2/32", 1)];
     const objects = [

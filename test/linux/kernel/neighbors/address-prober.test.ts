@@ -81,7 +81,7 @@ async function untilInUse(fixture: Fixture, addresses: AddressProbe["addresses"]
   }
 }
 
-test("finds the owners of IPv4 and IPv6 addresses even if the probing link has no address", async () => {
+test("finds which MAC uses an IP address, even from an interface with no IP of its own", async () => {
   await withLink(async (fixture) => {
     const held = await untilInUse(fixture, [v4, v6]);
     assert.deepEqual(
@@ -95,7 +95,7 @@ test("finds the owners of IPv4 and IPv6 addresses even if the probing link has n
   });
 });
 
-test("ignores address claims from the MACs listed in `ours`", async () => {
+test("does not treat replies from weft's own MAC addresses as IP conflicts", async () => {
   await withLink(async (fixture) => {
     await untilInUse(fixture, [v4, v6]);
     assert.deepEqual(await fixture.probe({ addresses: [v4, v6], ours: [machineMac] }), []);
@@ -146,7 +146,7 @@ async function whileSending(
   }
 }
 
-test("if two hosts probe at the same time, the one with the lower MAC address wins", async () => {
+test("when two hosts probe for the same IP address at once, the lower MAC address wins", async () => {
   await withLink(async (fixture) => {
     const probes = (mac: MacAddress) => () => [probeFrame(mac, free4), probeFrame(mac, free6)];
     assert.deepEqual(await whileSending(fixture, probes(machineMac)), []);
@@ -203,7 +203,7 @@ test("fifty concurrent probes share two sockets and get separate results", async
 });
 
 for (const count of [61, 200, 2000]) {
-  test(`probes ${count} addresses concurrently with a small optmem_max and keeps the results separate`, async () => {
+  test(`probes ${count} addresses concurrently despite a low socket memory limit (optmem_max)`, async () => {
     await withLink(async (fixture) => {
       const { host, machine } = fixture;
       const limit = "/proc/sys/net/core/optmem_max"; // per namespace since Linux 6.8
@@ -257,7 +257,7 @@ test("falls back to a fixed-size socket filter for more than 60 addresses", () =
   }
 });
 
-test("guard() answers other hosts' probes for its addresses and reports conflicts", async () => {
+test("defends a reserved IP address by answering other hosts' ARP and NDP probes", async () => {
   await withLink(async ({ host, machine }) => {
     const lower = new AddressProber(host.fd, systemClock); // hostMac is lower than machineMac
     const link = linkOf(host.path, "w0");
@@ -297,7 +297,7 @@ test("guard() answers other hosts' probes for its addresses and reports conflict
   });
 });
 
-test("guard() reports no conflicts after its link is deleted", async () => {
+test("reports no IP conflicts after the monitored interface is deleted", async () => {
   await withLink(async ({ host }) => {
     const prober = new AddressProber(host.fd, systemClock);
     const targets = { addresses: [free4], ours: [] };
@@ -309,7 +309,7 @@ test("guard() reports no conflicts after its link is deleted", async () => {
   });
 });
 
-test("an aborted probe stops immediately and leaves no socket, multicast membership or link flag behind", async () => {
+test("canceling a probe releases its sockets and multicast memberships", async () => {
   await withLink(async ({ host, probe }) => {
     const group = "3333ff000077"; // solicited-node group of free6
     const groups = () => host.run(() => readFileSync("/proc/thread-self/net/dev_mcast", "utf8"));

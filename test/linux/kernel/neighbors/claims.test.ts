@@ -25,7 +25,7 @@ const sentByLinux = {
 
 const frame = (what: keyof typeof sentByLinux) => Buffer.from(sentByLinux[what], "hex");
 
-test("readClaim() parses ARP and NDP frames sent by Linux", () => {
+test("extracts the IP and MAC address from ARP and NDP frames sent by Linux", () => {
   const claimIn = (what: keyof typeof sentByLinux) => readClaim(frame(what));
   const holds4 = { address: "192.0.2.5", claim: "holds", mac: machine };
   const holds6 = { address: "2001:db8::5", claim: "holds", mac: machine };
@@ -37,7 +37,7 @@ test("readClaim() parses ARP and NDP frames sent by Linux", () => {
   assert.equal(claimIn("solicits routers"), undefined);
 });
 
-test("readClaim() parses weft's own announcements and probes for any address", () => {
+test("parses the ARP and NDP frames that weft itself sends", () => {
   const mac = parseMac("02:42:0a:00:00:02");
   // Exclude the unspecified and multicast addresses, which no host can own.
   const bytes = fc.oneof(
@@ -94,7 +94,7 @@ test("padding after a short packet is ignored", () => {
     assert.deepEqual(readClaim(padded(what)), readClaim(frame(what)));
 });
 
-test("readClaim() never throws and always returns canonical addresses", () => {
+test("the ARP and NDP parser never throws on corrupted frames", () => {
   const known = fc.constantFrom(...Object.values(sentByLinux)).map((hex) => Buffer.from(hex, "hex"));
   const mutated = fc
     .tuple(known, fc.array(fc.tuple(fc.nat(120), fc.nat(255)), { maxLength: 6 }), fc.nat(140))

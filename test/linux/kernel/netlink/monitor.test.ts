@@ -52,7 +52,7 @@ test("a monitor reports changes in its own namespace, in order", async () => {
   });
 });
 
-test("events arrive without a flush", async () => {
+test("delivers netlink events to subscribers without being polled", async () => {
   await withNetns(1, async ([ns]) => {
     const { monitor } = listen(ns);
     const received = new Promise<readonly MonitorEvent[]>((resolve) => monitor.subscribe(resolve));
@@ -62,7 +62,7 @@ test("events arrive without a flush", async () => {
   });
 });
 
-test("reports an overrun after delivering the messages that fit in the buffer", async () => {
+test("reports lost events when the receive buffer overflows", async () => {
   await withNetns(1, async ([ns]) => {
     const { monitor, names } = listen(ns, 4096);
     await monitor.pause();
@@ -95,7 +95,7 @@ test("close() stops the thread and closes every descriptor, even during a burst 
   });
 });
 
-test("after close(), no events are delivered and further calls resolve", async () => {
+test("delivers no events after close()", async () => {
   await withNetns(1, async ([ns]) => {
     const { monitor, names } = listen(ns);
     ns.netlink().request(bridges(10));

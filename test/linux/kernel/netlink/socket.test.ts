@@ -21,7 +21,7 @@ import { withScriptedKernel } from "./scripted-kernel.ts";
 
 const bridge = (name: string) => createLink({ name, kind: { kind: "bridge" } });
 
-test("returns batch results in order and continues past a rejected request", async () => {
+test("one rejected request does not stop the rest of a batch", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const outcomes = socket.request([
@@ -116,7 +116,7 @@ test("throws ENOBUFS when errors overflow the receive buffer, then recovers", as
   });
 });
 
-test("requestAsync() calls run in order, and synchronous calls throw while one is pending", async () => {
+test("rejects synchronous calls while an asynchronous request is pending", async () => {
   await withNetns(1, async ([ns]) => {
     const socket = ns.netlink();
     const order: string[] = [];
@@ -188,7 +188,7 @@ test("retries an interrupted dump (NLM_F_DUMP_INTR)", async () => {
   });
 });
 
-test("a failed dump throws the errno from its final message", async () => {
+test("throws the kernel's errno when a netlink dump fails partway", async () => {
   await withScriptedKernel(({ socket, answer }) => {
     answer([
       { sequence: 1, type: 16 },
@@ -201,7 +201,7 @@ test("a failed dump throws the errno from its final message", async () => {
   });
 });
 
-test("drains a dump even if a message fails to decode", async () => {
+test("the socket stays usable after a message in a dump fails to decode", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     socket.request(Array.from({ length: 50 }, (_, i) => bridge(`b${i}`)));
@@ -213,7 +213,7 @@ test("drains a dump even if a message fails to decode", async () => {
   });
 });
 
-test("times out while waiting for a reply, and ignores the reply if it arrives later", async () => {
+test("ignores a late reply to a request that has timed out", async () => {
   await withScriptedKernel(({ socket, answer }) => {
     assert.throws(
       () => socket.request([bridge("a")]),

@@ -62,7 +62,7 @@ for (const family of families) {
       assert.doesNotMatch(host.netns.exec("nft", "list tables"), /weft-limit/);
     }));
 
-  test(`blocks a network and evicts its conntrack entries when flows from spoofed ${family} addresses fill the table`, (t) =>
+  test(`blocks a whole network that fills the conntrack table from spoofed ${family} addresses`, (t) =>
     withHost(async (host) => {
       const gateway = outsiderGateways[family];
       const { attacker, count, open, offenders } = await setUp(t, host, gateway);

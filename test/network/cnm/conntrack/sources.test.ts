@@ -4,7 +4,7 @@ import { parseAddress } from "../../../../src/core/index.ts";
 import { findOffenders, listSources } from "../../../../src/network/cnm/conntrack/sources.ts";
 import { RecordFixture } from "../policies/record-fixture.ts";
 
-test("attributes excess connections to a container or network, but never to a LAN-attached network", () => {
+test("identifies which container or network has too many connections", () => {
   const fixture = new RecordFixture();
   for (const name of ["app", "lan"]) fixture.network(name);
   fixture.facts.underlayPorts = (bridge) => (bridge === "br-lan" ? ["eth0"] : []);

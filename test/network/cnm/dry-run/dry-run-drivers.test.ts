@@ -36,7 +36,7 @@ test("overrides members of a frozen object without breaking access to private fi
   assert.deepEqual([view.name, view.count()], ["view", 7]);
 });
 
-test("a dry-run driver produces the real driver's plans with no side effects", async () => {
+test("a dry-run driver computes the same host configuration as the real driver, without side effects", async () => {
   const real = new OverlayDriver(plainHost, {
     ...overlayFacts(),
     joinNetwork: forbidden,
@@ -69,7 +69,7 @@ test("a dry run never allocates or releases IPAM or cluster addresses", async ()
   await overlay.leaveNetwork(network, endpoint.id);
 });
 
-test("a dry run does not probe the real host, watch it or close its resources", async () => {
+test("a dry run does not probe or watch the real host", async () => {
   const real = withOverrides(new FixedFacts(), {
     addressesInUse: forbidden,
     guardAddresses: forbidden,

@@ -73,7 +73,7 @@ async function crashAt(
   assert.deepEqual(world.events, []);
 }
 
-test("does not hang on an address conflict while restoring a sandbox's gateway after a crash", {
+test("an address conflict does not hang crash recovery of a container's default gateway", {
   timeout: 20_000,
 }, async () => {
   const prepare = async (world: World) => {

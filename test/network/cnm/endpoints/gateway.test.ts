@@ -44,7 +44,7 @@ test("picks the first network that has a gateway for the address family", () => 
   assert.equal(gatewayFor([], 4), undefined);
 });
 
-test("router advertisements override a lower-priority gateway only if it has the same address family", () => {
+test("IPv6 router advertisements override a lower-priority IPv6 gateway but not an IPv4 gateway", () => {
   const both: Shape = { name: "both", gateways: ["10.9.0.1", "fd00::1"] };
   const listens: Shape = { name: "listens", gateways: [], advertised: [6] };
   const egress = (family: Family, ...shapes: readonly Shape[]) =>

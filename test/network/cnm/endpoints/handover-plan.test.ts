@@ -36,7 +36,7 @@ const drivers: Readonly<
 };
 
 for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
-  test(`hands only the endpoint's own ${driver} link to Docker, and announces the addresses once the link is in the container`, () => {
+  test(`announces a ${driver} endpoint's addresses only after Docker moves its interface into the container`, () => {
     const planAt = (netns: string, name: string): Wanted[] => [
       { object: link(hostNetns, "br0", { type: "bridge" }) },
       { object: { kind: "up", netns: hostNetns, link: "br0" } },

@@ -183,7 +183,7 @@ test("programs FDB entries for remote hosts before announcing the first local en
     assert.deepEqual(hadReturnPath, [true, true], "once for the host address and once for the endpoint");
   }));
 
-test("applies backend updates to sandboxes in batches, even during concurrent changes", () =>
+test("rolls out service backend changes to containers in batches", () =>
   withService(async (world, network) => {
     const { controller } = world;
     const run = (i: number) =>
@@ -223,7 +223,7 @@ for (const [vips, rounds] of [
   [[parseAddress("10.7.0.200")], 2],
   [[], 0],
 ] as const)
-  test(`ten concurrent new tasks cause ${rounds} sandbox updates for a service with ${vips.length} VIPs`, () =>
+  test(`batches ten new tasks into ${rounds} load balancer updates for a service with ${vips.length} VIPs`, () =>
     withService(async (world, network) => {
       const { controller } = world;
       await controller.setServices([
@@ -244,7 +244,7 @@ for (const [vips, rounds] of [
     }));
 
 for (const change of ["starts", "leaves", "is deleted"] as const)
-  test(`when a task ${change}, the load balancer update neither blocks new containers nor frees the task's address early`, () =>
+  test(`load balancer updates do not block container creation when a task ${change}`, () =>
     withService(async ({ controller }, network) => {
       const run = (i: number) =>
         controller.createSandbox(`box${i}`, { endpoints: [{ network: { id: network } }] });
@@ -334,7 +334,7 @@ test("sends no traffic to a reused task address until its stale conntrack entrie
     assert.deepEqual([wasTarget, isTarget()], [false, true]);
   }));
 
-test("stops rejecting traffic to a service's port once the conflicting process releases the port", () =>
+test("a service's published port accepts traffic once another process stops using that port", () =>
   withService(async (world, network) => {
     const ports = [{ protocol: "tcp", hostPort: 8080, port: 80 }] as const;
     const vips = [parseAddress("10.7.0.200")];

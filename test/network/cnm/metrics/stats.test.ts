@@ -50,7 +50,7 @@ onBoth("stats() reports operation, failure and object counts", async (world) => 
   await world.open();
 });
 
-test("a real controller reports DNS and proxy thread stats until it is closed", async (t) => {
+test("reports DNS and port proxy statistics while the controller is running", async (t) => {
   await withNetns(1, async ([host]) => {
     const controller = await Controller.open({ root: `${temporaryDir(t)}/root`, hostNetns: host.path });
     try {

@@ -14,7 +14,7 @@ const table: readonly (readonly [routes: readonly string[], subnet: string])[] =
   [["172.16.0.0/13", "172.24.0.0/13", "192.168.0.0/17", "192.168.128.0/17"], "172.17.0.0/16"],
 ];
 
-test("picks a subnet that overlaps no host route, falling back to a subnet inside the broadest route", () =>
+test("prefers a subnet that overlaps no host route", () =>
   withFakeHost(async ({ controller, bare: { facts } }) => {
     assert.ok(facts instanceof FakeHostFacts);
     for (const [routes, subnet] of table) {

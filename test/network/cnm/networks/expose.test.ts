@@ -51,7 +51,7 @@ onBoth("runs the host resolver while any network is exposed, even across a resta
   assert.deepEqual(world.events, []);
 });
 
-test("keeps the host's VIP rules in sync with a service's tasks while the network is exposed", () =>
+test("the host's load balancer rules track a service's tasks on a network exposed to the host", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
@@ -78,7 +78,7 @@ test("keeps the host's VIP rules in sync with a service's tasks while the networ
     assert.deepEqual(await linesWith(world, hostState), []);
   }, inCluster));
 
-test("keeps an overlay network's bridge while the network is exposed or a service publishes ports on it", () =>
+test("keeps an overlay network's bridge as long as the host needs access to the network", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
@@ -100,7 +100,7 @@ test("keeps an overlay network's bridge while the network is exposed or a servic
     assert.ok(!(await isOnHost()));
   }, inCluster));
 
-test("deleting an exposed network cleans up its host state", () =>
+test("deleting a network exposed to the host removes its interfaces, addresses and rules", () =>
   withFakeHost(async (world) => {
     const before = await linesWith(world, /^(link|nft|address|held (?!names))/);
     const network = await createOverlay(world);
@@ -110,7 +110,7 @@ test("deleting an exposed network cleans up its host state", () =>
     assert.deepEqual(await linesWith(world, /^(link|nft|address|held (?!names))/), before);
   }, inCluster));
 
-test("refuses to expose a network if the host cannot reach it or if its name is not a valid DNS name", () =>
+test("explains why a network cannot be exposed to the host", () =>
   withFakeHost(async (world) => {
     const { controller } = world;
     const options = { "com.docker.network.bridge.gateway_mode_ipv4": "isolated" };
@@ -139,7 +139,7 @@ test("refuses to expose a network if the host cannot reach it or if its name is 
     assert.deepEqual(await linesWith(world, hostState), []);
   }));
 
-test("expose fails without side effects when the resolver port is in use", () =>
+test("exposing a network to the host fails cleanly if weft's DNS port is in use", () =>
   withLinux(async (world) => {
     const network = await createOverlay(world);
     const before = await linesWith(world, /./);
@@ -153,7 +153,7 @@ test("expose fails without side effects when the resolver port is in use", () =>
     assert.equal((await world.restart()).network("app").info().exposed, undefined);
   }, inCluster));
 
-test("a service cannot take over the resolver port across a restart", () =>
+test("a published service port cannot take over weft's host DNS port during a restart", () =>
   withLinux(async (world) => {
     const network = await createOverlay(world);
     await network.expose();
@@ -164,7 +164,7 @@ test("a service cannot take over the resolver port across a restart", () =>
     await world.controller.setServices([]);
   }, inCluster));
 
-test("the resolver binds its port once the conflicting process releases the port", () =>
+test("weft's host DNS server starts once another process frees its port", () =>
   withLinux(async (world) => {
     await (await world.controller.createNetwork("bridge", "app")).expose();
     let fds: readonly number[] = [];

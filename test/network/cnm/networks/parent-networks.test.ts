@@ -27,7 +27,7 @@ test("creates only one network when incompatible networks race for the same pare
     assert.equal(controller.networks().length, 1);
   }));
 
-test("concurrently created networks share a VLAN link, which is kept until the last network is deleted", () =>
+test("keeps a shared VLAN interface until the last network using it is deleted", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -52,7 +52,7 @@ test("concurrently created networks share a VLAN link, which is kept until the l
     assert.deepEqual(world.events, []);
   }));
 
-test("fails if an administrator's VLAN link is deleted while in use, and does not recreate the link", () =>
+test("refuses to recreate an administrator's VLAN interface that was deleted while in use", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
@@ -167,7 +167,7 @@ onBoth("rejects passthru mode on a parent that has IP addresses", async (world) 
   assert.equal(shared.joined, true);
 });
 
-test("fails a join if another host claims the address after the conflict probe", () =>
+test("connecting a container fails if another LAN host takes its IP address at the last moment", () =>
   withFakeHost(async (world) => {
     const { controller, hand } = world;
     const { facts } = world.bare;
@@ -194,7 +194,7 @@ test("fails a join if another host claims the address after the conflict probe",
     assert.equal(facts.guards, 0);
   }));
 
-test("shortens conflict probes on a slow host instead of trying fewer addresses", () =>
+test("shortens each duplicate-address check on a slow host so that a free IP is still found", () =>
   withFakeHost(async (world) => {
     const { controller, hand, clock } = world;
     hand.addUplink("eth0");

@@ -72,7 +72,7 @@ test("evaluates traffic to a published port against the target container's polic
   assert.equal(evaluate(fixture, "10.1.0.2", "10.1.0.1", { port: 1 }), "host:1 denied");
 });
 
-test("allows host traffic to local containers, but not forwarded packets with the host's address", () => {
+test("exempts traffic from policies only if it goes from the host itself to a local container", () => {
   const fixture = new RecordFixture();
   fixture.network("app");
   fixture.container("db", { app: "10.1.0.2" });
@@ -88,7 +88,7 @@ test("allows host traffic to local containers, but not forwarded packets with th
   );
 });
 
-test("evaluates DNS lookups against the policy, as well as connections to recently removed containers", () => {
+test("reports whether a policy allows a container's DNS lookup", () => {
   const fixture = new RecordFixture();
   const network = fixture.network("app");
   const { id } = fixture.container("db", { app: "10.1.0.2" });

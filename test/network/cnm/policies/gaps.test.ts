@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { listGaps } from "../../../../src/network/cnm/policies/gaps.ts";
 import { onGwBridge, RecordFixture } from "./record-fixture.ts";
 
-test("reports policy enforcement gaps, except on a network that is being deleted", () => {
+test("reports configurations that let traffic bypass a network policy", () => {
   const fixture = new RecordFixture();
   fixture.network("app", { options: { parent: "eth1" } });
   fixture.network("open");

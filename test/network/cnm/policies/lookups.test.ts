@@ -6,7 +6,7 @@ import { recordLookup, reopenAddresses } from "../../../../src/network/cnm/polic
 import { denialSeconds } from "../../../../src/network/policy-rules/index.ts";
 import { idOf, RecordFixture } from "./record-fixture.ts";
 
-test("the log of denied DNS lookups has a size limit, expires old entries and counts dropped entries per source", async () => {
+test("limits the log of denied DNS lookups by size and age", async () => {
   const fixture = new RecordFixture();
   const { context, facts } = fixture;
   fixture.network("app");

@@ -7,7 +7,7 @@ import { onGwBridge, RecordFixture } from "./record-fixture.ts";
 
 const egress = [{ to: [{ dns: "a.org" }] }];
 
-test("forwards DNS queries only to nameservers that would accept them directly from the container", () => {
+test("forwards a container's DNS queries only to nameservers that the container is allowed to reach", () => {
   const fixture = new RecordFixture();
   const vips = [parseAddress("10.1.0.200")];
   fixture.tables.services.set({ ...webOn(fixture.network("app")), vips, open: [] });

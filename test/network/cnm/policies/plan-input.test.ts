@@ -30,7 +30,7 @@ function summarize({ context, tables }: RecordFixture, ...names: string[]) {
   });
 }
 
-test("docker_gwbridge traffic is filtered by the container's first non-internal network that has policies", () => {
+test("applies a network's policies to its containers' docker_gwbridge traffic", () => {
   const fixture = new RecordFixture();
   fixture.network("inner", { internal: true });
   for (const name of ["bare", "first", "second"]) fixture.network(name);
@@ -50,7 +50,7 @@ test("docker_gwbridge traffic is filtered by the container's first non-internal 
   ]);
 });
 
-test("a published port follows the policies of its container's gateway network or of its service's network", () => {
+test("a published port is subject to the policies of the network it forwards to", () => {
   const fixture = new RecordFixture();
   for (const name of ["a", "b"]) fixture.setPolicy(fixture.network(name).name);
   fixture.container(
@@ -78,7 +78,7 @@ test("a published port follows the policies of its container's gateway network o
   ]);
 });
 
-test("skips remote endpoints that have unknown labels, belong to a node, or duplicate a local address", () => {
+test("policy rules omit remote endpoints that cannot be identified as a distinct container", () => {
   const fixture = new RecordFixture();
   fixture.setPolicy(fixture.network("app").name);
   fixture.container("db", { app: "10.1.0.2" });

@@ -25,7 +25,7 @@ function flow(client: string, dialed: string, { server = dialed, zone = 0 } = {}
   };
 }
 
-test("derives cross-host, VIP and routing mesh flows from an overlay container's sockets", async () => {
+test("lists an overlay container's connections by inspecting its sockets", async () => {
   const fixture = new RecordFixture();
   const { facts } = fixture;
   const network = fixture.network("app", { scope: "global" });
@@ -82,7 +82,7 @@ test("lists connections from container sockets when bridge traffic bypasses conn
   assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
 });
 
-test("tracks both directions of a connection if either end could be the server, starting with the denied direction", async () => {
+test("tracks a connection in both directions if either end could be the server", async () => {
   const fixture = new RecordFixture();
   const network = fixture.network("app");
   fixture.container("web", { app: "10.1.0.2" });

@@ -33,7 +33,7 @@ const choices: readonly (readonly [ports: readonly string[], bindings: readonly 
 ];
 
 for (const [ports, bindings] of choices)
-  test(`allocates host ports for ${ports.join(" and ")} and keeps them when the gateway changes`, () =>
+  test(`keeps the host ports allocated for ${ports.join(" and ")} when the container's default gateway changes`, () =>
     withFakeHost(async ({ controller }) => {
       const [first, second] = [
         await controller.createNetwork("bridge", "n1"),
@@ -56,7 +56,7 @@ const chosenPorts: readonly (readonly [ports: readonly string[], differentPorts:
   [["80", "[::1]::80"], 2],
 ];
 
-test("uses the same host port on every host address and keeps it when the gateway changes", () =>
+test("a port published on several host addresses gets the same host port on each", () =>
   withFakeHost(async ({ controller }) => {
     const first = await controller.createNetwork("bridge", "n1");
     const second = await controller.createNetwork("bridge", "n2");

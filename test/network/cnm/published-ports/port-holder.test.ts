@@ -66,7 +66,7 @@ test("serves a dual-stack port with one proxy that picks the target by address f
   }
 });
 
-test("switches between any two port sets without leaking a proxy or socket", async () => {
+test("changing the published ports leaks no proxy or socket", async () => {
   const plans: readonly (readonly string[])[] = [
     ...rows.map(([forwards]) => forwards),
     [v4],

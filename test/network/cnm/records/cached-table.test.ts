@@ -35,7 +35,7 @@ test("loads a stored endpoint even if its backend weight is out of range", async
   assert.deepEqual(tables.endpoints.get(endpoint.id)?.join?.backend, backend);
 });
 
-test("refuses to store an option of the wrong type, which would break the next startup", () =>
+test("refuses to store a network label that is not a string", () =>
   withFakeHost(async (world) => {
     await world.open();
     const labels = JSON.parse('{ "replicas": 3 }'); // possible from plain JavaScript

@@ -6,7 +6,7 @@ import { TestClock } from "../deterministic.ts";
 
 const keysOf = (store: LazyStore) => Array.from(store.range(""), ({ key }) => key);
 
-test("rolls back a failed deferred write and reports it once without blocking other writes", async () => {
+test("a failed deferred write is rolled back without affecting other writes", async () => {
   const errors: unknown[] = [];
   const store = new LazyStore(new MemoryStore(), new TestClock(), (error) => errors.push(error));
   store.transactLater((transaction) => transaction.put("before", 1));

@@ -48,7 +48,7 @@ test("rejects an ambiguous ID prefix, ignoring networks that are being deleted",
   assert.equal(one.findNetwork("aaaa").name, "n1");
 });
 
-test("hides objects that are being deleted and lets their names be reused", async () => {
+test("lookups skip networks, endpoints and sandboxes that are being deleted", async () => {
   const tables = await loaded(
     [networkRecord("n1", { state: "deleting" }), networkRecord("n2")],
     [endpointRecord("n2", "e1", { state: "deleting" })],
@@ -63,7 +63,7 @@ test("hides objects that are being deleted and lets their names be reused", asyn
   tables.claimEndpointName(networkRecord("n2"), "e1", idOf("other"));
 });
 
-test("a claimed name cannot be claimed again until it is released", async () => {
+test("a network, container or endpoint name cannot be reused until it is released", async () => {
   const tables = await loaded([networkRecord("n1")], [endpointRecord("n1", "e1")], [sandboxRecord("c1")]);
   const network = networkRecord("n1");
   assert.throws(() => tables.claimNetworkName("n1", idOf("x")), hasCode("NETWORK_EXISTS"));
@@ -98,7 +98,7 @@ test("rejects names that differ only in case, since DNS is case-insensitive", as
   assert.throws(() => tables.findSandbox("foo"), hasCode("SANDBOX_NOT_FOUND"));
 });
 
-test("lists a sandbox's endpoints in join order, omitting those that are leaving", async () => {
+test("lists a container's active endpoints in the order they were connected", async () => {
   const endpoints = [
     endpointRecord("n1", "third", { sandbox: "c1", order: 3 }),
     endpointRecord("n2", "first", { sandbox: "c1", order: 1 }),
@@ -117,7 +117,7 @@ test("lists a sandbox's endpoints in join order, omitting those that are leaving
   assert.deepEqual(names(), []);
 });
 
-test("a deferred write applies to the current record and never resurrects a deleted one", async () => {
+test("a deferred write never resurrects a deleted record", async () => {
   const store = new MemoryStore();
   const { networks, endpoints } = new Tables();
   const id = idOf("n1");

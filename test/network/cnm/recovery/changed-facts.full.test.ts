@@ -46,7 +46,7 @@ async function onVlan(world: World): Promise<void> {
   await box.connect(two, { interfaceName: "two" });
 }
 
-test("records a parent's new MTU and applies it to all child links", () =>
+test("propagates a host NIC's new MTU to the VLAN and container interfaces on top of it", () =>
   withFakeHost(
     async (world) => {
       await onVlan(world);
@@ -78,7 +78,7 @@ test("ignores changes to links that weft does not use", () =>
     { selfRepair: true },
   ));
 
-test("recreates child links with the current MTU when their parent reappears", () =>
+test("recreates VLAN and container interfaces when their parent NIC reappears", () =>
   withFakeHost(
     async (world) => {
       await onVlan(world);
@@ -100,7 +100,7 @@ test("recreates child links with the current MTU when their parent reappears", (
     { selfRepair: true },
   ));
 
-test("applies a new MTU to every network on a VLAN, including a network created before weft detects the change", () =>
+test("a network created just after its parent NIC's MTU changes ends up with the new MTU", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 2000);
@@ -115,7 +115,7 @@ test("applies a new MTU to every network on a VLAN, including a network created 
     assert.deepEqual(await mtus(world), { "eth0.10": 2000, one: 2000, two: 2000 });
   }));
 
-test("concurrent drift() calls and joins converge on the same MTU", () =>
+test("MTUs stay consistent when containers connect during a drift check", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     const network = world.controller.network("n1");
@@ -129,7 +129,7 @@ test("concurrent drift() calls and joins converge on the same MTU", () =>
     assert.equal((await mtus(world)).eth0, 3009);
   }));
 
-test("ignores the stale MTU of a network that is being deleted when connecting a new endpoint", () =>
+test("a new endpoint does not inherit a stale MTU from a network that is being deleted", () =>
   withFakeHost(async ({ controller, hand, fakeKernel }) => {
     hand.addUplink("eth0");
     const doomed = await controller.createNetwork("macvlan", "n1", { options: vlan });
@@ -161,7 +161,7 @@ test("ignores the stale MTU of a network that is being deleted when connecting a
     assert.deepEqual(await controller.drift(), []);
   }));
 
-test("reports a failed link lookup at startup and restores everything else", () =>
+test("startup continues after an interface lookup fails", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     const facts = factsOf(world);
@@ -177,7 +177,7 @@ test("reports a failed link lookup at startup and restores everything else", () 
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("accepts an interface altname in a VLAN parent", () =>
+test("accepts a NIC's alternative name as a VLAN parent", () =>
   withFakeHost(
     async (world) => {
       const { controller, hand } = world;
@@ -230,7 +230,7 @@ async function removeAll(world: World): Promise<void> {
   await world.settle();
 }
 
-test("adopts an administrator's replacement VLAN link without modifying it", () =>
+test("uses a VLAN interface that an administrator recreated while weft was stopped", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     await world.kill(() => replaceVlan(world, 10));
@@ -246,7 +246,7 @@ test("adopts an administrator's replacement VLAN link without modifying it", () 
     assertUnchanged(world, "eth0.10");
   }));
 
-test("detects an administrator's replacement VLAN link at runtime", () =>
+test("uses a VLAN interface that an administrator recreates while weft is running", () =>
   withFakeHost(
     async (world) => {
       await onVlan(world);
@@ -404,7 +404,7 @@ onBoth("keeps the child links of a renamed parent and reports the old name as mi
   assert.deepEqual(await world.controller.drift(), []);
 });
 
-test("does not count objects as repaired while their parent interface is missing", () =>
+test("reports no successful repairs while a network's parent interface is missing", () =>
   withFakeHost(
     async (world) => {
       await onVlan(world);
@@ -442,7 +442,7 @@ onBoth("an endpoint that joins after its parent's MTU was reduced gets the new M
   assert.deepEqual(await controller.drift(), []);
 });
 
-test("a join corrects a VLAN link whose MTU differs from its parent's", () =>
+test("connecting a container updates a VLAN interface's MTU to match the parent NIC", () =>
   withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 1300);

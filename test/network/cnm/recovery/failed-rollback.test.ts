@@ -14,7 +14,7 @@ function failJoinAndRollback({ op, object }: Operation): KernelError | undefined
   return join || rollback ? new KernelError({ errno: 12, call: op, object: object.kind }) : undefined;
 }
 
-test("does not reuse an address while the interface from a failed join still exists", () =>
+test("does not reuse an IP address that a failed rollback left on an interface", () =>
   withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1", { ipam: { subnets } });
     const sandbox = await world.controller.createSandbox("c1");

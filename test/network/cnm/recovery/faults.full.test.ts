@@ -53,7 +53,7 @@ onBoth(
   { kernel: (kernel) => new FaultyKernel(kernel, kernelFault) },
 );
 
-test("creating an object throws and rolls back if any transaction fails", async () => {
+test("rolls back network and container setup if any database write fails", async () => {
   const fault = new Fault();
   await withFakeHost(
     async (world) => {
@@ -66,7 +66,7 @@ test("creating an object throws and rolls back if any transaction fails", async 
   );
 });
 
-test("discards a sandbox that could not be persisted and allows a retry once there is disk space", async () => {
+test("sandbox creation can be retried after failing on a full disk", async () => {
   const fault = new Fault();
   await withFakeHost(
     async (world) => {
@@ -130,7 +130,7 @@ test("keeps published ports when a disconnect cannot be persisted", async () => 
   );
 });
 
-test("throws and rolls back if a port binding or DNS resource cannot be acquired", () =>
+test("rolls back setup if port publishing or DNS configuration fails", () =>
   withFakeHost(async (world) => {
     const fault = new Fault();
     world.held.onAcquire = ({ type }) => {

@@ -152,7 +152,7 @@ for (const [name, operation] of Object.entries(operations))
       assert.ok(capacity > 0);
     });
 
-test("deletes a sandbox on a full disk even with a deferred insert pending", () => {
+test("a queued database write does not prevent deleting a sandbox on a full disk", () => {
   const disk: Disk = { capacity: Number.POSITIVE_INFINITY, allowsUpdates: true };
   return withFakeHost(
     async (world) => {

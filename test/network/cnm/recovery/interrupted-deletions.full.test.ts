@@ -70,7 +70,7 @@ for (const runtimeOwned of [false, true]) {
   }
 }
 
-test("repair() completes a failed deletion in a runtime-owned namespace (Linux)", () =>
+test("repair() finishes a failed cleanup of a namespace created by the container runtime (Linux)", () =>
   assertRecovers(
     {
       action: async ({ controller }) => controller.sandbox("c1").delete(),

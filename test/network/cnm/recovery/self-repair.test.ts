@@ -52,7 +52,7 @@ const withNetwork = (work: (world: World) => Promise<void>) =>
     { selfRepair: true },
   );
 
-test("restores deleted rules, counts the repair and reports which process deleted them", () =>
+test("restores flushed nftables rules and reports which process flushed them", () =>
   withNetwork(async (world) => {
     world.hand.flushNftables();
     factsOf(world).changeHost(flushed);
@@ -66,7 +66,7 @@ test("restores deleted rules, counts the repair and reports which process delete
     assert.ok(world.controller.repairs.repairedObjects > 5, "table elements are counted too");
   }));
 
-test("reports a repaired link by sandbox and network name, without attributing it to a process", () =>
+test("names the affected container and network when reporting a repaired veth", () =>
   withNetwork(async (world) => {
     const { controller, hand } = world;
     await controller.createSandbox("web", { endpoints: [{ network: controller.network("n1") }] });
@@ -82,7 +82,7 @@ test("reports a repaired link by sandbox and network name, without attributing i
     assert.deepEqual(event, { event: "repaired", by: undefined, what: ["web on n1: link deleted"] });
   }));
 
-test("ignores changes that do not affect weft's objects", () =>
+test("repairs nothing if a host change leaves weft's interfaces and rules intact", () =>
   withNetwork(async (world) => {
     factsOf(world).changeHost(flushed);
     factsOf(world).changeHost({ change: "links", links: ["br-n1"] });
@@ -119,7 +119,7 @@ test("backs off up to 500 ms when another process keeps deleting weft's rules", 
     assert.deepEqual(waits, [50, 100, 200, 400, 500, 500, 500, 500, 500]);
   }));
 
-test("backs off when a link keeps being deleted, without delaying firewall repairs", () =>
+test("backoff for a repeatedly deleted bridge does not delay firewall repairs", () =>
   withNetwork(async (world) => {
     const bridge = () => `br-${world.controller.network("n1").id.slice(0, 12)}`;
     const before = world.clock.sleeps.length;
@@ -137,7 +137,7 @@ test("backs off when a link keeps being deleted, without delaying firewall repai
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("after a slow repair, delays the next repair by four times as long as the slow one took", () =>
+test("pauses for four times a slow repair's duration before repairing again", () =>
   withNetwork(async (world) => {
     const bridge = `br-${world.controller.network("n1").id.slice(0, 12)}`;
     const { kernel } = world.bare;
@@ -154,7 +154,7 @@ test("after a slow repair, delays the next repair by four times as long as the s
     assert.equal(Math.floor((world.clock.sleeps.at(-1) ?? 0) / 1000), 4);
   }));
 
-test("defers changes seen during controller startup until the host is restored", () =>
+test("a firewall change during startup does not trigger a premature repair", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const follow = facts.watchHost.bind(facts);
@@ -169,7 +169,7 @@ test("defers changes seen during controller startup until the host is restored",
     assert.deepEqual(world.events.slice(events), []);
   }));
 
-test("adds an accept rule to a third-party firewall, and removes the rule when the last network is deleted", () =>
+test("keeps an accept rule in another firewall's FORWARD chain only while weft has networks", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
@@ -229,7 +229,7 @@ test("retries removing an accept rule that another firewall had locked", async (
   await withFakeHost(work, { selfRepair: true, kernel: locked });
 });
 
-test("emits an event when host change notifications stop", () =>
+test("emits an event when monitoring of the host's network configuration fails", () =>
   withNetwork(async (world) => {
     const error = new Error("no more");
     // The type requires a WeftError, but any error will do here.
@@ -237,7 +237,7 @@ test("emits an event when host change notifications stop", () =>
     assert.ok(world.events.some((event) => event.event === "follow-failed" && event.error === error));
   }));
 
-test("tracks uplink bridges only while a third-party firewall might drop forwarded traffic", () =>
+test("tracks the host's uplink bridges only while another firewall filters forwarded traffic", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const uplinks = () =>

@@ -25,7 +25,7 @@ async function processChanges(world: World): Promise<void> {
   await world.settle();
 }
 
-test("propagates host resolv.conf changes to sandbox files and upstream servers", () =>
+test("updates containers' DNS settings when the host's resolv.conf changes", () =>
   withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { endpoints: [{ network }] });
@@ -47,7 +47,7 @@ test("applies resolv.conf changes made while weft was stopped", () =>
     assert.deepEqual(await world.controller.drift(), []);
   }));
 
-test("a sandbox with custom nameservers ignores host changes", () =>
+test("a container with custom nameservers ignores changes to the host's nameservers", () =>
   withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { dns: ["203.0.113.5"], endpoints: [{ network }] });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { stackLabel } from "../../../../src/core/index.ts";
 import { stacksOf } from "../../../../src/network/cnm/resolver/resolver.ts";
 
-test("infers a container's stack from its name and its networks, preferring a stack that matches both", () => {
+test("infers a container's Docker stack from its name and its networks' labels", () => {
   for (const [name, stacks, expected] of [
     ["shop_eu_api.1.x", ["shop"], ["shop", "shop_eu"]],
     ["shop_eu_api.1.x", ["shop_eu"], ["shop_eu", "shop"]],

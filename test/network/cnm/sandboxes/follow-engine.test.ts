@@ -93,7 +93,7 @@ function withEngine(work: (world: World, engine: FakeEngine) => Promise<void>): 
 }
 
 for (const driver of ["bridge", "macvlan"])
-  test(`reports no drift at any step of handing a ${driver} link over to a container engine`, () =>
+  test(`reports no drift while Docker is moving a ${driver} interface into a container`, () =>
     withEngine(async (world, engine) => {
       const { box } = engine;
       world.hand.addUplink("lan0");
@@ -162,7 +162,7 @@ for (const [what, ipv6Route, ipv6] of [
       assert.equal(engine.box.exec("ip", "-6", "route", "show", "default"), "");
     }));
 
-test("installs VIP rules once a task's namespace exists, and installs routing mesh rules once the task's interface exists", () =>
+test("installs load balancer rules in stages as Docker creates a container's namespace and interface", () =>
   withEngine(async (world, engine) => {
     const { controller } = world;
     const network = await controller.createNetwork("bridge", "app", { ipv6: true, ipam: { subnets } });
@@ -202,7 +202,7 @@ test("a container can join a network immediately after leaving its last one", ()
     );
   }));
 
-test("rejects mixing engine-managed and weft-managed links in one sandbox", () =>
+test("rejects mixing Docker-managed and weft-managed interfaces in one container", () =>
   withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const engineOwned = await controller.createSandbox("web", { netnsPath: "/run/later", handover: true });

@@ -107,7 +107,7 @@ test("a client that floods the cache evicts only its own entries", () => {
   }
 });
 
-test("evicts a removed client's entries first, unless another client has since used them", () => {
+test("evicts answers used only by a removed client first", () => {
   const cache = new AnswerCache<string>({ entries: 4, bytes: 1 << 20 });
   for (const key of ["a", "b"]) cache.put(key, answer(60), 0, "gone");
   for (const key of ["c", "d"]) cache.put(key, answer(60), 0, "here");

@@ -25,7 +25,7 @@ function relayed(answer: UpstreamAnswer, name: string, more: Packet = {}, age = 
   return decodeResponse(message);
 }
 
-test("combines the client's query ID, name case and flags with the upstream's records", () => {
+test("rewrites an upstream response to match the client's query ID, name case and flags", () => {
   const answer = upstream("web.example.org", {
     rcode: 0,
     flags: 0x0400,
@@ -73,7 +73,7 @@ test("sets the AD (authenticated data) flag only if the client asked for it", ()
   for (const [answer, more, ad] of table) assert.equal(relayed(answer, "web", more).flag_ad, ad);
 });
 
-test("bases the OPT record on the client's query, not the upstream response", () => {
+test("a response's EDNS settings follow the client's query, not the upstream's reply", () => {
   const answer = upstream("web", { answers: aRecords("web", 60, "192.0.2.1") });
   assert.equal(relayed(answer, "web").additionals?.length, 0);
   const [record] = relayed(answer, "web", opt(4096, { flags: 0x8000 })).additionals ?? [];
@@ -81,7 +81,7 @@ test("bases the OPT record on the client's query, not the upstream response", ()
   assert.equal(record?.type === "OPT" && record.flag_do, true);
 });
 
-test("drops trailing records that do not fit, and sets TC if answers were dropped", () => {
+test("truncates an oversized response by dropping trailing records", () => {
   const many = (count: number, name = "web") =>
     aRecords(name, 60, ...Array.from({ length: count }, (_, i) => `192.0.2.${i}`));
   const a = 19; // 5 bytes for the name, 10 fixed bytes, 4 bytes of data
@@ -112,7 +112,7 @@ test("drops trailing records that do not fit, and sets TC if answers were droppe
   }
 });
 
-test("the size limit includes the OPT record", () => {
+test("leaves room for the EDNS record when truncating a response", () => {
   const answer = upstream("web", {
     answers: aRecords("web", 60, ...Array.from({ length: 40 }, (_, i) => `192.0.2.${i}`)),
   });

@@ -11,7 +11,7 @@ const a = "10.0.0.1";
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
 const query = queryFor("www.example.org");
 
-test("normalizes a forwarded query's name and EDNS size but keeps its RD, CD and DO flags", () => {
+test("normalizes a query's name case and EDNS size before forwarding", () => {
   const { sockets, forwarder } = new ForwardRig([a]);
   const forward = forwarder.upstreamsOf(sandbox);
   void forward?.({
@@ -32,7 +32,7 @@ test("normalizes a forwarded query's name and EDNS size but keeps its RD, CD and
   forwarder.close();
 });
 
-test("deduplicates identical queries but responds to each one individually", async () => {
+test("answers identical concurrent queries with a single upstream request", async () => {
   const rig = new ForwardRig([a]);
   rig.forwarder.set(neighbor, { servers: servers(a) });
   const replies = [
@@ -149,7 +149,7 @@ test("returns the truncated response without caching it if the TCP retry fails",
   assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
 });
 
-test("ignores spoofed responses and switches to TCP if too many of them arrive", async () => {
+test("switches to TCP after too many spoofed UDP responses", async () => {
   const rig = new ForwardRig([a]);
   const reply = rig.ask();
   const sent = rig.sockets.last;
@@ -188,7 +188,7 @@ test("temporarily disables EDNS for an upstream that does not support it", async
   dropping.forwarder.close();
 });
 
-test("sends new queries to the new upstream after a change, and lets in-flight lookups finish", async () => {
+test("changing the upstream server does not interrupt in-flight lookups", async () => {
   const rig = new ForwardRig([a]);
   const before = rig.ask();
   rig.forwarder.set(sandbox, { servers: servers("10.0.0.9") });
@@ -207,7 +207,7 @@ test("sends new queries to the new upstream after a change, and lets in-flight l
   assert.deepEqual(rig.forwarder.stats().upstreams, []);
 });
 
-test("removing a sandbox cancels its lookups unless another sandbox shares them", async () => {
+test("removing a container cancels only the lookups that no other container is waiting for", async () => {
   const rig = new ForwardRig([a]);
   rig.forwarder.set(neighbor, { servers: servers(a) });
   const alone = rig.raw(queryFor("alone.example.org"));
@@ -226,7 +226,7 @@ test("removing a sandbox cancels its lookups unless another sandbox shares them"
   assert.equal(rig.forwarder.upstreamsOf(neighbor), undefined);
 });
 
-test("a sandbox that exceeds its limit gets SERVFAIL immediately, while other sandboxes are still served", async () => {
+test("returns SERVFAIL only to the container that has too many pending lookups", async () => {
   const rig = new ForwardRig([a], { lookups: 64, waiting: 1000, sockets: 500 });
   rig.forwarder.set(neighbor, { servers: servers(a) });
   const flood = Array.from({ length: 100 }, (_, i) => rig.ask(queryFor(`n${i}.example.org`)));
@@ -243,7 +243,7 @@ test("a sandbox that exceeds its limit gets SERVFAIL immediately, while other sa
   assert.equal((await later).rcode, "NOERROR");
 });
 
-test("caps cache TTLs at one hour, or five minutes for a CNAME that ends in NODATA", async () => {
+test("caps how long answers with very long TTLs are cached", async () => {
   const day = 86_400;
   const cname: Answer = {
     type: "CNAME",
@@ -270,7 +270,7 @@ test("caps cache TTLs at one hour, or five minutes for a CNAME that ends in NODA
   }
 });
 
-test("limits the number of queries waiting on one lookup", async () => {
+test("limits how many duplicate queries can wait for one upstream response", async () => {
   const rig = new ForwardRig([a], { waiting: 20 });
   const replies = Array.from({ length: 30 }, () => rig.ask());
   rig.sockets.last.answer(found);

@@ -52,7 +52,7 @@ function badRecordCount(query: Uint8Array): Buffer {
   return message;
 }
 
-test("NXDOMAIN from the first server is final", async () => {
+test("does not try another upstream after the first returns NXDOMAIN", async () => {
   const { sockets, ask } = rig(a, b);
   const reply = ask();
   sockets.last.answer(nxdomain);
@@ -60,7 +60,7 @@ test("NXDOMAIN from the first server is final", async () => {
   assert.equal(sockets.sent.length, 1);
 });
 
-test("returns the last error if all upstreams fail, or SERVFAIL if none is reachable", async () => {
+test("returns the last error if all upstreams fail", async () => {
   const { sockets, timers, ask } = rig(a, b);
   const reply = ask();
   sockets.last.answer({ rcode: 2 });
@@ -72,7 +72,7 @@ test("returns the last error if all upstreams fail, or SERVFAIL if none is reach
   assert.deepEqual([sockets.open, timers.running, dead.timers.running], [0, 0, 0]);
 });
 
-test("also queries the next upstream when one is slow, and uses whichever answer arrives first", async () => {
+test("races a second upstream against a slow one", async () => {
   for (const winner of [0, 1]) {
     const { sockets, timers, ask } = rig(a, b);
     const reply = ask();

@@ -66,7 +66,7 @@ test("does not mark an upstream down when it ignores only certain names", async 
   }
 });
 
-test("still prefers an unresponsive upstream while its health probe is pending", async () => {
+test("keeps querying the primary upstream first while its health probe is pending", async () => {
   const rig = new ForwardRig([a, b]);
   await answerFromFallback(rig);
   const reply = rig.ask();
@@ -85,7 +85,7 @@ test("still prefers an unresponsive upstream while its health probe is pending",
   );
 });
 
-test("returns SERVFAIL instead of a fallback upstream's NXDOMAIN if no socket was free to query the primary", async () => {
+test("does not trust a fallback server's NXDOMAIN if the primary server was never queried", async () => {
   const rig = new ForwardRig([a, b], { sockets: 24 });
   for (let i = 0; i < 8; i++) void rig.raw(queryFor(`n${i}.example.net`));
   const reply = rig.ask(queryFor("intranet.company.test"));
@@ -96,7 +96,7 @@ test("returns SERVFAIL instead of a fallback upstream's NXDOMAIN if no socket wa
   rig.forwarder.close();
 });
 
-test("tries an upstream last while it is marked down, so that clients are not delayed", async () => {
+test("bypasses an upstream that is marked down", async () => {
   const rig = await withFirstDown(a, b);
   const reply = rig.ask();
   assert.equal(rig.sockets.last.server, b);
@@ -117,7 +117,7 @@ test("marks an upstream down immediately when its health probe gets a socket err
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
 });
 
-test("probes an upstream that is down, and marks it as up once it responds", async () => {
+test("marks a failed upstream as healthy once it answers a probe", async () => {
   for (const question of ["the root's", "the client's"]) {
     const rig = await withFirstDown(a, b);
     rig.timers.advance(1000);
@@ -154,7 +154,7 @@ test("a probe gives up after two attempts", async () => {
   await inBackoff;
 });
 
-test("keeps probing an upstream that is down even if one of the probe's two queries fails", async () => {
+test("a health probe succeeds even if one of its two queries fails", async () => {
   const rig = await withFirstDown(a, b);
   rig.timers.advance(1000);
   const probing = rig.ask(queryFor("tarpit.example.net"));

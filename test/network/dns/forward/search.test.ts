@@ -67,7 +67,7 @@ test("returns a CNAME to the name found in the search domain", async () => {
   );
 });
 
-test("returns NODATA for an AAAA query when the search domain has only an A record for the name", async () => {
+test("returns no address and no error for an AAAA query on an IPv4-only name in a search domain", async () => {
   const { rcode, answers } = await search("kafka0", "AAAA");
   assert.deepEqual([rcode, answers?.map(({ type }) => type)], ["NOERROR", ["CNAME"]]);
 });
@@ -77,7 +77,7 @@ test("truncates a large answer to the client's size limit", async () => {
   assert.deepEqual([flag_tc, answers.length < 60, answers.length > 20], [true, true, true]);
 });
 
-test("skips the search if the query is not for an address or there are no search domains", async () => {
+test("applies search domains only to address queries", async () => {
   const queried: string[] = [];
   await search("nobody", "MX", queried);
   assert.deepEqual(queried, ["nobody"]);
@@ -85,7 +85,7 @@ test("skips the search if the query is not for an address or there are no search
   assert.equal(withSearch(forward, ["."]), forward);
 });
 
-test("stops searching when forwarding is canceled", async () => {
+test("stops trying search domains when the lookup is canceled", async () => {
   let queries = 0;
   const forward = withSearch(() => {
     queries++;

@@ -10,7 +10,7 @@ function takeAll(slots: ServerSlots<string>, server: string): number {
   return taken;
 }
 
-test("one client gets at most a third of the socket slots for one upstream", () => {
+test("one client can use at most a third of the socket pool to query one upstream", () => {
   const slots = new SocketSlots<string, string>(99);
   assert.equal(takeAll(slots.of("red"), "slow"), 33);
   assert.equal(takeAll(slots.of("blue"), "slow"), 11);
@@ -18,7 +18,7 @@ test("one client gets at most a third of the socket slots for one upstream", () 
   assert.equal(takeAll(slots.of("red"), "well"), 6);
 });
 
-test("a new client always gets a socket slot, and slot counts stay consistent", () => {
+test("existing clients always leave a socket for a new client", () => {
   const server = fc.constantFrom("x", "y", "z");
   const step = fc.record({ user: fc.constantFrom("a", "b", "c"), server, take: fc.boolean() });
   fc.assert(

@@ -90,7 +90,7 @@ test("forwards records from real DNS server responses unchanged", () => {
   );
 });
 
-test("computes the correct cache TTL for captured responses", () => {
+test("computes cache TTLs for responses recorded from a real DNS server", () => {
   const ttls = new Map(
     captured().flatMap((one) => {
       const clientQuery = toQuery(one.query);
@@ -145,7 +145,7 @@ test("recognizes error responses by rcode even without a question section", () =
   assert.deepEqual(read(extended), { kind: "refusal", rcode: 2 });
 });
 
-test("discards the records of a response that has TC set", () => {
+test("discards the records of a truncated response", () => {
   const reply = read(
     responseTo(query, { flags: 0x0200, answers: aRecords("www.example.org", 60, "192.0.2.1") }),
   );
@@ -229,7 +229,7 @@ test("rejects a compression pointer past the end of the message", () => {
   }
 });
 
-test("strips the OPT record and everything after it", () => {
+test("strips the EDNS record and any data after it from a response", () => {
   const optRecord = Buffer.from("00002904d0000000000000", "hex");
   const reply = read(
     raw(
@@ -265,7 +265,7 @@ test("derives an answer's cache TTL from its records", () => {
   for (const [why, parts, seconds] of table) assert.equal(answerOf(parts).ttlSeconds, seconds, why);
 });
 
-test("classifies 100,000 corrupted responses and forwards only well-formed ones", () => {
+test("never forwards a malformed message out of 100,000 fuzzed responses", () => {
   const random = seeded(7);
   const seeds = captured();
   const kinds = new Map<string, number>();
@@ -294,7 +294,7 @@ test("classifies 100,000 corrupted responses and forwards only well-formed ones"
   }
 });
 
-test("readUpstreamReply never throws", () => {
+test("parsing random bytes as a DNS response never throws", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => {
       read(bytes);
@@ -307,7 +307,7 @@ test("readUpstreamReply never throws", () => {
   );
 });
 
-test("queries have the same cache key if and only if they can share an answer", () => {
+test("cache keys distinguish name, type and flags but ignore case, query ID and EDNS size", () => {
   const key = (message: Buffer) => upstreamQuestion(toQuery(message)).key;
   const plain = key(queryFor("web.example.org"));
   assert.equal(key(queryFor("WEB.example.ORG", "A", { id: 3 })), plain);

@@ -15,7 +15,7 @@ function recordFailures(upstream: Upstream, times: number): void {
   for (let i = 0; i < times; i++) upstream.recordFailure();
 }
 
-test("marks an upstream as suspect after three consecutive failures", () => {
+test("flags an upstream for a health probe after three consecutive failures", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   for (const markAlive of [() => upstream.recordAnswer(0, 10, true), () => upstream.markAlive(0)]) {
@@ -30,7 +30,7 @@ test("marks an upstream as suspect after three consecutive failures", () => {
   }
 });
 
-test("marks an upstream as down only after a probe fails, and marks it as up after any response", () => {
+test("marks an upstream as down only after a health probe fails", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   recordFailures(upstream, 100);
@@ -89,7 +89,7 @@ test("queries healthy upstreams before those marked down", () => {
   assert.deepEqual(queryOrder([a, b, c]), [a, b, c]);
 });
 
-test("scales the fallback delay with the upstream's round-trip time", () => {
+test("waits longer before failing over from an upstream with a high round-trip time", () => {
   const table: readonly (readonly [rtts: readonly number[], delayMs: number])[] = [
     [[], 400],
     [[1], 200],
@@ -115,7 +115,7 @@ test("omits EDNS from retries unless the upstream is known to support it", () =>
   assert.equal(upstream.wantsEdns(900_000, true), true);
 });
 
-test("usableServers removes duplicates and the resolver itself", () => {
+test("removes duplicates and weft's own address from the upstream server list", () => {
   const [address, own] = addresses("10.0.0.1", "127.0.0.11");
   assert.ok(address && own);
   const list = [

@@ -26,7 +26,7 @@ const links = [
   ]),
 ];
 
-test("rate-limits the frames each sender floods into a tunnel, but does not limit known unicast or local traffic", () =>
+test("rate-limits only the frames that a sender floods into the VXLAN tunnel", () =>
   withNetns(["host"], async ({ host }) => {
     // Disable IPv6 so that the links generate no background traffic.
     host.exec(

@@ -13,7 +13,7 @@ for (const [family, prefix, length] of [
   [4, "192.0.2.", "/24"],
   [6, "fd57::", "/64"],
 ] as const)
-  test(`accepts only VXLAN probes from a node that shares no network with this host (IPv${family})`, () =>
+  test(`drops all VXLAN traffic except connectivity probes from a node with no network in common (IPv${family})`, () =>
     withNetns(2, async ([host, other]) => {
       const [own, node, external] = [`${prefix}1`, `${prefix}2`, `${prefix}3`];
       host.exec(

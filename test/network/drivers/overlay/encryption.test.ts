@@ -24,7 +24,7 @@ function states(own: EncryptingHost, other: EncryptingHost, sends: boolean) {
     );
 }
 
-test("each secret gets an inbound IPsec SA, and the first SA matches the peer's outbound SA", () => {
+test("a host's outbound IPsec SA matches one of its peer's inbound SAs", () => {
   const [one, two] = [host(1, "b"), host(2)];
   for (const [from, to] of [[one, two] as const, [two, one] as const]) {
     const sent = states(from, to, true);
@@ -35,7 +35,7 @@ test("each secret gets an inbound IPsec SA, and the first SA matches the peer's 
   }
 });
 
-test("derives a unique key and SPI for each peer, direction, secret and epoch", () => {
+test("derives a different key and SPI for every IPsec SA", () => {
   const all = [
     ...states(host(1), host(2), true),
     ...states(host(1, "b"), host(2), true),

@@ -207,11 +207,11 @@ const plans: readonly (readonly [string, Overrides, Partial<OverlayNode>, readon
 ];
 
 for (const [what, more, node, expected] of plans)
-  test(`plans the first endpoint of ${what}`, async () => {
+  test(`computes the host configuration for the first container on ${what}`, async () => {
     assert.deepEqual([...(await planned(more, node))].sort(), [...expected].sort());
   });
 
-test("endpoints on the same network share its host-side objects", async () => {
+test("endpoints on the same network share one bridge and VXLAN interface", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const network = { ...request(), answer: await driver.createNetwork(request(), []) };
   const plan = async (id: string) =>
@@ -222,7 +222,7 @@ test("endpoints on the same network share its host-side objects", async () => {
   for (const [i, wanted] of one.slice(0, -own).entries()) assert.equal(wanted, two[i]);
 });
 
-test("plans FDB and neighbor entries for a remote endpoint", async () => {
+test("adds FDB and neighbor entries for a container on another host", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const network = { ...request(), answer: await driver.createNetwork(request(), []) };
   const macAddress = parseMac("02:42:0a:58:00:04");
@@ -244,7 +244,7 @@ test("plans FDB and neighbor entries for a remote endpoint", async () => {
   );
 });
 
-test("a node with no networks still firewalls the tunnels and reserves their ports", () => {
+test("firewalls and reserves the VXLAN port even on a node with no networks", () => {
   const plan = (part: HostPart, own: string, ...others: readonly string[]) => {
     const ends = { port: 4789, own: parseAddress(own), all: [own, ...others].map(parseAddress) };
     return lines(
@@ -266,7 +266,7 @@ test("a node with no networks still firewalls the tunnels and reserves their por
   );
 });
 
-test("plans nothing for a host that is not in a cluster", () => {
+test("configures nothing on a host that is not in a cluster", () => {
   for (const part of hostParts)
     assert.deepEqual(new OverlayDriver(plainHost, overlayFacts()).cluster.planHost(part), []);
 });
@@ -287,7 +287,7 @@ test("derives an endpoint's MAC address from its IP unless the user specifies on
   assert.equal(nodeMac(258), "02:57:00:00:01:02");
 });
 
-test("refreshState rereads the host's forwarding settings only while the bridge does not exist", async () => {
+test("rereads the host's forwarding sysctls only until the network's bridge is created", async () => {
   const recorded = new OverlayDriver(
     { ...plainHost, linksWithAdvertisedRoute: () => ["eth0", "eth1"] },
     overlayFacts(),
@@ -325,7 +325,7 @@ test("resumes configuring IPv6 on a link once the link's MTU is large enough", a
   assert.deepEqual([now?.smallLinks, now?.node.number], [undefined, 1]);
 });
 
-test("rejects the first endpoint if the network would shadow a host subnet", async () => {
+test("refuses to connect a container to an overlay that would shadow a host subnet", async () => {
   const subnet = { subnet: parsePrefix("10.88.0.0/16"), link: "eth0", joined: true };
   const first = async (more: Overrides, bridgeKind?: string) => {
     const host = { ...plainHost, hostSubnets: () => [subnet], linkKind: () => bridgeKind };
@@ -401,7 +401,7 @@ test("requires kernel ESP support only for encrypted networks", async () => {
   );
 });
 
-test("an overlay in LAN mode floods to every host that has an endpoint, and rejects icc=false", async () => {
+test("an overlay that emulates a LAN floods broadcasts to every host with an attached container", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const lan = request({ options: { [overlayOption.lan]: "" } });
   const network = { ...lan, answer: await driver.createNetwork(lan, []) };

@@ -216,7 +216,7 @@ test("explains why a parent cannot be shared with another network", () => {
   );
 });
 
-test("rejects a parent that has conflicting third-party child links", () => {
+test("rejects a parent NIC on which another program has created incompatible subinterfaces", () => {
   const child = (kind: string) =>
     parentFacts({
       links: [
@@ -285,7 +285,7 @@ test("a second macvlan network reuses the VLAN subinterface that weft created fo
   );
 });
 
-test("finds an existing VLAN under any altname of its parent link", () => {
+test("detects an existing VLAN when the parent NIC is given by an alternative name", () => {
   const altnames = { enp0s8: "eth1", enp0s9: "eth0" };
   const made = (link: string) =>
     ({ origin: "created", link, mtu: 9000, vlan: { parent: "eth1", id: 9 }, ipv6Available: true }) as const;
@@ -345,7 +345,7 @@ test("reports which module provides a missing kernel feature", () => {
   );
 });
 
-test("a network without a parent gets a dummy link", () => {
+test("a network without a parent NIC uses a dummy interface", () => {
   const id = idOf("net");
   assert.deepEqual(dummyParent("di", id, 9000, facts), {
     origin: "dummy",

@@ -211,7 +211,7 @@ test("chooses the default route based on the network's gateway, mode and interna
   assert.deepEqual(await routes(ipvlan("l3s", { ...gateways, internal: true })), [true]);
 });
 
-test("rejects a join if the parent interface is missing", async () => {
+test("refuses to connect a container if the parent interface is missing", async () => {
   const links = [hostLink("eth0")];
   const { driver, network } = await create({}, parentFacts({ links }));
   links.pop();
@@ -239,7 +239,7 @@ test("rejects passthru mode on a parent that has host addresses", async () => {
   for (const mode of ["bridge", "private", "vepa"]) await create({ options: { macvlan_mode: mode } }, given);
 });
 
-test("underlay() describes how a network attaches to the physical segment", async () => {
+test("reports the host interface and MTU that a network uses to reach the LAN", async () => {
   const underlayOf = async (request: Overrides) => {
     const { driver, network } = await create(request);
     return driver.underlay.of(network);
@@ -264,7 +264,7 @@ test("underlay() describes how a network attaches to the physical segment", asyn
   assert.equal(await underlayOf({ options: { parent: "" } }), undefined);
 });
 
-test("skips gateway allocation, and marks a network as internal if it has no parent", () => {
+test("treats a network without a parent interface as internal", () => {
   for (const make of Object.values(drivers)) {
     const needs = (options: Readonly<Record<string, string>>) =>
       make(facts).checkNetwork({ options, ipv4: true, ipv6: false });
@@ -274,7 +274,7 @@ test("skips gateway allocation, and marks a network as internal if it has no par
   }
 });
 
-test("a parent MTU change updates the driver state and endpoint plans", async () => {
+test("container interfaces follow a change in the parent interface's MTU", async () => {
   const links = [hostLink("eth0")];
   const { driver, network } = await create(
     { options: { "com.docker.network.driver.mtu": "1400" } },

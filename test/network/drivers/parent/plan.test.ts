@@ -83,7 +83,7 @@ for (const [what, answer, objects] of plans)
     ),
   );
 
-test("refreshParent picks up an MTU change on the underlying interface", () => {
+test("detects an MTU change on the parent interface", () => {
   const own = hostLink("eth0.10", { mtu: 1500, ours: true });
   const facts = parentFacts({ links: [hostLink("eth0", { mtu: 9000 }), own] });
   assert.deepEqual(refreshParent(created, request, facts), { ...created, mtu: 9000 });
@@ -91,13 +91,13 @@ test("refreshParent picks up an MTU change on the underlying interface", () => {
   assert.equal(refreshParent(dummy, request, facts), dummy);
 });
 
-test("refreshParent resolves the lower link's altname to its primary name", () => {
+test("resolves a VLAN parent's alternative name to its primary name", () => {
   const facts = parentFacts({ links: [hostLink("eth0")], altnames: { enp0s8: "eth0" } });
   const recorded: ParentState = { ...created, vlan: { parent: "enp0s8", id: 10 } };
   assert.deepEqual(refreshParent(recorded, request, facts), created);
 });
 
-test("refreshParent returns its input if nothing changed or the link is gone", () => {
+test("keeps the stored settings of a parent interface that is unchanged or missing", () => {
   const vlan = { parent: "eth0", id: 4, protocol: "802.1Q" } as const;
   const given = parentFacts({ links: [hostLink("eth0"), hostLink("voice", { kind: "vlan", vlan })] });
   const voice: ParentState = { origin: "adopted", link: "voice", mtu: 1500, vlan };
@@ -188,7 +188,7 @@ const replacements: readonly (readonly [
 ];
 
 for (const [what, answer, links, one, addresses = []] of replacements)
-  test(`handles an external link replacing weft's VLAN subinterface: ${what}`, () => {
+  test(`handles another program replacing weft's VLAN subinterface: ${what}`, () => {
     const given = parentFacts({ links: [hostLink("eth0"), ...links], addresses: { "eth0.10": addresses } });
     assert.deepEqual(refreshParent(created, one, given), answer);
   });

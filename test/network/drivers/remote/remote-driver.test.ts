@@ -41,7 +41,7 @@ async function withPlugin(
 const activation = { "/Plugin.Activate": { Implements: ["NetworkDriver"] } };
 const network = { name: "n", options: { color: "red" }, internal: false, ipv4: true, ipv6: true };
 
-test("notifies a global plugin once when each host joins or leaves the cluster", () =>
+test("notifies a global-scope plugin once per host that joins or leaves the cluster", () =>
   withPlugin({ ...activation, GetCapabilities: { Scope: "global" } }, async (driver, calls) => {
     const self = { address: parseAddress("192.0.2.1"), isSelf: true };
     const other = { address: parseAddress("192.0.2.2"), isSelf: false };

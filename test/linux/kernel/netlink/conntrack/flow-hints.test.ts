@@ -35,7 +35,7 @@ function payloadOf({ original, reply }: { readonly original: FlowTuple; readonly
   return Buffer.from(writer.finish());
 }
 
-test("the prefilter accepts only flows that contain one of the given addresses or ports", () => {
+test("filters raw conntrack messages by address or port before decoding", () => {
   fc.assert(
     fc.property(flows, flows, (flow, other) => {
       const payload = payloadOf(flow);
@@ -53,7 +53,7 @@ test("the prefilter accepts only flows that contain one of the given addresses o
   );
 });
 
-test("the prefilter rejects truncated and empty messages", () => {
+test("filters out truncated and empty conntrack messages", () => {
   const flow: FlowTuple = {
     source: addressFromBytes(Buffer.from([10, 0, 0, 2])),
     destination: addressFromBytes(Buffer.from([10, 0, 0, 3])),

@@ -91,7 +91,7 @@ for (const [family, names] of [
   });
 }
 
-test("a delete request contains the flow ID and the same reply tuple that conntrack(8) sends", () => {
+test("a delete request identifies a connection by the same reply tuple as conntrack -D", () => {
   for (const [command, name] of [
     ["conntrack -D -p tcp --orig-dst 192.0.2.1 --orig-port-dst 80", "tcp"],
     ["conntrack -D -f ipv6 -p udp --orig-dst 2001:db8::1", "udp"],
@@ -115,7 +115,7 @@ test("a delete request contains the flow ID and the same reply tuple that conntr
   }
 });
 
-test("messages without a flow are ignored", () => {
+test("does not decode an end-of-dump message as a conntrack entry", () => {
   for (const { received } of captures)
     for (const hex of received)
       for (const message of readMessages(Buffer.from(hex, "hex")))

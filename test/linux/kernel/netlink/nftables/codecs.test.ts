@@ -253,7 +253,7 @@ test("preserves the raw bytes of an expression with unknown attributes", () => {
   assert.deepEqual(roundTrip(expression, value), value);
 });
 
-test("decodes 128-bit and 32-bit register numbers to the same slot", () => {
+test("treats the 128-bit and 32-bit numbers of an nftables register as equivalent", () => {
   fc.assert(fc.property(slot, (value) => assert.equal(roundTrip(register, value), value)));
   assert.equal(register.read(Buffer.from([0, 0, 0, 2])), register.read(Buffer.from([0, 0, 0, 12])));
   for (const number of [5, 7, 24])
@@ -335,7 +335,7 @@ const dotted = (value: number) => {
   return addressFromBytes(bytes);
 };
 
-test("reassembles intervals from start and end elements in any order", () => {
+test("rebuilds IP ranges from the kernel's unordered start and end set elements", () => {
   const type: SetType = { key: ["ipv4_addr"], interval: true };
   fc.assert(
     fc.property(disjointRanges(0xffff_ffff), fc.infiniteStream(fc.nat()), (pairs, random) => {

@@ -90,7 +90,7 @@ test("lists every element while the kernel is resizing the set's hash table", as
     });
 });
 
-test("rejects a batch of 10,000 elements if one is a duplicate, and names that element", () =>
+test("names the one duplicate element in the error for a batch of 10,000", () =>
   inNamespace((socket) => {
     commit(socket, [...setup, ...addElements(ports, portsType, [published(7777)])]);
     assert.throws(
@@ -100,7 +100,7 @@ test("rejects a batch of 10,000 elements if one is a duplicate, and names that e
     assert.equal(listElements(socket, ports, portsType).length, 1);
   }));
 
-test("rejects an existing key with different data, even without `exclusive`", () =>
+test("rejects adding an existing map key with a different value", () =>
   inNamespace((socket) => {
     commit(socket, [...setup, ...addElements(ports, portsType, [published(1)])]);
     commit(socket, addElements(ports, portsType, [published(1)]));
@@ -211,7 +211,7 @@ const hasDestroy = () => {
   return major > 6 || (major === 6 && minor >= 3);
 };
 
-test("deleting with `ifExists` ignores missing objects, but requires Linux 6.3", () =>
+test("deleting a missing table, rule or set with ifExists succeeds on Linux 6.3 and later", () =>
   inNamespace((socket) => {
     const ifExists = { ifExists: true };
     if (!hasDestroy()) {
@@ -244,7 +244,7 @@ test("flushes chains and sets", () =>
     assert.deepEqual(listElements(socket, ports, portsType), []);
   }));
 
-test("rejects a transaction with a stale generation ID", () =>
+test("rejects a transaction based on an outdated version of the ruleset", () =>
   inNamespace((socket) => {
     commit(socket, addTable(table));
     const generation = getGeneration(socket);

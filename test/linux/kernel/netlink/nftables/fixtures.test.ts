@@ -23,12 +23,12 @@ for (const [name, definition] of cases) {
 }
 
 for (const [name, definition] of cases.filter(([name]) => name !== "slots")) {
-  test(`${name}: the builder's output matches the nft capture`, () => {
+  test(`${name}: weft's table definition matches the netlink messages recorded from nft`, () => {
     assert.deepEqual(decodeBatch(readCapture(name).messages).definition, definition);
   });
 }
 
-test("builds the same load balancing table as nft, apart from one register and one typeof declaration", () => {
+test("builds load balancing rules equivalent to those compiled by nft", () => {
   const sent = decodeBatch(readCapture("slots").messages).definition;
   assert.deepEqual(sent.chains, {
     ...slots.chains,

@@ -74,7 +74,7 @@ function withoutHandles(json: string): unknown {
   return JSON.parse(json, (key, value: unknown) => (key === "handle" ? undefined : value));
 }
 
-test("nft lists the load balancing map with the expected typeof declaration", () =>
+test("nft shows the correct key and value types for weft's load balancing map", () =>
   inNamespace((socket, host) => {
     commit(socket, createTable(slots));
     const listing = host.exec("nft", "list", "map", "ip", "slots", "slots");

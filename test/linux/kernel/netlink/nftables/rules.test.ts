@@ -107,7 +107,7 @@ for (const [index, what, clauses] of sameAsNft) {
 const kinds = (family: TableFamily, clauses: readonly Clause[]) =>
   rule(family, clauses).steps.map((step) => (step.kind === "meta" ? `meta ${step.key}` : step.kind));
 
-test("emits each implicit protocol check only once per rule", () => {
+test("checks the protocol only once in a rule that matches several fields of the same header", () => {
   const clauses = [
     match(payload("ip saddr"), "==", "10.0.0.1"),
     match(payload("ip daddr"), "==", "10.0.0.2"),
@@ -118,7 +118,7 @@ test("emits each implicit protocol check only once per rule", () => {
   assert.deepEqual(checks, ["meta nfproto", "meta l4proto"]);
 });
 
-test("omits a protocol check that is already explicit or implied by the table family", () => {
+test("adds no redundant protocol check to a rule", () => {
   const port = match(payload("udp dport"), "==", 53);
   assert.deepEqual(kinds("inet", [match(meta("l4proto"), "==", "udp"), port]), [
     "meta l4proto",
@@ -131,7 +131,7 @@ test("omits a protocol check that is already explicit or implied by the table fa
   assert.deepEqual(bridged, ["meta protocol", "cmp", "payload", "cmp"]);
 });
 
-test("adds implicit protocol checks for fields used in hashes and map lookups", () => {
+test("checks that a packet is IPv6 before hashing or looking up its IPv6 address", () => {
   const hashed = setMeta("mark", jhash(payload("ip6 saddr"), 16));
   assert.deepEqual(kinds("inet", [hashed]), ["meta nfproto", "cmp", "payload", "jhash", "meta-set"]);
   const mapped = dnat("ip6", map(payload("ip6 daddr"), "m"), { data: "address" });

@@ -50,7 +50,7 @@ test("creates and configures a bridge in a single netlink batch", async () => {
   });
 });
 
-test("a single request creates a veth, attaches it to a bridge and configures its peer in another namespace", async () => {
+test("creates a veth pair between a bridge and another namespace in one request", async () => {
   await withNetns(["host", "sandbox"], ({ host, sandbox }) => {
     const inHost = host.netlink();
     const inSandbox = sandbox.netlink();
@@ -99,7 +99,7 @@ test("a single request creates a veth, attaches it to a bridge and configures it
   });
 });
 
-test("the kernel ignores a veth peer's index unless both ends have one, and rejects a duplicate index", async () => {
+test("the kernel ignores a veth peer's requested ifindex unless both ends specify one", async () => {
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
     const veth = (name: string, peer: rt.VethPeer) => rt.createLink({ name, kind: { kind: "veth", peer } });
