@@ -113,7 +113,8 @@ async function askPlugin(
   error: WeftError,
 ): Promise<WeftError | undefined> {
   if (ipam === undefined) return error;
-  const shortage = AddressShortage.parse(error.details);
+  // Callers may have added details of their own, such as which part of a stack failed.
+  const shortage = AddressShortage.unwrap().strip().parse(error.details);
   try {
     await manager.pluginLocks.run(`${node} ${ipam.driver}`, () =>
       orderAddresses(manager, ipam.driver, shortage),

@@ -79,8 +79,8 @@ describe("LmdbStore", () => {
     for (const error of errors) {
       assert.ok(isWeftError(error, "DISK_FULL"), String(error));
       assert.ok(
-        error.cause instanceof Error && !("code" in error.cause),
-        "the error should not come from LMDB",
+        error.cause instanceof Error && "code" in error.cause && error.cause.code === "ENOSPC",
+        "the error should not come from LMDB, whose codes are numbers",
       );
     }
   });
