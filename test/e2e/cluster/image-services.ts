@@ -325,9 +325,9 @@ async function removeServices({ lab, nodes }: ClusterFixture, { program }: TestE
     });
 }
 
-async function execAndForward({ nodes: [manager] }: ClusterFixture): Promise<void> {
+async function execAndForward({ nodes: [manager] }: ClusterFixture, engine: TestEngine): Promise<void> {
   await manager.ok(...create, "--name", "box", "--constraint", "node.hostname==node2", "box", ...echoTask);
-  await checkExec(manager, "box");
+  await checkExec(manager, "box", engine.program);
   await checkForward(manager, "box");
   assert.equal(await manager.ok("logs", "box.1"), "begun");
 }
