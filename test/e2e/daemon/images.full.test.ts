@@ -46,7 +46,7 @@ imageTest("weft run pulls an image and applies its config", async (daemon, regis
     }),
   );
   const { stderr } = await daemon.weft("run", "-d", "-P", "--name", "web", image);
-  assert.equal(stderr, `image ${image}: asking ${registry.host}\nimage ${image}: downloading\n`);
+  assert.equal(stderr, `image ${image}: contacting ${registry.host}\nimage ${image}: downloading\n`);
   const shows = (text: string) =>
     until(`ps shows ${text}`, async () => (await daemon.ok("ps")).includes(text));
   await shows("(healthy)");
