@@ -125,7 +125,7 @@ for (const addresses of [[""], [`${uplinkIps.ipv4}:`, `[${uplinkIps.ipv6}]:`, "1
       addresses.flatMap((address) =>
         protocols.map((protocol) => `${address}${taskPort}:${taskPort}/${protocol}`),
       ),
-      (host) => assertKeepsPort(host, "sandbox task", async () => {}),
+      (host) => assertKeepsPort(host, "container task", async () => {}),
     ));
 
 test("publishing a service does not take over a port that another process already uses", () =>
