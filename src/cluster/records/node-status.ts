@@ -76,7 +76,7 @@ const reportedTable = new ClusterTable({
 });
 /** Shutdown notices from daemons that stopped gracefully, kept until they restart. */
 export const shutdownNoticeTable = new ClusterTable({
-  name: "goodbyes",
+  name: "shutdown-notices",
   schema: ShutdownNotice,
   audience: "all nodes",
   deleteWithNode: true,

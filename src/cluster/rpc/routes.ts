@@ -92,7 +92,7 @@ export const managerRoutes = {
   /** Records a graceful daemon shutdown. Reuses the open heartbeat connection. */
   shutdownNotice: route({
     method: "POST",
-    path: "/v1/goodbye",
+    path: "/v1/shutdown-notice",
     isFrequent: true,
     body: ShutdownNotice,
     bodyBytes: 2 * shutdownNoticeBytes,

@@ -120,7 +120,7 @@ const requests: readonly (readonly [string, unknown, string])[] = [
   ["/v1/heartbeat", { ...heartbeat, NotReadyReason: "x".repeat(501) }, "INVALID_REQUEST"],
   ["/v1/heartbeat", { ...heartbeat, Released: ["../nodes"] }, "INVALID_REQUEST"],
   [
-    "/v1/goodbye",
+    "/v1/shutdown-notice",
     { Run: heartbeat.Run, Reason: "restart", Endpoints: new Array(1025).fill({}) },
     "INVALID_REQUEST",
   ],

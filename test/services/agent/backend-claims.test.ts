@@ -35,7 +35,7 @@ async function validate(
   const records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
   const Records = {
     [backendTable.keyPrefix + backendKey(network, webId, nodeId)]: counts,
-    [`goodbyes/${nodeId}`]:
+    [`shutdown-notices/${nodeId}`]:
       shutdownNotice === "" ? null : { Run: nodeId, Reason: shutdownNotice, Endpoints: [] },
   };
   await records.apply({ Complete: true, Records });

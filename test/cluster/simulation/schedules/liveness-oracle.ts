@@ -90,7 +90,7 @@ export class LivenessOracle {
 
   #listen({ caller, manager, operation, body }: RpcExchange): void {
     const times = this.#of(caller);
-    if (operation === "POST /v1/goodbye") {
+    if (operation === "POST /v1/shutdown-notice") {
       const { Reason, Run } = ShutdownNotice.parse(body);
       times.stoppedRun = Reason === "restart" ? Run : undefined;
     }
