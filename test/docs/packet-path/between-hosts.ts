@@ -58,7 +58,7 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
   await transcript(web.host, ["bridge", "fdb", "show", "dev", tunnel], client.macAddress, 2);
   const parts = {
     "sender's paths": `\`\`\`\n${paths.join("\n")}\n\`\`\``,
-    "way between hosts": await trace(client, web),
+    "path between hosts": await trace(client, web),
     "overlay rules": await listing(web.host.path, "inet", "weft-overlay"),
     "overlay marks": await listing(web.host.path, "bridge", "weft-overlay"),
   };

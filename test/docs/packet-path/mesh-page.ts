@@ -29,11 +29,11 @@ export async function routingMeshPage(): Promise<string> {
 
 async function fromOutside({ outside, node1, node2, task }: MeshLab): Promise<Parts> {
   const paths = {
-    "way there": block(
+    "path request": block(
       await line(node1, "ip -4 neigh", `${task.mac} PERMANENT`),
       await line(node1, "bridge fdb", `${task.mac}.*dst`),
     ),
-    "way back": block(await line(node2, "bridge fdb", `${nodeMac(1)}.*dst`)),
+    "path reply": block(await line(node2, "bridge fdb", `${nodeMac(1)}.*dst`)),
   };
   const call = { address: node1.address, port: 8080, from: [outsideAddresses.ipv4, clientPort] } as const;
   return withFlow(outside, call, async (ask) => {

@@ -23,7 +23,7 @@ async function liveParts(): Promise<ReadonlyMap<string, string>> {
       try {
         await addRules(parts, topology);
         for (const [name, table] of await traceScenarios(topology, scenarios))
-          parts.set(`way ${name}`, table);
+          parts.set(`path ${name}`, table);
         parts.set("sandboxes' table", await listing(host.netns.path, "bridge", "weft"));
         parts.set("firewall", await listing(host.netns.path, "ip", "filter"));
         host.netns.exec("nft", "delete table ip filter");
