@@ -23,7 +23,7 @@ export function checkChange(
   previous: readonly Policy[],
   change: PolicyChange,
   survey: PolicySurvey,
-): Pick<PolicyReport, "Changes" | "Warnings"> {
+): Pick<PolicyReport, "Changes" | "FieldWarnings" | "Warnings"> {
   const { put, remove } = change;
   const after = applyChange(previous, change);
   const containersOn = (network: string) => survey.containers.filter((one) => one.network === network);
@@ -51,6 +51,9 @@ export function checkChange(
       ? []
       : { policy, path: "network", text: `this policy no longer applies to network ${oldNetwork}` };
   });
+  const unmatched = put.flatMap((policy) =>
+    survey.unreachable.length > 0 ? [] : unmatchedSelectors(policy, containersOn(policy.network)),
+  );
   const actionOf = (policy: Policy) =>
     !before.has(policy.name)
       ? "created"
@@ -62,15 +65,12 @@ export function checkChange(
       ...remove.map((Name) => ({ Name, Action: "removed" }) as const),
       ...put.map((policy) => ({ Name: policy.name, Action: actionOf(policy) }) as const),
     ],
-    Warnings: [
-      ...[
-        ...moves,
-        ...put.flatMap((policy) =>
-          survey.unreachable.length > 0 ? [] : unmatchedSelectors(policy, containersOn(policy.network)),
-        ),
-      ].map(formatIssue),
-      ...survey.warnings,
-    ],
+    FieldWarnings: [...moves, ...unmatched].map(({ policy, path, text }) => ({
+      Policy: policy,
+      Path: path,
+      Message: text,
+    })),
+    Warnings: [...survey.warnings],
   };
 }
 
@@ -92,14 +92,9 @@ export function checkPolicySupport(
 
 /** Throws POLICY_REJECTED unless the list of problems is empty. */
 export function throwOnIssues(issues: readonly PolicyIssue[]): void {
-  const problems = issues.map(formatIssue);
+  const problems = issues.map(({ policy, path, text }) => `policy ${policy}: ${path}: ${text}`);
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
   const parts = issues.map(({ policy, path }) => `policy ${policy}: ${path}`);
   if (problems.length > 0)
     throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems, parts } });
-}
-
-/** The CLI parses the `policy NAME: PATH:` prefix to locate a warning in the policy file. */
-function formatIssue({ policy, path, text }: PolicyIssue): string {
-  return `policy ${policy}: ${path}: ${text}`;
 }

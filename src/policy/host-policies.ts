@@ -116,6 +116,7 @@ export class HostPolicies implements PolicyOperations {
     ];
     const report = {
       Changes: checked.flatMap(({ Changes }) => Changes),
+      FieldWarnings: checked.flatMap(({ FieldWarnings }) => FieldWarnings),
       Warnings: checked.flatMap(({ Warnings }) => Warnings),
       DroppedFlows: [...localSurvey.cut, ...globalSurvey.cut],
     };

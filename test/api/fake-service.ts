@@ -53,7 +53,7 @@ export type AllOperations = HostOperations &
   EngineOperations &
   ExplainOperations;
 
-const emptyReport = { Warnings: [], UnreachableNodes: [], DroppedFlows: [] };
+const emptyReport = { FieldWarnings: [], Warnings: [], UnreachableNodes: [], DroppedFlows: [] };
 
 const samplePolicy: PolicyInfo = {
   Name: "db",

@@ -27,7 +27,8 @@ test("policy apply reports errors in a policy file with line numbers", async () 
 test("policy apply --dry-run lists the connections that the new policy would drop", async () => {
   const report = {
     Changes: [{ Name: "db", Action: "updated" as const }],
-    Warnings: ["policy db: select: nobody"],
+    FieldWarnings: [{ Policy: "db", Path: "select", Message: "nobody" }],
+    Warnings: [],
     UnreachableNodes: [{ Node: "west", Reason: "it is down" }],
     DroppedFlows: [sampleFlow],
   };

@@ -15,11 +15,15 @@ test("validates a policy change only against the networks it affects", () => {
   const moved = { ...db, network: "other", tests: [{ from: {}, expect: "deny" as const }] };
   const open = { ...db, name: "open", ingress: [{}] };
   const warnings = (more: Partial<PolicySurvey>) =>
-    checkChange([db, open], { put: [moved], remove: [] }, { ...survey, ...more }).Warnings;
-  const move = "policy db: network: this policy no longer applies to network app";
+    checkChange([db, open], { put: [moved], remove: [] }, { ...survey, ...more }).FieldWarnings;
+  const move = { Policy: "db", Path: "network", Message: "this policy no longer applies to network app" };
   assert.deepEqual(warnings({}), [
     move,
-    "policy db: select: no container on network other currently matches { container: db }",
+    {
+      Policy: "db",
+      Path: "select",
+      Message: "no container on network other currently matches { container: db }",
+    },
   ]);
   assert.deepEqual(warnings({ unreachable: [{ Node: "west", Reason: "it is down" }] }), [move]);
   assert.deepEqual(checkChange([db], { put: [moved], remove: [] }, survey).Changes, [

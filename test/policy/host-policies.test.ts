@@ -17,6 +17,7 @@ test("applying a policy waits for enforcement on every reachable node", async ()
   assert.deepEqual([closedOn(1), closedOn(2), manager.policies.policies({})], [[], [], []]);
   assert.deepEqual(await apply([dbPolicy]), {
     Changes: [{ Name: "db", Action: "created" }],
+    FieldWarnings: [],
     Warnings: [],
     UnreachableNodes: [],
     DroppedFlows: [],
@@ -96,13 +97,19 @@ test("warns when a protected container is still reachable through another networ
   const { fixture, apply, during, sandboxes } = await policyFixture();
   const worker = fixture.host(2);
   await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
-  assert.deepEqual(
-    (await apply([{ ...dbPolicy, ingress: [{ from: [{ service: "nobody" }] }] }], { DryRun: true })).Warnings,
-    [
-      "policy db: ingress.0.from.0: no container on network front currently matches { service: nobody }",
-      "on host2, db is also on network side, where its ingress is unrestricted: apply a policy to that network too",
-    ],
-  );
+  const preview = await apply([{ ...dbPolicy, ingress: [{ from: [{ service: "nobody" }] }] }], {
+    DryRun: true,
+  });
+  assert.deepEqual(preview.FieldWarnings, [
+    {
+      Policy: "db",
+      Path: "ingress.0.from.0",
+      Message: "no container on network front currently matches { service: nobody }",
+    },
+  ]);
+  assert.deepEqual(preview.Warnings, [
+    "on host2, db is also on network side, where its ingress is unrestricted: apply a policy to that network too",
+  ]);
   await during(worker.controller.createNetwork("null", "nothing"));
   await assert.rejects(
     apply([{ ...dbPolicy, network: "nothing" }], { on: 2 }),
@@ -245,7 +252,9 @@ test("enforces a stack's policies before the stack's first task starts", async (
     const changes = await during(services.deployStack("shop", StackSpec.parse(stack)));
     return changes
       .filter(({ Kind }) => Kind === "policy")
-      .map(({ Name, Action, Warnings = [] }) => [Name, Action, ...Warnings].join(" "));
+      .map(({ Name, Action, FieldWarnings = [], Warnings = [] }) =>
+        [Name, Action, ...FieldWarnings.map(({ Path }) => Path), ...Warnings].join(" "),
+      );
   };
   await assert.rejects(
     deploy({ Policies: [{ ...own, ingress: [] }] }),
@@ -257,6 +266,9 @@ test("enforces a stack's policies before the stack's first task starts", async (
   );
   assert.deepEqual(await services.services({}), []);
   assert.deepEqual(await deploy({ Policies: [own] }), ["shop_db created"]);
+  const typo = { ...own, ingress: [...(own.ingress ?? []), { from: [{ service: "nobody" }] }] };
+  assert.deepEqual(await deploy({ Policies: [typo] }), ["shop_db updated ingress.1.from.0"]);
+  assert.deepEqual(await deploy({ Policies: [own] }), ["shop_db updated"]);
   await fixture.pass(3);
   assert.equal(new Set([...closedOn(1), ...closedOn(2)]).size, 1);
   await assert.rejects(

@@ -22,16 +22,26 @@ export const PolicyRemove = z
   .meta({ id: "PolicyRemove" });
 export type PolicyRemove = z.infer<typeof PolicyRemove>;
 
+/** A warning about one field of a policy. Clients can use the path to find the field in the source file. */
+export const PolicyWarning = z
+  .strictObject({
+    Policy: z.string(),
+    Path: z
+      .string()
+      .meta({ description: "The dot-separated path to the field, such as `ingress.0.from.1`." }),
+    Message: z.string(),
+  })
+  .meta({ id: "PolicyWarning" });
+export type PolicyWarning = z.infer<typeof PolicyWarning>;
+
 /** Result of applying or removing policies. */
 export const PolicyReport = z
   .strictObject({
     Changes: z.array(
       z.strictObject({ Name: z.string(), Action: z.enum(["created", "updated", "unchanged", "removed"]) }),
     ),
-    Warnings: z.array(z.string()).meta({
-      description:
-        "Warnings about a specific field start with its location, such as `policy db: ingress.0.from.1: `.",
-    }),
+    FieldWarnings: z.array(PolicyWarning),
+    Warnings: z.array(z.string()).meta({ description: "Warnings that are not about a specific field." }),
     UnreachableNodes: z.array(z.strictObject({ Node: z.string(), Reason: z.string() })).meta({
       description:
         "Nodes that may still be enforcing the previous policies. All other nodes enforce the new ones.",

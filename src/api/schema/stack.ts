@@ -2,6 +2,7 @@ import { z } from "zod";
 import { Policy } from "../../network/policy-rules/index.ts";
 import { RegistryAccess } from "./image.ts";
 import { NetworkCreate } from "./network.ts";
+import { PolicyWarning } from "./policy.ts";
 import { SecretCreate } from "./secret.ts";
 import { ServiceSpec } from "./service.ts";
 
@@ -40,6 +41,7 @@ export const StackChange = z
       .int()
       .optional()
       .meta({ description: "A deployed service's version after the request." }),
+    FieldWarnings: z.array(PolicyWarning).optional(),
     Warnings: z.array(z.string()).optional(),
   })
   .meta({ id: "StackChange" });

@@ -85,7 +85,10 @@ function applyCommand(command: Command, context: CliContext): void {
           .catch((error: unknown) => failWithLocations(context, locations, error));
         const located = {
           ...report,
-          Warnings: report.Warnings.map((warning) => withLocation(locations, warning)),
+          Warnings: [
+            ...report.FieldWarnings.map((warning) => withLocation(locations, warning)),
+            ...report.Warnings,
+          ],
         };
         await (dryRun ? printDryRun : printReport)(context, located);
       },

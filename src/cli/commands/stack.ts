@@ -223,8 +223,9 @@ async function printChanges(
 ): Promise<void> {
   await context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
   await context.printWarnings(
-    changes.flatMap(({ Kind, Warnings = [] }) =>
-      Warnings.map((one) => (Kind === "policy" ? withLocation(locations, one) : one)),
-    ),
+    changes.flatMap(({ FieldWarnings = [], Warnings = [] }) => [
+      ...FieldWarnings.map((warning) => withLocation(locations, warning)),
+      ...Warnings,
+    ]),
   );
 }

@@ -1,11 +1,13 @@
+import type { PolicyWarning } from "../../api/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 
-/** Prefixes a warning with the `FILE:LINE` of the policy field that it refers to. */
-export function withLocation(locations: ReadonlyMap<string, string>, warning: string): string {
-  const found = [...locations].findLast(([part]) => warning.startsWith(`${part}: `));
-  return found === undefined ? warning : `${found[1]}: ${warning}`;
+/** Formats a warning, starting with the `FILE:LINE` of the policy field that it refers to. */
+export function withLocation(locations: ReadonlyMap<string, string>, warning: PolicyWarning): string {
+  const part = `policy ${warning.Policy}: ${warning.Path}`;
+  const location = locations.get(part);
+  return `${location === undefined ? "" : `${location}: `}${part}: ${warning.Message}`;
 }
 
 /**

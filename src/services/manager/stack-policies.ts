@@ -63,7 +63,7 @@ export function putStackPolicies(
   checkPolicySupport(put, networks);
   const others = otherPolicies(transaction, stack, put);
   const change = { put, remove: prune ? others : [] };
-  const { Changes, Warnings } = checkChange(
+  const { Changes, FieldWarnings, Warnings } = checkChange(
     clusterPolicies(transaction),
     change,
     withTasks(survey, stack, services),
@@ -78,13 +78,15 @@ export function putStackPolicies(
     }),
   );
   return [
-    ...Changes.map(
-      (one, at): StackChange => ({
+    ...Changes.map((change, at): StackChange => {
+      const own = FieldWarnings.filter((warning) => warning.Policy === change.Name);
+      return {
         Kind: "policy",
-        ...one,
+        ...change,
+        ...(own.length > 0 && { FieldWarnings: own }),
         ...(at === 0 && Warnings.length > 0 && { Warnings }),
-      }),
-    ),
+      };
+    }),
     ...kept,
   ];
 }
