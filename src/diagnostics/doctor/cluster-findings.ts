@@ -11,7 +11,10 @@ const finding = defineFindings({
     `network is unavailable on this node: ${a.message}`,
     "if this is intended, add a placement constraint to keep the network's services off this node",
   ],
-  "cluster-reachability/ok": (a: { count: number }) => ["ok", `all ${a.count} nodes are reachable`],
+  "cluster-reachability/ok": (a: { count: number }) => [
+    "ok",
+    a.count === 1 ? "this is the only node" : `all ${a.count} nodes are reachable`,
+  ],
   "cluster-reachability/unreachable": (a: { nodes: readonly string[] }) => [
     "warning",
     `${a.nodes.join(", ")} ${a.nodes.length === 1 ? "is" : "are"} unreachable`,
