@@ -28,7 +28,7 @@ test("no address is duplicated or leaked when the manager is killed three times 
       await store.close();
     }
   };
-  const start = () => new TestProcess(t, "../cluster/manager/serving-manager", [path]);
+  const start = () => new TestProcess(t, "../../cluster/manager/serving-manager", [path]);
   const addressOf = async (program: TestProcess): Promise<ManagerAddress> => {
     await program.waitForLines(1);
     return { host: "127.0.0.1", port: Number(program.lines[0]) };
