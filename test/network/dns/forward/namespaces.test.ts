@@ -9,6 +9,7 @@ import { openUdpTo, sendDatagram } from "../../../../src/linux/kernel/sockets.ts
 import { DnsService } from "../../../../src/network/dns/dns-service.ts";
 import type { Forwarding } from "../../../../src/network/dns/forward/upstream-server.ts";
 import type { UpstreamServer } from "../../../../src/network/dns/index.ts";
+import { until } from "../../../e2e/until.ts";
 import { type TestNetns, withNetns } from "../../../support/netns-fixture.ts";
 import { openFdCount, openSockets } from "../bound-sockets.ts";
 import { dataOf, idOf, opt, queryFor } from "../samples.ts";
@@ -139,6 +140,12 @@ test("reaches a link-local upstream through its interface", async () => {
     const lines = createInterface(upstream.stdout)[Symbol.asyncIterator]();
     const nextLine = async () => (await lines.next()).value;
     assert.equal(await nextLine(), "listening");
+    // The kernel enables IPv6 on a link some time after it comes up, which can take seconds on a busy host.
+    await until("IPv6 is enabled on both links", () =>
+      [host, sandbox].every((netns) =>
+        /ff00::\/8(?!.*linkdown)/.test(netns.exec("ip", "-6", "route", "show", "table", "local")),
+      ),
+    );
     await forward({ servers: [server("fe80::1", sandbox, "eth0")] });
     assert.deepEqual(dataOf(await askInside(sandbox, port, query)), ["192.0.2.1"]);
     assert.deepEqual([await nextLine(), await nextLine()], ["udp", "tcp"]);
