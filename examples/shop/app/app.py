@@ -20,7 +20,8 @@ def ask_database(statement):
             with connection, connection.cursor() as cursor:
                 cursor.execute(statement)
                 return cursor.fetchone()[0]
-    except psycopg2.Error:
+    except psycopg2.Error as error:
+        print(f"database error: {error}", flush=True)
         return None
 
 

@@ -69,7 +69,9 @@ clusterTest(
         await weft(["service", "update", "-q", "--force", "--update-monitor", "0s", "shop_app"]);
       } finally {
         const { answers, failures } = await load.stop();
-        assert.deepEqual([failures, Object.keys(answers).filter((page) => !fullPage.test(page))], [[], []]);
+        const problems = [...failures, ...Object.keys(answers).filter((page) => !fullPage.test(page))];
+        if (problems.length > 0)
+          assert.fail(`${JSON.stringify(problems)}\n${await weft(["service", "logs", "-t", "shop_app"])}`);
       }
       await weft(["stack", "rm", "shop"]);
     }),
