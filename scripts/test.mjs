@@ -1,6 +1,6 @@
 // Runs the compiled tests:
 //  npm test                  the quick suite (a few minutes)
-//  npm run test:coverage     the quick suite, with line coverage per directory
+//  npm run test:coverage     the quick suite and the integration group, with line coverage per directory
 //  npm run test:full         all tests
 //  npm run test:full -- --group cluster,host   only these groups from test/ci-groups.ts
 //  npm test -- dns ipam      only files whose path contains one of these strings
@@ -42,12 +42,15 @@ const gcOptions = ["--min-semi-space-size=32", "--max-semi-space-size=32", "--si
 const concurrency = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 16;
-/**
- * Matches files that need their own process because they use top-level hooks, top-level await, mocks or
- * process state.
- */
-const usesProcess =
-  /^(before|after)|^\S.*\bawait\b|\bmock\b|\bprocess\.|child_process|worker_threads|node:v8|openFdCount/m;
+/** A file that matches one of these needs its own process. */
+const needsOwnProcess = [
+  /^(before|after)/m, // top-level hooks apply to every test in the process
+  /^\S.*\bawait\b/m, // tests would start while the batch is still loading
+  /(?<!\.)\bmock\./, // unlike t.mock, this is not restored after the test
+  /\bprocess\.(on|once|emit|umask|stdin|pid|getActiveResourcesInfo)\b/,
+  /\bprocess\.env\.\w+ = /,
+  /worker_threads|node:v8|openFdCount/,
+];
 /** Timeouts for VM runs. The VM's CPUs are emulated, so tests are much slower than on the host. */
 const limitMinutes = { chosen: 45, all: 360 };
 
@@ -126,9 +129,13 @@ function chosenFiles() {
   return { host: [], guest };
 }
 
-/** Selects the files for `npm test`, excluding full tests and those that need the VM. */
+/**
+ * Selects the files for `npm test`, excluding full tests and those that need the VM. The integration group is
+ * included only when measuring coverage.
+ */
 function quick(files) {
-  const short = files.filter(({ source }) => !source.endsWith(".full.test.ts"));
+  const skipped = options.coverage ? [] : ciGroups.integration;
+  const short = files.filter(({ source }) => !source.endsWith(".full.test.ts") && !skipped.includes(source));
   return divide(short, missingFeatures(short)).host;
 }
 
@@ -176,7 +183,10 @@ function runWithCoverage(files) {
  * longer than most files take to run.
  */
 function inBatches(files) {
-  const sharing = files.filter(({ source }) => !usesProcess.test(readFileSync(source, "utf8")));
+  const sharing = files.filter(({ source }) => {
+    const text = readFileSync(source, "utf8");
+    return !needsOwnProcess.some((pattern) => pattern.test(text));
+  });
   mkdirSync("dist/batches", { recursive: true });
   const batches = Array.from({ length: Math.ceil(sharing.length / batchSize) }, (_, number) => {
     const compiled = `dist/batches/${number}.js`;

@@ -1,8 +1,38 @@
 /**
- * Groups of slow tests that CI runs after `npm test`. CI must finish within 30 minutes on two cores, so each
+ * Groups of slow tests that CI runs after `npm test`. CI aims to finish in 30 minutes on two cores, so each
  * group has only the broadest tests for its area. The rest run nightly with `npm run test:full`.
  */
 export const ciGroups: Readonly<Record<string, readonly string[]>> = {
+  /** Long simulations and end-to-end tests. `npm test` skips them, but they count toward coverage. */
+  integration: [
+    "test/cluster/gossip/networkdb/forgery.test.ts",
+    "test/cluster/liveness/liveness.test.ts",
+    "test/cluster/manager/backup.test.ts",
+    "test/cluster/membership/relays.test.ts",
+    "test/cluster/node/hostile-worker.test.ts",
+    "test/cluster/node/multi-manager.test.ts",
+    "test/cluster/simulation/schedules.test.ts",
+    "test/daemon/purge.test.ts",
+    "test/e2e/address-reuse.test.ts",
+    "test/e2e/attacks-flows.test.ts",
+    "test/e2e/attacks-host.test.ts",
+    "test/e2e/attacks-ipv6.test.ts",
+    "test/e2e/attacks-links.test.ts",
+    "test/e2e/attacks-neighbor.test.ts",
+    "test/e2e/attacks-siblings.test.ts",
+    "test/e2e/attacks-spoofing.test.ts",
+    "test/e2e/boot.test.ts",
+    "test/e2e/bridge-address.test.ts",
+    "test/e2e/other-bridges.test.ts",
+    "test/e2e/overlay-icc-off.test.ts",
+    "test/e2e/policy/attacks.test.ts",
+    "test/e2e/resolver-crash.test.ts",
+    "test/e2e/resolver-port.test.ts",
+    "test/e2e/sandbox-files.test.ts",
+    "test/e2e/services/draining.test.ts",
+    "test/e2e/services/names.test.ts",
+    "test/e2e/services/new-backend.test.ts",
+  ],
   /** Multi-node tests in a lab. */
   cluster: [
     "test/e2e/cluster/database/runtime.full.test.ts",

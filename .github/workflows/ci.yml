@@ -15,7 +15,7 @@ permissions:
 jobs:
   test:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
-    timeout-minutes: 60
+    timeout-minutes: 90
     runs-on: ubuntu-24.04
     # The tests install Debian 12 packages and need privileges to create namespaces and mounts.
     container:

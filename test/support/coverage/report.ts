@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
 /**
- * Minimum line coverage from `npm test`, in percent. These directories hold long-running logic that the
+ * Minimum line coverage, in percent. These directories hold long-running logic that the
  * end-to-end tests exercise only indirectly.
  */
 const minPercent: Readonly<Record<string, number>> = { services: 85, cluster: 85, engines: 85 };
