@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
+import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import type { Finding } from "../../../src/api/index.ts";
 import { RootShell } from "../../../src/cli/node-add/root-shell.ts";
@@ -54,7 +55,10 @@ async function add(t: TestContext, options: string, fixture: Fixture = {}) {
       t.mock.method(RootShell.prototype, "login", async () => {});
       t.mock.method(RootShell.prototype, "run", answer);
       t.mock.method(RootShell.prototype, "temporaryDir", async () => "/staging");
-      t.mock.method(RootShell.prototype, "upload", () => answer("upload", ""));
+      // The stream opens its file asynchronously, so read it before the directory is removed.
+      t.mock.method(RootShell.prototype, "upload", async (content: AsyncIterable<Buffer>) =>
+        answer("upload", await text(content)),
+      );
       t.mock.method(RootShell.prototype, "connectToDaemon", () => ({
         connect: async () => net.connect(socketPath),
       }));
