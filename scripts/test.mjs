@@ -41,7 +41,7 @@ const gcOptions = ["--min-semi-space-size=32", "--max-semi-space-size=32", "--si
 /** How many test files run in parallel. Lower for the long tests, which each run a whole cluster. */
 const concurrency = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
-const batchSize = 16;
+const batchSize = 32;
 /** A file that matches one of these needs its own process. */
 const needsOwnProcess = [
   /^(before|after)/m, // top-level hooks apply to every test in the process

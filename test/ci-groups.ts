@@ -7,8 +7,10 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   integration: [
     "test/cluster/gossip/networkdb/forgery.test.ts",
     "test/cluster/liveness/liveness.test.ts",
+    "test/cluster/manager/attacks.test.ts",
     "test/cluster/manager/backup.test.ts",
     "test/cluster/membership/relays.test.ts",
+    "test/cluster/node/cluster-node.test.ts",
     "test/cluster/node/hostile-worker.test.ts",
     "test/cluster/node/multi-manager.test.ts",
     "test/cluster/simulation/schedules.test.ts",
@@ -32,6 +34,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/services/draining.test.ts",
     "test/e2e/services/names.test.ts",
     "test/e2e/services/new-backend.test.ts",
+    "test/e2e/services/vip.test.ts",
   ],
   /** Multi-node tests in a lab. */
   cluster: [
