@@ -94,7 +94,7 @@ export const networkTests: DockerTests = {
     await createNetwork("app", "-d", "overlay");
     const { stderr } = await one.weft("engine", "add", "docker");
     assert.match(stderr, /cannot create network alike in Docker: .*already exists/);
-    assert.equal(/only6: .*needs Docker 28/.test(stderr), major < 28, stderr);
+    assert.equal(/only6 in Docker: .*needs Docker 28/.test(stderr), major < 28, stderr);
     assert.match(
       (await one.weft("doctor")).stdout,
       /cannot create network alike in Docker[\s\S]*\(tested with weft\)/,
