@@ -1,35 +1,24 @@
+import { realpathSync } from "node:fs";
 import { Images } from "../containers/images/index.ts";
-import { ContainerManager, type ContainerRegistry, HealthWatch, volumesOf } from "../containers/index.ts";
+import { ContainerManager, HealthWatch, volumesOf } from "../containers/index.ts";
 import { Launcher } from "../containers/runtime/index.ts";
 import { Volumes } from "../containers/volumes/index.ts";
-import type { Clock, DaemonLog, Jobs, Random } from "../core/index.ts";
-import type { EventLog } from "../diagnostics/index.ts";
 import type { DockerImages } from "../engines/index.ts";
-import type { Controller } from "../network/cnm/index.ts";
 import type { DiscoverySocket } from "../services/docker-api/index.ts";
-import type { DaemonConfig } from "./config.ts";
+import type { HostDeps } from "./host-deps.ts";
+import type { Networking } from "./open-networking.ts";
 
-interface ContainerDeps {
-  /** The daemon's root directory, with symlinks resolved. */
-  readonly root: string;
-  readonly controller: Controller;
-  readonly registry: ContainerRegistry;
-  readonly docker: DockerImages;
-  readonly discovery: DiscoverySocket;
-  readonly events: EventLog;
-  readonly config: DaemonConfig;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly jobs: Jobs;
-  readonly log: DaemonLog;
-}
+export type Containers = Awaited<ReturnType<typeof openContainers>>;
 
-/**
- * Initializes the built-in container runtime and reattaches to containers started by a previous daemon.
- * Appends cleanup functions to `undo`.
- */
-export async function openContainers(deps: ContainerDeps, undo: (() => unknown)[]) {
-  const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } = deps;
+/** Initializes the built-in container runtime and reattaches to containers started by a previous daemon. */
+export async function openContainers(
+  deps: HostDeps,
+  { controller, registry }: Networking,
+  docker: DockerImages,
+  discovery: DiscoverySocket,
+) {
+  const { events, config, clock, random, jobs, log, undo } = deps;
+  const root = realpathSync(deps.root); // the OCI runtime rejects symlinks
   const onError = (what: string, error: unknown) =>
     log.error({ component: "containers", what, err: error }, "failed");
   const launcher = new Launcher({ root, onLogError: (error) => onError("rotate container log", error) });

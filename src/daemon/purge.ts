@@ -2,7 +2,8 @@ import { join } from "node:path";
 import { type Engine, serveHttp } from "../api/index.ts";
 import { type Dirs, isWeftError, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
 import { disconnectUsers, networkLossWarnings } from "../engines/index.ts";
-import { type OpenHost, openHost } from "./open-host.ts";
+import type { EngineExecutor } from "../services/index.ts";
+import { openForPurge, type PurgedHost } from "./open-host.ts";
 import { assertNoForeignFiles, entriesOf, removeDir } from "./operations/offline-operations.ts";
 
 interface PurgeOptions {
@@ -26,7 +27,7 @@ const stopTimeoutMs = 90_000;
 export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<string | undefined> {
   assertNoForeignFiles(dirs);
   const { onLeftover } = options;
-  const host = await openHost({ ...dirs, purge: true, onLeftover });
+  const host = await openForPurge(dirs, onLeftover);
   const { service, controller, node, log, config } = host;
   try {
     if (node.isQuorumMember)
@@ -54,13 +55,13 @@ export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<stri
 
 /** Removes all containers and leaves the cluster. Engine and manager errors go to `onLeftover`. */
 async function removeWorkloads(
-  { service, manager, node, engineExecutor }: OpenHost,
+  { service, manager, node, executors }: PurgedHost,
   engines: readonly Engine[],
   onLeftover: PurgeOptions["onLeftover"],
 ): Promise<void> {
   const report = (what: string) => (error: unknown) => onLeftover(`${what}: ${messageOf(error)}`);
   if (engines.length > 0)
-    await removeTasks(engineExecutor).catch(report("cannot remove service tasks from the engine"));
+    await removeTasks(executors.engine).catch(report("cannot remove service tasks from the engine"));
   for (const engine of engines)
     await disconnectUsers(engine).catch(report(`cannot disconnect the containers in ${engine.Name}`));
   await manager.removeAll();
@@ -77,7 +78,7 @@ async function removeWorkloads(
  * Stops each task gracefully, to protect its volume data, and then removes it. Runs serially because Docker
  * 20.10 miscounts endpoints if many containers stop concurrently.
  */
-export async function removeTasks(executor: OpenHost["engineExecutor"]): Promise<void> {
+export async function removeTasks(executor: Pick<EngineExecutor, "tasks" | "find">): Promise<void> {
   const steps = (await executor.tasks()).map((task) => async () => {
     const container = await executor.find(task);
     await container?.stop(AbortSignal.timeout(stopTimeoutMs)).catch(() => {}); // remove() kills it instead

@@ -1,0 +1,59 @@
+import { type ClusterFeature, ClusterNode } from "../cluster/index.ts";
+import { ContainerRegistry } from "../containers/index.ts";
+import { clusterHistory, lossText, probeFeature, reportControllerEvent } from "../diagnostics/index.ts";
+import { Controller, dockerPlugins, openDeps } from "../network/cnm/index.ts";
+import { policyFeature } from "../policy/index.ts";
+import { serviceFeature, whereTasksRun } from "../services/index.ts";
+import { secretFeature } from "../services/secrets/index.ts";
+import { controllerOptions } from "./config.ts";
+import type { HostDeps } from "./host-deps.ts";
+import { loadDrivers } from "./load-drivers.ts";
+
+/** Cluster features beyond node membership and overlay networks. */
+const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, policyFeature, probeFeature];
+
+export interface Networking {
+  readonly controller: Controller;
+  readonly node: ClusterNode;
+  readonly registry: ContainerRegistry;
+  /** Aborts just before the controller closes. */
+  readonly closing: AbortSignal;
+}
+
+/** Opens the store and restores the host's networks. The cluster node is not started. */
+export async function openNetworking(
+  { root, hostNetns, config, jobs, events, log, undo }: HostDeps,
+  driverPaths: readonly string[],
+  cleanup: Pick<Parameters<typeof dockerPlugins>[0], "onLeak" | "isFinal">,
+): Promise<Networking> {
+  const closing = new AbortController();
+  const extraDrivers = loadDrivers(driverPaths);
+  const controllerDeps = await openDeps({ root, hostNetns, extraDrivers, ...controllerOptions(config) });
+  const node: ClusterNode = new ClusterNode({
+    ...controllerDeps,
+    jobs,
+    features: [...features, clusterHistory((loss) => lossText(node.records, loss), events, log)],
+    log: log.child({ component: "cluster" }),
+  });
+  const controller = await Controller.assemble(
+    {
+      ...controllerDeps,
+      overlay: node.overlay,
+      ipamDrivers: [...controllerDeps.ipamDrivers, node.overlay.ipam],
+      plugins: dockerPlugins({
+        timeoutMs: config["weft-plugin-timeout"] * 1000,
+        ...cleanup,
+        shutdown: closing.signal,
+      }),
+      held: [...controllerDeps.held, node.overlay.announcer],
+    },
+    (event) => {
+      node.handleEvent(event);
+      reportControllerEvent(event, log, (one) => events.add(one));
+    },
+  );
+  undo.push(() => controller.close());
+  undo.push(() => closing.abort()); // or the controller would wait on hung plugins
+  const registry = new ContainerRegistry(controller.own("containers"), (name) => whereTasksRun(node, name));
+  return { controller, node, registry, closing: closing.signal };
+}

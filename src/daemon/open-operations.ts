@@ -1,0 +1,187 @@
+import { realpathSync } from "node:fs";
+import type { HostService } from "../api/index.ts";
+import { usedByOthers } from "../cluster/index.ts";
+import { HostDns, HostNetworks } from "../containers/networking/index.ts";
+import { weftVersion } from "../core/index.ts";
+import {
+  checkTraffic,
+  clusterMetrics,
+  DaemonMetrics,
+  HostExplain,
+  hostMetrics,
+  type NodeProber,
+  overlapWarnings,
+} from "../diagnostics/index.ts";
+import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
+import { LinuxFacts } from "../linux/facts/index.ts";
+import { HostPolicies, type PolicyFollower } from "../policy/index.ts";
+import type { DiscoverySocket } from "../services/docker-api/index.ts";
+import { HostChannels } from "../services/exec/index.ts";
+import {
+  EngineExecutor,
+  HostServices,
+  RuntimeExecutor,
+  servicesWith,
+  TaskAgent,
+  volumesOfTasks,
+} from "../services/index.ts";
+import { HostSecrets, SecretFiles } from "../services/secrets/index.ts";
+import { engineDirsOf } from "./config.ts";
+import type { HostDeps } from "./host-deps.ts";
+import { imageDigests } from "./image-digests.ts";
+import { type Containers, openContainers } from "./open-containers.ts";
+import type { Networking } from "./open-networking.ts";
+import { Host } from "./operations/host.ts";
+import { HostCluster } from "./operations/host-cluster.ts";
+import { planRequest } from "./operations/planner.ts";
+
+/** Components that run in a daemon but stay idle during a purge. */
+interface Background {
+  readonly follower: PolicyFollower;
+  readonly prober: NodeProber;
+  readonly discovery: DiscoverySocket;
+}
+
+/** Restores containers and engines, and builds the API's operations. The task agent is not started. */
+export async function openOperations(
+  deps: HostDeps,
+  networking: Networking,
+  { follower, prober, discovery }: Background,
+  isShuttingDown = () => false,
+) {
+  const { root, hostNetns, events, clock, random, jobs, undo } = deps;
+  const { controller, node, registry, closing } = networking;
+  const docker: DockerImages = new DockerImages(() => engines.dockerSocket);
+  const containers = await openContainers(deps, networking, docker, discovery);
+  const { launcher, images, volumes, manager } = containers;
+  const local = openLocalOperations(deps, networking, containers, prober);
+  const { host, networks, engines, names, metrics, facts } = local;
+  const policies = new HostPolicies({
+    controller,
+    node,
+    clock,
+    follower,
+    emit: (event) => events.add(event),
+  });
+  const executors = {
+    runtime: new RuntimeExecutor({
+      manager,
+      registry,
+      launcher,
+      host,
+      images,
+      volumes,
+      records: node.records,
+    }),
+    engine: new EngineExecutor(engines, controller, volumes),
+  };
+  const agent = new TaskAgent({
+    node,
+    executors,
+    secretFiles: new SecretFiles(realpathSync(root)),
+    addressesOf: (selector) => controller.selectedAddresses(selector),
+    onRun: ({ name, container }, pid) => discovery.remountIn(name, pid, container.Command.Mounts),
+    clock,
+    jobs,
+  });
+  undo.push(() => agent.close());
+  undo.push(() => (isShuttingDown() ? agent.stopWriters() : undefined));
+  const channels = new HostChannels({ node, executors, registry, manager, launcher, host, clock });
+  undo.push(() => channels.close());
+  const explain = new HostExplain(
+    {
+      controller,
+      node,
+      registry,
+      prober,
+      host,
+      facts,
+      events,
+      hostNetns,
+      clock,
+      random,
+      engines: () => engines.engines(),
+    },
+    closing,
+  );
+  await engines.restore();
+  const service: HostService = {
+    host,
+    networks,
+    policies,
+    containers: manager,
+    images,
+    volumes,
+    cluster: new HostCluster(node, prober),
+    secrets: new HostSecrets("secret", node, servicesWith),
+    configs: new HostSecrets("config", node, servicesWith),
+    services: new HostServices(node, clock, imageDigests(images, engines), policies),
+    channels,
+    engines,
+    explain,
+  };
+  return { service, controller, node, manager, engines, executors, agent, names, metrics };
+}
+
+/** Builds the operations on this host's own networks, containers and engines. */
+function openLocalOperations(
+  { root, run, hostNetns, config, events, clock, random, jobs, log, undo }: HostDeps,
+  { controller, node, registry, closing }: Networking,
+  { launcher, health, images, manager }: Containers,
+  prober: NodeProber,
+) {
+  const facts = new LinuxFacts(hostNetns);
+  undo.push(() => facts.close());
+  const names = new HostDns({ controller, clock, jobs: jobs.group(closing, "exposed networks") });
+  const networks = new HostNetworks({
+    names,
+    controller,
+    registry,
+    manager,
+    cluster: node.networks,
+    clock,
+    emit: (event) => events.add(event),
+    overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),
+  });
+  const engines = new HostEngines({
+    controller,
+    hostNetworks: networks,
+    registry,
+    attachments: new Attachments({ controller, registry, manager, networks }),
+    records: controller.own("engines"),
+    engineDirs: engineDirsOf(config),
+    taskVolumes: () => volumesOfTasks(node.records),
+    clock,
+    jobs,
+    log,
+  });
+  undo.push(() => engines.close());
+  const metrics = new DaemonMetrics(async () => [
+    ...(await hostMetrics({ controller, registry, node, jobs })),
+    ...clusterMetrics(node, prober),
+  ]);
+  const deps = {
+    controller,
+    cluster: node,
+    name: () => node.questions.hostnameOf(node.questions.own),
+    checkTraffic: () => checkTraffic({ node, prober, controller, registry }),
+    checkNames: () => names.findings(),
+    jobs,
+    facts,
+    registry,
+    dirs: { root, run },
+    config,
+    clock,
+    version: weftVersion,
+    launcher,
+    health,
+    metrics: () => metrics.text(),
+    engines: () => engines.engines(),
+  };
+  const host = new Host({
+    ...deps,
+    manager,
+    plan: (request) => planRequest({ ...deps, random, images }, request),
+  });
+  return { host, networks, engines, names, metrics, facts };
+}
