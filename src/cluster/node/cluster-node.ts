@@ -3,6 +3,7 @@ import {
   type Clock,
   compact,
   type Id,
+  type IpAddress,
   isWeftError,
   type Jobs,
   type Random,
@@ -50,6 +51,8 @@ export interface ClusterNodeInit {
   /** The daemon's data directory. */
   readonly root: string;
   readonly facts: HostFacts;
+  /** The name servers in the daemon's configuration, which new subnets must avoid. */
+  readonly nameservers?: readonly IpAddress[];
   readonly clock: Clock;
   readonly random: Random;
   readonly log: NodeLog;
@@ -82,7 +85,7 @@ export class ClusterNode {
   #erased: Promise<unknown> | undefined;
 
   constructor(init: ClusterNodeInit) {
-    const { store, log, clock, random, jobs, features } = init;
+    const { store, facts, log, clock, random, jobs, features } = init;
     this.#init = init;
     this.#records = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
@@ -94,24 +97,16 @@ export class ClusterNode {
       manager: () => this.manager,
       managers: () => this.managers,
     });
-    this.wireguard = new WireguardPeers({ ...init, records: this.#records, network: this.#network });
+    this.wireguard = new WireguardPeers({ facts, clock, records: this.#records, network: this.#network });
     this.overlay = new NodeOverlay({
       store,
       clock,
       random,
       records: this.#records,
-      ask: (network, request) => this.managers.call(managerRoutes.assignAddresses, request, network),
-      subscribe: (network) => this.managers.call(managerRoutes.subscribe, undefined, network),
-      untilUsable: () => this.#session?.addresses.untilCompared(),
-      onIpamError: (error) => log.warn({ err: error }, "failed to preallocate addresses"),
-      gossip: () => this.#session?.gossip,
+      wireguard: this.wireguard,
+      log,
       controller: () => this.#controller,
-      etcdPeers: () => this.#session?.role.etcdPeers(),
-      wireguard: () => (this.#session?.removal === undefined ? this.wireguard.desired() : undefined),
-      removal: () => this.#session?.removal,
-      failureOf: (network) => this.#session?.networks.failureOf(network),
-      onJoin: (network) => this.#session?.remotes.check(network),
-      onEncryptionChange: () => void this.#session?.update(),
+      session: () => this.#session,
     });
     this.networks = new ClusterNetworks({
       node: this,
@@ -369,7 +364,8 @@ export class ClusterNode {
   }
 
   get #quorumDeps(): QuorumDeps {
-    return { ...this.#init, session: this.#joined, records: this.#records };
+    const { clock, jobs } = this.#init;
+    return { clock, jobs, session: this.#joined, records: this.#records };
   }
 
   get #hasOtherManagers(): boolean {

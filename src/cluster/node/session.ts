@@ -1,4 +1,12 @@
-import { type Id, isWeftError, type Job, type Jobs, KeyedLock, type WeftError } from "../../core/index.ts";
+import {
+  type Id,
+  type IpAddress,
+  isWeftError,
+  type Job,
+  type Jobs,
+  KeyedLock,
+  type WeftError,
+} from "../../core/index.ts";
 import { freeBytes } from "../../core/store/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import { NodeCertificate } from "../ca/node-certificate.ts";
@@ -35,6 +43,8 @@ export interface SessionInit
   /** The daemon's data directory. */
   readonly root: string;
   readonly facts: HostFacts;
+  /** The name servers in the daemon's configuration, which new subnets must avoid. */
+  readonly nameservers?: readonly IpAddress[];
 }
 
 /**
@@ -73,7 +83,7 @@ export class Session {
   #markReady = () => {};
 
   constructor(init: SessionInit) {
-    const { records, controller, features } = init;
+    const { records, controller, overlay, wireguard, facts, network, clock, features } = init;
     const jobs = init.jobs.group(this.#stop.signal, "cluster");
     this.#init = init;
     this.#group = jobs;
@@ -89,19 +99,34 @@ export class Session {
       isAlive: (node) => this.#isAlive(node),
       wake: () => void this.update(),
     });
-    this.tunnels = new TunnelController(deps);
-    this.#wireguard = new WireguardController(deps);
-    this.networks = new NetworkController(deps);
-    this.paths = new Paths(init);
+    this.tunnels = new TunnelController({ controller, overlay, facts, jobs });
+    this.#wireguard = new WireguardController({
+      records,
+      wireguard,
+      controller,
+      facts,
+      network,
+      clock,
+      jobs,
+    });
+    this.networks = new NetworkController({ records, controller, overlay, jobs });
+    this.paths = new Paths({ records, facts, network, clock });
     this.remotes = new RemoteEndpoints(deps);
     this.follower = new RecordFollower({
-      ...deps,
+      records,
+      managers,
+      controller,
+      clock,
+      jobs,
       onRecords: (update) => this.#onRecords(update),
       onRemoved: (error) => void this.#onRemoved(error),
     });
     this.addresses = new AddressController({
-      ...deps,
-      ipam: init.overlay.ipam,
+      records,
+      managers,
+      clock,
+      jobs,
+      ipam: overlay.ipam,
       isFollowing: () => this.follower.isFollowing,
       sendNodeInfo: () => this.#nodeInfo.reconcileNow(),
     });

@@ -26,13 +26,16 @@ import {
 import { leasesOf } from "../../network/ipam/index.ts";
 import { checkAnnouncement } from "../endpoints/endpoint-entry.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
-import { HeldAddresses, NodeIpam, type NodeIpamDeps, poolIdOf } from "../ipam/node-ipam.ts";
+import { HeldAddresses, NodeIpam, poolIdOf } from "../ipam/node-ipam.ts";
 import { etcdPort } from "../membership/etcd-members.ts";
+import type { NodeLog } from "../node-log.ts";
 import { fixedTable } from "../records/addresses.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { notInCluster } from "../records/node-records.ts";
 import { type ClusterNetwork, clusterMtu } from "../records/records.ts";
-import { isManagerUnavailable } from "../rpc/managers.ts";
+import { isManagerUnavailable, type Managers } from "../rpc/managers.ts";
+import { managerRoutes } from "../rpc/routes.ts";
+import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
 
 /** This node's addresses, keyed by pool ID. */
@@ -41,31 +44,31 @@ const heldTable = new Table("held-addresses", HeldAddresses);
 /** How long to wait for a network's records after subscribing. */
 const subscribeTimeoutMs = 2000;
 
-export interface NodeOverlayInit extends Pick<NodeIpamDeps, "ask"> {
+/** The parts of the cluster session that {@link NodeOverlay} uses. */
+interface OverlaySession {
+  readonly managers: Pick<Managers, "call">;
+  readonly gossip: EndpointGossip | undefined;
+  /** The manager's error if this host was removed from the cluster. */
+  readonly removal: unknown;
+  readonly addresses: { untilCompared(): Promise<void> | undefined };
+  readonly role: { etcdPeers(): EtcdPeers | undefined };
+  readonly networks: { failureOf(network: Id): unknown };
+  readonly remotes: { check(network: Id): unknown };
+  update(): Promise<void>;
+}
+
+export interface NodeOverlayInit {
   /** The controller's store. */
   readonly store: Store;
   readonly records: NodeRecords;
+  readonly wireguard: Pick<WireguardPeers, "desired">;
   readonly clock: Clock;
   readonly random: Random;
-  /** Called when a reachable manager fails to provide spare addresses. */
-  readonly onIpamError: (error: unknown) => void;
-  /** Resolves once the locally stored addresses are safe to use. */
-  readonly untilUsable: () => Promise<void> | undefined;
-  /** Subscribes to a network's records. Propagates manager errors. */
-  readonly subscribe: (network: Id) => Promise<void>;
-  /** These return undefined while this host is not in a cluster. */
-  readonly gossip: () => EndpointGossip | undefined;
+  readonly log: NodeLog;
+  /** Undefined during startup, because the controller needs the overlay to restore its networks. */
   readonly controller: () => Controller | undefined;
-  readonly etcdPeers: () => EtcdPeers | undefined;
-  readonly wireguard: () => WireguardConfig | undefined;
-  /** Returns the manager's error if this host was removed from the cluster. */
-  readonly removal: () => unknown;
-  /** Returns why a cluster network could not be created on this host. */
-  readonly failureOf: (network: Id) => unknown;
-  /** Called when this host joins a network's gossip. */
-  readonly onJoin: (network: Id) => void;
-  /** Called when this host leaves an encrypted network or its IPsec epoch changes. */
-  readonly onEncryptionChange: () => void;
+  /** Undefined during startup, and while this host is not in a cluster. */
+  readonly session: () => OverlaySession | undefined;
 }
 
 /** Provides the network controller with overlay configuration, IPAM and endpoint publishing. */
@@ -79,14 +82,14 @@ export class NodeOverlay implements OverlayFacts {
   readonly #subscriptions = new Map<Id, Id>();
 
   constructor(init: NodeOverlayInit) {
-    const { store, clock, random, ask, onIpamError, untilUsable } = init;
+    const { store, clock, random, log, session } = init;
     this.#init = init;
-    this.peers = new IpsecPeers(new DirStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
+    this.peers = new IpsecPeers(new DirStore(store, "ipsec/"), clock, random, () => void session()?.update());
     const records = [...heldTable.entries(store)];
     this.ipam = new NodeIpam(
       {
-        ask,
-        untilUsable,
+        ask: (network, request) => this.#managers.call(managerRoutes.assignAddresses, request, network),
+        untilUsable: () => session()?.addresses.untilCompared(),
         isFixed: (network, address) => init.records.all(fixedTable).has(`${network}/${address}`),
         isExposed: (network) =>
           init
@@ -99,7 +102,7 @@ export class NodeOverlay implements OverlayFacts {
             else heldTable.put(transaction, pool, record);
           }),
         onError: (error) => {
-          if (!isManagerUnavailable(error)) onIpamError(error);
+          if (!isManagerUnavailable(error)) log.warn({ err: error }, "failed to preallocate addresses");
         },
       },
       records,
@@ -119,7 +122,7 @@ export class NodeOverlay implements OverlayFacts {
       const announcement = this.#withNodeKey(spec as Announcement); // always created by announced()
       checkAnnouncement(announcement);
       this.#published.set(announcement.id, announcement);
-      this.#init.gossip()?.publish(announcement);
+      this.#init.session()?.gossip?.publish(announcement);
     };
     return {
       type: announcementType,
@@ -129,7 +132,7 @@ export class NodeOverlay implements OverlayFacts {
       release: async ({ spec }) => {
         const { id, network } = this.#withNodeKey(spec as Announcement); // as above
         this.#published.delete(id);
-        this.#init.gossip()?.retract({ id, network });
+        this.#init.session()?.gossip?.retract({ id, network });
       },
     };
   }
@@ -150,7 +153,7 @@ export class NodeOverlay implements OverlayFacts {
       port: fabric.dataPort,
       own: own.vtep,
       all: nodes.map(({ vtep }) => vtep),
-      etcd: this.#init.etcdPeers(),
+      etcd: this.#init.session()?.role.etcdPeers(),
       control: { ports: [...managerPorts, fabric.gossipPort], addresses },
     };
   }
@@ -163,7 +166,7 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   wireguard(): WireguardConfig | undefined {
-    return this.#init.wireguard();
+    return this.#init.session()?.removal === undefined ? this.#init.wireguard.desired() : undefined;
   }
 
   /** Whether this host has joined any overlay network. */
@@ -198,7 +201,7 @@ export class NodeOverlay implements OverlayFacts {
     const network = this.#init.records.networks.find(
       ({ id, name }) => reference === name || reference === id,
     );
-    const cause = network && this.#init.failureOf(network.id);
+    const cause = network && this.#init.session()?.networks.failureOf(network.id);
     if (network === undefined || cause === undefined) return undefined;
     return new WeftError(
       "NETWORK_NOT_FOUND",
@@ -211,13 +214,13 @@ export class NodeOverlay implements OverlayFacts {
   leaveNetwork({ id }: Pick<DriverNetwork, "id">, endpoint: Id): void {
     this.#subscriptions.delete(endpoint);
     if (this.#networksInUse().includes(id)) return;
-    const { gossip, controller, records, onEncryptionChange } = this.#init;
-    gossip()?.leaveNetwork(id);
+    const { session, controller, records } = this.#init;
+    session()?.gossip?.leaveNetwork(id);
     const remotes = controller()?.remotes(id) ?? [];
     controller()
       ?.updateRemotes(remotes.map((remote) => ({ kind: "end", id: remote.id })))
       .catch(() => {}); // shutting down
-    if (records.encrypted.has(id)) onEncryptionChange();
+    if (records.encrypted.has(id)) void session()?.update();
   }
 
   /** Releases a network's spare addresses. The host's own address is kept while it is in use. */
@@ -249,10 +252,10 @@ export class NodeOverlay implements OverlayFacts {
    * thrown.
    */
   async follow(network: Id): Promise<void> {
-    const { records, clock, subscribe } = this.#init;
+    const { records, clock } = this.#init;
     if (records.isSubscribed(network)) return;
     try {
-      await subscribe(network);
+      await this.#managers.call(managerRoutes.subscribe, undefined, network);
       await waitUntil(clock, { timeoutMs: subscribeTimeoutMs, intervalMs: 5 }, () =>
         records.isSubscribed(network),
       );
@@ -262,8 +265,14 @@ export class NodeOverlay implements OverlayFacts {
     }
   }
 
+  get #managers(): OverlaySession["managers"] {
+    const session = this.#init.session();
+    if (session === undefined) throw notInCluster();
+    return session.managers;
+  }
+
   #assertJoinable(network: Id): void {
-    const removal = this.#init.removal();
+    const removal = this.#init.session()?.removal;
     if (removal !== undefined) throw removal;
     if (!this.#init.records.networks.some(({ id }) => id === network))
       throw new WeftError(
@@ -281,10 +290,10 @@ export class NodeOverlay implements OverlayFacts {
 
   async #subscribe(network: Id): Promise<void> {
     await this.follow(network);
-    const gossip = this.#init.gossip();
+    const gossip = this.#init.session()?.gossip;
     const isNew = gossip?.hasJoined(network) === false;
     await gossip?.joinNetwork(network);
-    if (isNew) this.#init.onJoin(network);
+    if (isNew) this.#init.session()?.remotes.check(network);
   }
 
   /** Returns the subscribed networks, including those of endpoints that predate a restart. */
