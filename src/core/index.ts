@@ -29,6 +29,7 @@ export * from "./quantities.ts";
 export * from "./slices.ts";
 export * from "./streams.ts";
 export * from "./systemd-unit.ts";
+export { TickBudget } from "./tick-budget.ts";
 export { parseTime, timeText } from "./time-text.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";

@@ -1,11 +1,10 @@
-import type { Clock, Id, Unsubscribe } from "../../core/index.ts";
+import { type Clock, type Id, TickBudget, type Unsubscribe } from "../../core/index.ts";
 import type { Store, StoreKey } from "../../core/store/index.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { AnyTable } from "../records/cluster-table.ts";
 import { firstMessage } from "../records/known-records.ts";
 import { Quota } from "../rpc/quota.ts";
 import { NodeView, type RecordScope, scopeOf } from "./node-view.ts";
-import { TickBudget } from "./tick-budget.ts";
 
 /** Work budget per event-loop iteration (about 20 ms) and the fixed cost of a message, both in records. */
 const recordsPerTick = 4000;
@@ -39,6 +38,7 @@ export class RecordStreams {
   readonly #tables: readonly AnyTable[];
   readonly #clock: Clock;
   readonly #messages: Quota;
+  /** One change can wake thousands of streams, which must not delay heartbeats. */
   readonly #budget = new TickBudget(recordsPerTick);
   readonly #listeners = new Map<RecordScope, Set<Stream>>();
   /** Undefined while no stream is open. */

@@ -1,9 +1,10 @@
 import type { Socket } from "node:net";
+import type { TickBudget } from "../../core/index.ts";
 import type { DnsCounters } from "./counters.ts";
 import { Framer } from "./framing.ts";
 import type { Reply, Respond } from "./responder.ts";
 import type { StartTimer, Timer } from "./timers.ts";
-import { costOf, type WorkBudget } from "./work-budget.ts";
+import { costOf } from "./work-budget.ts";
 
 /** Per-sandbox limits for DNS over TCP. */
 export interface TcpLimits {
@@ -48,7 +49,7 @@ export interface TcpInit {
 
 export interface TcpConnectionInit extends TcpInit {
   /** Limits the work done per event loop iteration, across all of the sandbox's connections. */
-  readonly budget: WorkBudget;
+  readonly budget: TickBudget;
   /** Called for each complete query. */
   readonly onQuery: () => void;
 }

@@ -1,9 +1,10 @@
 import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";
+import { TickBudget } from "../../core/index.ts";
 import { sys } from "../../linux/kernel/index.ts";
 import { closeIfStillOwned, ownFd } from "./fd.ts";
 import { TcpConnection, type TcpInit } from "./tcp-connection.ts";
-import { WorkBudget } from "./work-budget.ts";
+import { unitsPerTick } from "./work-budget.ts";
 
 /**
  * Per-connection SO_SNDBUF, which bounds the responses queued for a client that isn't reading. The kernel
@@ -54,7 +55,7 @@ function listen(server: Server, fd: number): Promise<void> {
 class TcpConnections {
   readonly #init: TcpInit;
   /** Shared by all connections. */
-  readonly #budget = new WorkBudget();
+  readonly #budget = new TickBudget(unitsPerTick);
   /** Connections that hold a slot, least recently used first. */
   readonly #live = new Set<TcpConnection>();
   readonly #sockets = new Set<Socket>();

@@ -1,7 +1,8 @@
+import { TickBudget } from "../../core/index.ts";
 import { DatagramBatch, type Ipv4Peer } from "../../linux/kernel/index.ts";
 import type { DnsCounters } from "./counters.ts";
 import type { Reply, Respond } from "./responder.ts";
-import { costOf, WorkBudget } from "./work-budget.ts";
+import { costOf, unitsPerTick } from "./work-budget.ts";
 
 /** Maximum query size. Longer datagrams are truncated, which usually makes them invalid. */
 const maxQueryBytes = 4096;
@@ -43,7 +44,7 @@ export class UdpBursts {
   readonly #batch = sharedBatch();
   readonly #fd: number;
   readonly #init: UdpBurstsInit;
-  readonly #budget = new WorkBudget();
+  readonly #budget = new TickBudget(unitsPerTick);
   #deferred: DeferredQuery[] = [];
 
   constructor(fd: number, init: UdpBurstsInit) {
