@@ -41,6 +41,18 @@ export function mergedOutput(stdout: Readable, stderr: Readable): AsyncIterable<
   return chunks;
 }
 
+/** Reads a whole stream as UTF-8. Throws if it is larger than `maxBytes`. */
+export async function readText(stream: AsyncIterable<Uint8Array>, maxBytes: number): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of stream) {
+    size += chunk.length;
+    if (size > maxBytes) throw new Error(`the message is larger than ${maxBytes} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}
+
 /** Resolves when the stream drains or closes. */
 export function drained(stream: Writable): Promise<void> {
   return new Promise((resolve) => {

@@ -2,6 +2,7 @@ import { type ClientRequest, type IncomingMessage, request } from "node:http";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { z } from "zod";
+import { linesOf } from "../api/index.ts";
 import { WeftError } from "../core/index.ts";
 
 /** The subset of a Docker event that weft reads. */
@@ -133,13 +134,8 @@ export class EngineApi {
 }
 
 async function* eventsIn(response: IncomingMessage): AsyncIterable<EngineEvent> {
-  let rest = "";
   try {
-    for await (const chunk of response.setEncoding("utf8")) {
-      const lines = `${rest}${chunk}`.split("\n");
-      rest = lines.pop() ?? "";
-      for (const line of lines) if (line !== "") yield EngineEvent.parse(JSON.parse(line));
-    }
+    for await (const line of linesOf(response)) yield EngineEvent.parse(JSON.parse(line));
   } catch (error) {
     if (error !== response.errored) throw error; // a stream error just means that the engine exited
   }

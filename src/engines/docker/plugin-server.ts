@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { dirname } from "node:path";
 import { type ZodType, z } from "zod";
 import { claimSocketPath, listening, listenOnPath } from "../../api/index.ts";
-import { messageOf } from "../../core/index.ts";
+import { messageOf, readText } from "../../core/index.ts";
 
 /** A Docker plugin method: its request schema and handler. */
 export interface PluginMethod {
@@ -101,12 +101,5 @@ async function handle(
 }
 
 async function read(request: IncomingMessage, schema: ZodType): Promise<unknown> {
-  const chunks: Buffer[] = [];
-  let size = 0;
-  for await (const chunk of request) {
-    size += (chunk as Buffer).length; // no encoding is set, so chunks are Buffers
-    if (size > maxRequestBytes) throw new Error(`the message is larger than ${maxRequestBytes} bytes`);
-    chunks.push(chunk as Buffer); // as above
-  }
-  return schema.parse(size === 0 ? {} : JSON.parse(Buffer.concat(chunks).toString()));
+  return schema.parse(JSON.parse((await readText(request, maxRequestBytes)) || "{}"));
 }

@@ -1,5 +1,5 @@
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from "node:http";
-import { isWeftError, messageOf, unprintable, WeftError } from "../../core/index.ts";
+import { isWeftError, messageOf, readText, unprintable, WeftError } from "../../core/index.ts";
 import { dockerDirs, findPlugin, type PluginAddress, type PluginDirs } from "./plugin-files.ts";
 
 /** The Docker plugin interfaces that weft supports. */
@@ -199,13 +199,5 @@ async function post(
     request.on("error", reject);
     request.end(body);
   });
-  const parts: Buffer[] = [];
-  let length = 0;
-  for await (const part of response as AsyncIterable<Buffer>) {
-    // Chunks are Buffers because no encoding is set.
-    length += part.length;
-    if (length > maxResponseBytes) throw new Error(`response exceeds ${maxResponseBytes} bytes`);
-    parts.push(part);
-  }
-  return { status: response.statusCode ?? 0, text: Buffer.concat(parts).toString("utf8") };
+  return { status: response.statusCode ?? 0, text: await readText(response, maxResponseBytes) };
 }

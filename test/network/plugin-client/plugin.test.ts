@@ -109,7 +109,7 @@ test("rejects a response that exceeds the size limit", async () => {
   });
   await listen(createServer(handler), join(root, "run/net.sock"));
   await assert.rejects(plugin().call("NetworkDriver.Join", {}), {
-    message: "NetworkDriver.Join request to plugin net failed: response exceeds 1048576 bytes",
+    message: "NetworkDriver.Join request to plugin net failed: the message is larger than 1048576 bytes",
   });
 });
 
