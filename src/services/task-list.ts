@@ -11,7 +11,7 @@ import {
 import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
-import { hasEnded, hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate } from "./model/records.ts";
+import { hasEnded, serviceNameOf, type TaskRecord, type TaskTemplate } from "./model/records.ts";
 import { templateFor } from "./scheduler/task-index.ts";
 
 /**
@@ -114,7 +114,7 @@ function taskViews(
   };
   return tasks.map((task) => {
     const template = known?.get(task.spec.template) ?? templateFor(manager.store, task);
-    const [{ container }, ports] = [template, hostPortsOf(template)];
+    const { container, ports } = template;
     return {
       Id: task.id,
       Name: task.name,

@@ -7,7 +7,7 @@ import {
   type NetworkStatus,
   optionBlockerOf,
 } from "../../network/cnm/index.ts";
-import { meshPortsOf, type VirtualService } from "../../network/load-balancer/index.ts";
+import type { VirtualService } from "../../network/load-balancer/index.ts";
 import { addressOf } from "../index.ts";
 
 /** Builds a network's list entry, without containers. `shared` is its cluster record, if any. */
@@ -108,11 +108,11 @@ export function clusterView(
     VTEP: vtep,
     NodeAlive: isAlive,
   });
-  const serviceView = ({ id, name, aliases, vips, ...ports }: VirtualService) => ({
+  const serviceView = ({ id, name, aliases, vips, ports }: VirtualService) => ({
     Name: name,
     Aliases: [...aliases],
     VIPs: [...vips],
-    Ports: meshPortsOf(ports).map(
+    Ports: ports.map(
       ({ on, hostPort, port, protocol }) => `${selectorPrefix(on)}${hostPort}->${port}/${protocol}`,
     ),
     Tasks: byName(

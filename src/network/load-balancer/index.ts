@@ -2,7 +2,7 @@
 // Start with plan.ts.
 // May import: linux/kernel, core, core/store.
 
-export { addressForProxy, hasMeshPorts, meshPortsOf } from "./mesh-ports.ts";
+export { addressForProxy, hasMeshPorts } from "./mesh-ports.ts";
 export { planMeshReplies } from "./mesh-replies.ts";
 export { planMeshPort, planVip } from "./plan.ts";
 export { Backend, type BalancerTarget, MeshPort, OpenMeshPort, VirtualService } from "./virtual-service.ts";

@@ -1,17 +1,9 @@
 import { createHash } from "node:crypto";
 import { addressFromBytes, type IpAddress, isIpv4 } from "../../core/index.ts";
-import type { MeshPort, VirtualService } from "./virtual-service.ts";
+import type { VirtualService } from "./virtual-service.ts";
 
-/** Returns all of a service's routing mesh ports. If `on` is unset, a port uses every host address. */
-export function meshPortsOf({
-  ports,
-  boundPorts = [],
-}: Pick<VirtualService, "ports" | "boundPorts">): readonly (MeshPort & { readonly on?: string })[] {
-  return [...ports, ...boundPorts];
-}
-
-export function hasMeshPorts(service: Pick<VirtualService, "ports" | "boundPorts">): boolean {
-  return meshPortsOf(service).length > 0;
+export function hasMeshPorts(service: Pick<VirtualService, "ports">): boolean {
+  return service.ports.length > 0;
 }
 
 /**

@@ -2,17 +2,19 @@ import { z } from "zod";
 import type { IpAddress } from "../../core/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../core/store/index.ts";
 
-/** A port published through the routing mesh. */
-export const MeshPort = recordOf({
+const portFields = {
   protocol: z.enum(["tcp", "udp", "sctp"]),
   hostPort: z.number(),
   /** The target port in the container. */
   port: z.number(),
-});
+};
+
+/** A port published through the routing mesh, on the host addresses that `on` selects (default: all). */
+export const MeshPort = recordOf({ ...portFields, on: z.string().optional() });
 export type MeshPort = z.infer<typeof MeshPort>;
 
 /** A routing mesh port on one host. Without `hostAddress`, it listens on all addresses. */
-export const OpenMeshPort = recordOf({ ...MeshPort.unwrap().shape, hostAddress: AddressText.optional() });
+export const OpenMeshPort = recordOf({ ...portFields, hostAddress: AddressText.optional() });
 export type OpenMeshPort = z.infer<typeof OpenMeshPort>;
 
 /** A service on one network, as its clients see it: names, virtual IPs (VIPs) and ports. */
@@ -33,11 +35,6 @@ export const VirtualService = recordOf({
    * route to another network, both networks list the same ports.
    */
   ports: arrayOf(MeshPort),
-  /**
-   * Ports published only on the addresses selected by `on`. Kept separate from `ports` because older nodes
-   * would ignore `on` and publish them on all addresses. meshPortsOf() returns both lists.
-   */
-  boundPorts: arrayOf(recordOf({ ...MeshPort.unwrap().shape, on: z.string() })).optional(),
 });
 export type VirtualService = z.infer<typeof VirtualService>;
 

@@ -29,8 +29,8 @@ function missingAddresses(
   controller: NodeDeps["controller"],
   services: readonly VirtualService[],
 ): readonly ClosedPort[] {
-  return services.flatMap(({ id, boundPorts = [] }) =>
-    [...new Set(boundPorts.map(({ on }) => on))]
+  return services.flatMap(({ id, ports }) =>
+    [...new Set(ports.flatMap(({ on }) => on ?? []))]
       .filter((on) => controller.selectedAddresses(on).length === 0)
       .map((on) => ({ Service: id, Message: `the node has no address that matches ${on}`, Lacks: on })),
   );

@@ -20,7 +20,7 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
-import { allocatePorts, meshPortFields } from "../scheduler/allocate-ports.ts";
+import { allocatePorts, meshPorts } from "../scheduler/allocate-ports.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
 import { taskSettings } from "../scheduler/task-template.ts";
 import { loginTable, type SecretDeps } from "../secrets/index.ts";
@@ -258,7 +258,7 @@ function putVirtuals(
       ...compact({ stack: spec.Labels[stackLabel] }),
       vips: assignServiceAddresses(transaction, network, { id, spec }, avoided),
       balance: spec.Balance,
-      ...meshPortFields(hasMesh ? spec.Ports : []),
+      ports: hasMesh ? meshPorts(spec.Ports) : [],
     }),
   );
   for (const { network } of previous) {

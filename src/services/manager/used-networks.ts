@@ -51,8 +51,7 @@ export function leaveUnusedNetworks(transaction: Transaction, index: TaskIndex, 
       virtualTable.delete(transaction, key);
       freeAll(transaction, virtual.network, id);
     } else if (!used.hasMesh && hasMeshPorts(virtual)) {
-      const { boundPorts: _, ...rest } = virtual;
-      virtualTable.put(transaction, key, { ...rest, ports: [] });
+      virtualTable.put(transaction, key, { ...virtual, ports: [] });
     }
   }
 }

@@ -11,7 +11,6 @@ import {
 } from "../../core/index.ts";
 import { checkHostname } from "../../network/cnm/index.ts";
 import {
-  hostPortsOf,
   type ServiceRecord,
   serviceNameOf,
   type TaskRecord,
@@ -136,7 +135,7 @@ export function fillTask(
   const { container, secrets, health } = template;
   return {
     ...task,
-    ports: hostPortsOf(template),
+    ports: template.ports,
     secrets,
     health,
     container: node ? filledContainer({ task, template, node }) : container,

@@ -11,7 +11,7 @@ import {
 import { ClusterTable, type NodeRecords } from "../../cluster/index.ts";
 import { deepEqual, type Id, shortId } from "../../core/index.ts";
 import { arrayOf, IdText, mapOf, recordOf } from "../../core/store/index.ts";
-import { meshPortsOf, VirtualService } from "../../network/load-balancer/index.ts";
+import { VirtualService } from "../../network/load-balancer/index.ts";
 import { SecretFile } from "../secrets/index.ts";
 import { ClosedPort, StorageKind, type TaskReport } from "./protocol.ts";
 
@@ -67,10 +67,8 @@ const TaskTemplate = recordOf({
   networks: arrayOf(IdText),
   /** The service labels that placeholders reference. */
   labels: mapOf(z.string()),
-  /** Host-mode ports published on all addresses. Use {@link hostPortsOf} for the full list. */
+  /** Host-mode ports. */
   ports: arrayOf(ServicePort),
-  /** Host-mode ports with a `HostAddress`. Kept separate because older nodes ignore that field. */
-  boundPorts: arrayOf(ServicePort).optional(),
   /** References to secrets and configs. The node fetches their data from a manager. */
   secrets: arrayOf(SecretFile).optional(),
   reserved: Reservations.optional(),
@@ -78,13 +76,6 @@ const TaskTemplate = recordOf({
   constraints: arrayOf(z.string()),
 });
 export type TaskTemplate = z.infer<typeof TaskTemplate>;
-
-export function hostPortsOf({
-  ports,
-  boundPorts,
-}: Pick<TaskTemplate, "ports" | "boundPorts">): readonly ServicePort[] {
-  return boundPorts === undefined ? ports : [...ports, ...boundPorts];
-}
 
 /**
  * Templates by ID. Each is sent only to the nodes that use it, because arguments and environment variables
@@ -333,12 +324,11 @@ const unchecked = { checked: "", closed: [] };
 /** Returns the container ports behind a task's published ports. Ignores other services' `virtuals`. */
 export function publishedPorts(
   virtuals: Iterable<VirtualService>,
-  template: Pick<TaskTemplate, "service" | "ports" | "boundPorts">,
+  { service, ports }: Pick<TaskTemplate, "service" | "ports">,
 ) {
-  const [{ service }, ports] = [template, hostPortsOf(template)];
   const mesh = [...virtuals]
     .filter(({ id, network }) => id === virtualIdOf(service, network))
-    .flatMap(meshPortsOf);
+    .flatMap((virtual) => virtual.ports);
   return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
 }
 

@@ -1,6 +1,6 @@
 import type { ServicePort } from "../../api/index.ts";
 import { compact, parseSelector, selectorPrefix, selectorsMayOverlap, WeftError } from "../../core/index.ts";
-import type { VirtualService } from "../../network/load-balancer/index.ts";
+import type { MeshPort } from "../../network/load-balancer/index.ts";
 import type { ServiceRecord } from "../model/records.ts";
 
 /** The range for automatically assigned published ports, the same as Docker Swarm's. */
@@ -75,14 +75,13 @@ export function allocatePorts(
 }
 
 /** Converts the ingress-mode ports to the format sent to nodes. */
-export function meshPortFields(all: readonly ServicePort[]): Pick<VirtualService, "ports" | "boundPorts"> {
-  const mesh = all
+export function meshPorts(all: readonly ServicePort[]): readonly MeshPort[] {
+  return all
     .filter(({ Mode }) => Mode === "ingress")
     .map(({ Protocol, HostAddress, Published, Target }) => ({
-      on: HostAddress,
-      port: { protocol: Protocol, hostPort: Published, port: Target },
+      protocol: Protocol,
+      hostPort: Published,
+      port: Target,
+      ...compact({ on: HostAddress }),
     }));
-  const ports = mesh.flatMap(({ on, port }) => (on === undefined ? port : []));
-  const boundPorts = mesh.flatMap(({ on, port }) => (on === undefined ? [] : { ...port, on }));
-  return { ports, ...(boundPorts.length > 0 && { boundPorts }) };
 }

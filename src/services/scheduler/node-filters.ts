@@ -1,6 +1,6 @@
 import type { NodeRecord } from "../../cluster/index.ts";
 import { byteSizeText } from "../../core/index.ts";
-import { hostPortsOf, type ServiceRecord, type TaskTemplate } from "../model/records.ts";
+import type { ServiceRecord, TaskTemplate } from "../model/records.ts";
 import type { NodeLoad } from "./node-load.ts";
 import type { ServiceSpread } from "./service-spread.ts";
 
@@ -18,9 +18,7 @@ export interface Demand {
 type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
 
 const hasFreePorts: Filter = ({ id }, { template, load }) =>
-  hostPortsOf(template).some((port) => load.hasPort(id, port))
-    ? "has the required host ports available"
-    : undefined;
+  template.ports.some((port) => load.hasPort(id, port)) ? "has the required host ports available" : undefined;
 
 const isBelowLimit: Filter = ({ id }, { service, spread }) => {
   const max = service.spec.MaxReplicasPerNode;

@@ -2,7 +2,6 @@ import type { ServicePort } from "../../api/index.ts";
 import { type Id, selectorsMayOverlap } from "../../core/index.ts";
 import {
   hasEnded,
-  hostPortsOf,
   mayReturn,
   type TaskCounts,
   type TaskRecord,
@@ -33,7 +32,7 @@ export class NodeLoad {
     for (const names of backendNamesOf(template).values()) this.#add(names[desiredState], node, sign);
     if (hasEnded(task)) return;
     if (desiredState === "running") this.#add("tasks", node, sign);
-    for (const port of hostPortsOf(template)) {
+    for (const port of template.ports) {
       this.#add(publishedText(port), node, sign);
       this.#selectors.add(port.HostAddress);
     }

@@ -19,12 +19,9 @@ export function taskSettings({
   const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
     SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
   );
-  const ports = Ports.filter(({ Mode }) => Mode === "host");
-  const boundPorts = ports.filter(({ HostAddress }) => HostAddress !== undefined);
   return {
     container: { ...Container, Networks: Container.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
-    ports: ports.filter(({ HostAddress }) => HostAddress === undefined),
-    ...(boundPorts.length > 0 && { boundPorts }),
+    ports: Ports.filter(({ Mode }) => Mode === "host"),
     constraints: Constraints,
     ...(secrets.length > 0 && { secrets }),
     ...(Reservations.Memory + Reservations.NanoCpus > 0 && { reserved: Reservations }),

@@ -103,11 +103,11 @@ async function bindPorts(
   protocols: readonly PortProtocol[],
   selectors: readonly string[],
 ) {
-  const boundPorts = selectors.flatMap((on) =>
+  const ports = selectors.flatMap((on) =>
     protocols.map((protocol) => ({ protocol, on, hostPort, port: taskPort })),
   );
   for (const { host, network } of hosts)
-    assert.deepEqual(await host.controller.setServices([{ ...webOn(network), boundPorts }]), []);
+    assert.deepEqual(await host.controller.setServices([{ ...webOn(network), ports }]), []);
 }
 
 /** Runs `work` while a namespace routes 127.0.0.1 via `gateway`, as an attacker would. */

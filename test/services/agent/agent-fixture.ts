@@ -18,7 +18,6 @@ import { fetchLogin, fetchSecret, isImageRetained } from "../../../src/services/
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import { TaskReports } from "../../../src/services/model/protocol.ts";
 import {
-  hostPortsOf,
   mayReturn,
   taskKey,
   taskTable,
@@ -57,10 +56,7 @@ function withFields(task: FilledTask, { spec, status, ...fields }: TaskFields): 
 /** Returns a newly assigned task of service `web` on network `front`. */
 export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInput> = {}): FilledTask {
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  const { container, health, ...settings } = taskSettings(
-    ServiceSpec.parse({ Name: "web", Container, ...spec }),
-  );
-  const ports = hostPortsOf(settings);
+  const { container, health, ports } = taskSettings(ServiceSpec.parse({ Name: "web", Container, ...spec }));
   const task: FilledTask = {
     id: newId(systemRandom),
     name: "web.1",

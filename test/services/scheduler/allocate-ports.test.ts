@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { publishedPorts } from "../../../src/cli/options/service-options.ts";
-import { hostPortsOf, virtualTable } from "../../../src/services/model/records.ts";
+import { virtualTable } from "../../../src/services/model/records.ts";
 import { worldOf } from "../manager/service-world.ts";
 
 function specOf(Name: string, ...ports: readonly string[]): ServiceSpec {
@@ -35,7 +35,7 @@ test("normalizes a port's host address and rejects an invalid one", async () => 
   await assert.rejects(create("c", "10.0.0"), { code: "INVALID_PORT" });
 });
 
-test("hides ports published on a specific host address from older weft versions", async () => {
+test("sends a published port's host address to the nodes", async () => {
   const world = await worldOf(1);
   const { id } = await world.services.create(
     specOf("a", "eth0:80:80", "published=81,target=80,mode=host,host-ip=eth0"),
@@ -43,8 +43,8 @@ test("hides ports published on a specific host address from older weft versions"
   await world.run(1000);
   const [virtual] = virtualTable.list(world.store, id);
   const template = world.services.index.templatesOf(id)[0] ?? assert.fail();
-  assert.deepEqual([virtual?.ports, template.ports], [[], []]);
-  assert.deepEqual([virtual?.boundPorts?.length, hostPortsOf(template).length], [1, 1]);
+  assert.deepEqual(virtual?.ports, [{ protocol: "tcp", hostPort: 80, port: 80, on: "eth0" }]);
+  assert.equal(template.ports[0]?.HostAddress, "eth0");
 });
 
 test("does not schedule tasks with potentially conflicting host ports on the same node", async () => {

@@ -10,7 +10,6 @@ import type { HostFacts } from "../../../linux/facts/index.ts";
 import type { Controller } from "../../../network/cnm/index.ts";
 import {
   addressForProxy,
-  meshPortsOf,
   type OpenMeshPort,
   type VirtualService,
 } from "../../../network/load-balancer/index.ts";
@@ -49,7 +48,7 @@ export function meshServicesAt(
   const maySelect = (on?: string) =>
     on === undefined || addresses.some((one) => selectorsMayOverlap(on, one));
   return services.filter((service) =>
-    meshPortsOf(service).some((port) => matchesPort(port, sender) && maySelect(port.on)),
+    service.ports.some((port) => matchesPort(port, sender) && maySelect(port.on)),
   );
 }
 
@@ -60,7 +59,7 @@ export function meshProxyTarget(
   address: IpAddress,
 ): IpAddress | undefined {
   const services = controller.services();
-  if (services.some(({ ports }) => ports.some((port) => matchesPort(port, sender))))
+  if (services.some(({ ports }) => ports.some((port) => port.on === undefined && matchesPort(port, sender))))
     return parseAddress("127.0.0.1");
   const isBound = services.some(({ open }) => open.some((port) => isOpenAt(port, sender, [address])));
   return isBound ? addressForProxy(address) : undefined;

@@ -54,15 +54,15 @@ export function portsOnHost(
   service: Omit<HostServiceRecord, "open">,
 ): readonly OpenMeshPort[] {
   if (service.isDraining) return [];
-  const { boundPorts = [] } = service;
+  const unbound = service.ports.filter(({ on }) => on === undefined);
   // Resolve each address selector only once, since all ports in a range share the same one.
-  const selectors = [...new Set(boundPorts.map(({ on }) => on))];
+  const selectors = [...new Set(service.ports.flatMap(({ on }) => on ?? []))];
   const addresses = new Map(selectors.map((on) => [on, selectedAddresses(facts, on)]));
-  const bound = boundPorts.flatMap(({ on, ...port }) =>
-    (addresses.get(on) ?? []).map((hostAddress) => ({ ...port, hostAddress })),
+  const bound = service.ports.flatMap(({ on, ...port }) =>
+    on === undefined ? [] : (addresses.get(on) ?? []).map((hostAddress) => ({ ...port, hostAddress })),
   );
   // Deduplicate, since two interfaces may have the same address.
-  return [...service.ports, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
+  return [...unbound, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
 }
 
 /**

@@ -1,6 +1,6 @@
 import { familyOf, type IpAddress, inSlices, protocolNumbers } from "../../../core/index.ts";
 import { type Effect, hostNetns } from "../../../linux/kernel/index.ts";
-import { meshPortsOf, type VirtualService } from "../../load-balancer/index.ts";
+import type { VirtualService } from "../../load-balancer/index.ts";
 import { awaitsNetns, type CnmContext, takeDown } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import {
@@ -157,7 +157,7 @@ function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress):
 }
 
 function meshFlowsTo(service: VirtualService, task: IpAddress): Effect[] {
-  return meshPortsOf(service).map(({ protocol, hostPort }) => ({
+  return service.ports.map(({ protocol, hostPort }) => ({
     effect: "delete-flows",
     netns: hostNetns,
     family: familyOf(task),

@@ -8,7 +8,6 @@ import {
   isNodeMac,
   type Prefix,
 } from "../../../core/index.ts";
-import { meshPortsOf } from "../../load-balancer/index.ts";
 import {
   digestsOf,
   extraAddresses,
@@ -114,7 +113,7 @@ export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): r
   const { backend } = endpoint.join ?? {};
   const service = backend && tables.services.get(backend.service);
   return service?.network === endpoint.network
-    ? meshPortsOf(service).map(({ protocol, port }) => ({ protocol, number: port }))
+    ? service.ports.map(({ protocol, port }) => ({ protocol, number: port }))
     : [];
 }
 
