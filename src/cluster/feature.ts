@@ -1,7 +1,7 @@
 // The cluster core handles nodes, identity and networks. Everything else plugs in as a `ClusterFeature`. See
 // CONTRIBUTING.md for an example.
 
-import type { Clock, Id, Job, JobSchedule, KeyedLock, Random, Unsubscribe } from "../core/index.ts";
+import type { Clock, Id, Job, JobSchedule, Random, Unsubscribe } from "../core/index.ts";
 import type { Store, StoreReader } from "../core/store/index.ts";
 import type { Controller, RemoteRecord } from "../network/cnm/index.ts";
 import type { AddressReports } from "./ipam/address-reports.ts";
@@ -19,8 +19,6 @@ export interface ManagerDeps {
   readonly random: Random;
   /** Tracks which nodes have reported their addresses. Allocation waits for these reports. */
   readonly addressReports: AddressReports;
-  /** Limits each node to one pending request per IPAM plugin, so that it can't starve other nodes. */
-  readonly pluginLocks: KeyedLock;
 }
 
 /** Context for a request from a node whose certificate has been verified. */
@@ -98,8 +96,6 @@ export interface ClusterFeature {
 
   /** Throws NETWORK_HAS_ENDPOINTS if the feature is still using the network. */
   checkNetworkRemoval?(reader: StoreReader, network: ClusterNetwork): void;
-  /** Returns how many addresses a worker needs on a network for this feature, beyond its base quota. */
-  addressesNeeded?(reader: StoreReader, node: Id, network: ClusterNetwork): number;
   /** Whether a node may use the static addresses reserved for `owner`; see `pinAddresses`. */
   mayUseFixed?(reader: StoreReader, node: Id, owner: Id): boolean;
   /** Validates a remote node's endpoints against the feature's records and returns those accepted. */

@@ -13,7 +13,8 @@ export {
   type NodeJob,
   nodeRoute,
 } from "./feature.ts";
-export { withFreeAddresses } from "./ipam/allocate-addresses.ts";
+export { type Abort, giveUp, withFreeAddresses } from "./ipam/allocate-addresses.ts";
+export { assignAddresses } from "./ipam/assign-addresses.ts";
 export { pinAddresses, unpinAddresses } from "./ipam/fixed-addresses.ts";
 export type { ClusterNetworkRequest } from "./ipam/subnets.ts";
 export { addNetwork, mtuProblemIn } from "./ipam/subnets.ts";
@@ -30,7 +31,7 @@ export type { Quorum } from "./node/quorum.ts";
 export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./overlay/cluster-networks.ts";
 export { overlayMtuWarnings } from "./overlay/network-controller.ts";
 export { listOf, maxMessageLength, StatusMessage } from "./protocol.ts";
-export { assignAddresses, freeAll, revokeAddress } from "./records/addresses.ts";
+export { freeAll, revokeAddress } from "./records/addresses.ts";
 export { fabricTable, leaderOf, leaderTable, settingsKey } from "./records/cluster-records.ts";
 export { ClusterTable } from "./records/cluster-table.ts";
 export { findNode } from "./records/find-node.ts";

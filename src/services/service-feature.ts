@@ -14,7 +14,6 @@ import {
   virtualTable,
 } from "./model/records.ts";
 import { bindingTable, claimTable } from "./model/storage.ts";
-import { templateFor } from "./scheduler/task-index.ts";
 
 /**
  * The cluster feature for services. The daemon starts the TaskAgent separately, because the agent must also
@@ -37,10 +36,6 @@ export const serviceFeature: ClusterFeature = {
   watchRecords: (manager) => void Services.of(manager),
   nodeJobs: (node) => [balancingJob(node)],
   checkNetworkRemoval: assertNoServices,
-  addressesNeeded: (reader, node, { id }) =>
-    taskTable
-      .list(reader, `${node}/`)
-      .filter((task) => !hasEnded(task) && templateFor(reader, task).networks.includes(id)).length,
   mayUseFixed: (reader, node, service) =>
     taskTable
       .list(reader, `${node}/`)

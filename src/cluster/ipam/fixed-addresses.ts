@@ -1,19 +1,21 @@
 import type { Id, IpAddress } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import {
-  addressInUseError,
+  addressInUse,
   addressReservedError,
   assertAssignable,
+  missingAddresses,
   type NameOf,
+  type Shortage,
   subnetWith,
 } from "../records/address-errors.ts";
-import { assertLeased, fixedTable, takenTable } from "../records/addresses.ts";
+import { fixedTable, takenTable, unleased } from "../records/addresses.ts";
 import type { ClusterNetwork } from "../records/records.ts";
 
 /**
  * Reserves static addresses for `owner`. Nodes can only use them if a `mayUseFixed` hook allows it. Each
  * address must be free or have been released by a previous owner. Throws ADDRESS_OUT_OF_RANGE or
- * ADDRESS_IN_USE; see withFreeAddresses() for NO_AVAILABLE_ADDRESSES.
+ * ADDRESS_IN_USE. If a shortage is returned, the caller must abort the transaction.
  */
 export function pinAddresses(
   transaction: Transaction,
@@ -21,20 +23,22 @@ export function pinAddresses(
   owner: Id,
   addresses: readonly IpAddress[],
   nameOf?: NameOf,
-): void {
+): Shortage | undefined {
   for (const address of addresses) {
     const key = `${network.id}/${address}`;
     const [previous, holder] = [fixedTable.get(transaction, key), takenTable.get(transaction, key)];
     if (previous === owner) continue;
     if (previous !== undefined && previous !== network.id)
-      throw addressReservedError(network, address, previous, nameOf);
+      throw addressReservedError(address, previous, nameOf);
     const subnet = subnetWith(network, address);
     assertAssignable(network, subnet, address);
     if (previous === undefined && holder !== undefined)
-      throw addressInUseError(transaction, network, address, holder, nameOf);
-    assertLeased(transaction, network, subnet.subnet, [address]);
+      return addressInUse(transaction, network, address, holder, nameOf);
+    if (unleased(transaction, network, [address]).length > 0)
+      return missingAddresses(network, subnet.subnet, [address], 0);
     fixedTable.put(transaction, key, owner);
   }
+  return undefined;
 }
 
 /** Releases `owner`'s fixed addresses in a network, except those in `kept`. */

@@ -1,12 +1,4 @@
-import {
-  addressPart,
-  isWeftError,
-  lengthOf,
-  overlaps,
-  type Prefix,
-  prefixOf,
-  WeftError,
-} from "../../core/index.ts";
+import { isWeftError, lengthOf, overlaps, WeftError } from "../../core/index.ts";
 import { addressPrefix, type UsedPrefixes } from "../../linux/facts/index.ts";
 import type { AddressPool } from "../../network/ipam/index.ts";
 import type { NodeRecord } from "../records/records.ts";
@@ -24,30 +16,16 @@ export function usedBy({
 /**
  * Calls `allocate` to pick a subnet from `pools` that avoids the prefixes in use on nodes. Throws
  * POOLS_EXHAUSTED.
- *
- * A malicious worker must not be able to block network creation. If no subnet is free and workers' prefixes
- * cover more than half of the pools, the workers that cover the most are ignored. `weft doctor` reports any
- * real overlap that results.
  */
 export function avoidNodePrefixes<T>(
   nodes: readonly NodeRecord[],
   pools: readonly AddressPool[],
   allocate: (used: UsedPrefixes) => T,
 ): T {
-  const managers = nodes.filter(({ role }) => role === "manager");
-  const workers = nodes
-    .filter(({ role }) => role !== "manager")
-    .map((node) => ({ node, blocked: blockedShare([node], pools) }))
-    .sort((a, b) => b.blocked - a.blocked)
-    .map(({ node }) => node);
-  for (let skipped = 0; ; skipped = skipped * 2 || 1) {
-    const trusted = [...managers, ...workers.slice(skipped)];
-    try {
-      return allocate(usedByAll(trusted));
-    } catch (cause) {
-      if (!isWeftError(cause, "POOLS_EXHAUSTED")) throw cause;
-      if (blockedShare(workers.slice(skipped), pools) <= 0.5) throw exhausted(trusted, pools, cause);
-    }
+  try {
+    return allocate(usedByAll(nodes));
+  } catch (cause) {
+    throw isWeftError(cause, "POOLS_EXHAUSTED") ? exhausted(nodes, pools, cause) : cause;
   }
 }
 
@@ -57,22 +35,6 @@ function usedByAll(nodes: readonly NodeRecord[]): UsedPrefixes {
     taken: [...new Set(all.flatMap(({ taken }) => taken))],
     routed: [...new Set(all.flatMap(({ routed }) => routed))],
   };
-}
-
-/** Returns the fraction of pool subnets that `nodes` block. Nested prefixes are double-counted. */
-function blockedShare(nodes: readonly NodeRecord[], pools: readonly AddressPool[]): number {
-  const { taken, routed } = usedByAll(nodes);
-  let [blocked, all] = [0, 0];
-  for (const { base, size } of pools) {
-    const subnetsIn = (prefix: Prefix) => 2 ** (size - Math.max(lengthOf(prefix), lengthOf(base)));
-    // Ignore routes broader than the pool's subnet size, because a new subnet may be nested inside them.
-    const blocks = [...taken, ...routed.filter((one) => lengthOf(one) >= size)]
-      .filter((one) => overlaps(one, base))
-      .map((one) => prefixOf(addressPart(one), Math.min(lengthOf(one), size)));
-    for (const block of new Set(blocks)) blocked += subnetsIn(block);
-    all += subnetsIn(base);
-  }
-  return blocked / all;
 }
 
 /** Builds the POOLS_EXHAUSTED error, naming the node with the largest conflicting prefix. */

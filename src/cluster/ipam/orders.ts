@@ -3,7 +3,7 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import type { ManagerDeps } from "../feature.ts";
 import { leaderOf } from "../records/cluster-records.ts";
 import {
-  type AddressShortage,
+  type AddressOrder,
   draftTable,
   type NetworkDraft,
   orderTable,
@@ -55,7 +55,7 @@ export async function untilAllocated({ store, clock }: ManagerDeps, id: Id): Pro
 export async function orderAddresses(
   { store, clock, random }: ManagerDeps,
   plugin: string,
-  shortage: AddressShortage,
+  shortage: AddressOrder,
 ): Promise<void> {
   const id = newId(random);
   const part = {

@@ -157,10 +157,10 @@ function networksAndDrafts(reader: StoreReader): readonly ClusterNetwork[] {
 export function assertSubnetsFree(
   reader: StoreReader,
   { driver, ipam }: Pick<ClusterNetwork, "driver" | "ipam">,
-  subnets: readonly Pick<PoolConfig, "family" | "subnet">[],
+  subnets: readonly Pick<PoolConfig, "subnet">[],
 ): void {
   const others = [...networksAndDrafts(reader), ...retiredTable.list(reader)];
-  for (const { family, subnet } of subnets) {
+  for (const { subnet } of subnets) {
     if (subnet === undefined || isSizeOnly(subnet)) continue;
     const other = others.find((one) => one.subnets.some((own) => overlaps(own.subnet, subnet)));
     if (other !== undefined)
@@ -168,7 +168,7 @@ export function assertSubnetsFree(
         "POOL_OVERLAP",
         `subnet ${subnet}${ipam ? ` from plugin ${ipam.driver}` : ""} overlaps network ${other.name}. Choose a different one with --subnet`,
       );
-    if (driver === "overlay") checkNodeOverlap({ family, subnet }, nodeTable.list(reader));
+    if (driver === "overlay") checkNodeOverlap({ subnet }, nodeTable.list(reader));
   }
 }
 
@@ -264,15 +264,9 @@ function assertNoGateway({ gateway }: PoolConfig): void {
     );
 }
 
-function checkNodeOverlap(
-  { subnet, family }: Pick<PoolConfig, "subnet" | "family">,
-  nodes: readonly NodeRecord[],
-): void {
+function checkNodeOverlap({ subnet }: Pick<PoolConfig, "subnet">, nodes: readonly NodeRecord[]): void {
   if (subnet === undefined || isSizeOnly(subnet)) return;
-  const trusted = nodes.filter(
-    (node) => node.role === "manager" || claimOf(node, family) <= maxClaim[family],
-  );
-  for (const { hostname, subnets } of trusted) {
+  for (const { hostname, subnets } of nodes) {
     const own = subnets.find((one) => overlaps(one, subnet));
     if (own !== undefined)
       throw new WeftError(
@@ -281,16 +275,6 @@ function checkNodeOverlap(
       );
   }
 }
-
-/** Counts the addresses of one family in a node's subnets. */
-function claimOf({ subnets }: NodeRecord, family: Family): number {
-  return subnets
-    .map(rangeOf)
-    .reduce((sum, range) => sum + (range.family === family ? Number(range.last - range.first) : 0), 0);
-}
-
-/** Overlap checks ignore workers whose subnets add up to more than a /11 (IPv4) or a /44 (IPv6). */
-const maxClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
 function assertNotRetired(configs: readonly PoolConfig[], retired: readonly ClusterNetwork[]): void {
   const chosen = configs.flatMap(({ subnet }) => subnet ?? []);

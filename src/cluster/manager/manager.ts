@@ -2,7 +2,6 @@ import {
   type Clock,
   compact,
   type Id,
-  KeyedLock,
   newId,
   type Prefix,
   type Random,
@@ -15,7 +14,7 @@ import { certificatesOf, newTokens, Rotation, sanitizeHeartbeat } from "../ca/ro
 import { caLifetime, createCa, defaultLifetime } from "../certificates/index.ts";
 import type { ClusterFeature, ManagerDeps } from "../feature.ts";
 import { AddressReports } from "../ipam/address-reports.ts";
-import { type AllocationRequest, allocateAddresses } from "../ipam/allocate-addresses.ts";
+import { allocateAddresses } from "../ipam/allocate-addresses.ts";
 import { untilAllocated } from "../ipam/orders.ts";
 import { addNetwork, type ClusterNetworkRequest } from "../ipam/subnets.ts";
 import { LivenessMonitor } from "../liveness/liveness-monitor.ts";
@@ -97,7 +96,6 @@ export class Manager implements ManagerDeps {
   readonly liveness: LivenessMonitor;
   readonly rotation: Rotation;
   readonly addressReports: AddressReports;
-  readonly pluginLocks = new KeyedLock();
   readonly streams: RecordStreams;
   /**
    * The source address of each node's last request. It can differ from the advertised address behind NAT or
@@ -272,25 +270,8 @@ export class Manager implements ManagerDeps {
   }
 
   /** Allocates addresses in a network to a node; see {@link allocateAddresses}. */
-  assignAddresses(
-    node: Id,
-    network: string,
-    request: AddressesRequest,
-    {
-      mayRecall = () => true,
-      beforeCommit = () => {},
-      serialize = (attempt) => attempt(),
-    }: Partial<AllocationRequest> = {},
-  ): Promise<AddressesResponse> {
-    return allocateAddresses(this, {
-      node,
-      network,
-      request,
-      features: this.features,
-      mayRecall,
-      beforeCommit,
-      serialize,
-    });
+  assignAddresses(node: Id, network: string, request: AddressesRequest): Promise<AddressesResponse> {
+    return allocateAddresses(this, node, network, request);
   }
 }
 

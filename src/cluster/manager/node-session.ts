@@ -77,9 +77,6 @@ export function createSessionDeps(
 
 /** Request body bytes that cost one token. */
 const bytesPerToken = 4096;
-/** One rate limit token pays for listing 64 addresses, or for allocating or freeing 4. */
-const addressesPerToken = 64;
-const changesPerToken = 4;
 /** A shutdown notice costs one extra broadcast token per this many bytes, since every node parses it. */
 const bytesPerBroadcast = 32_768;
 /** Maximum record streams per node. A node needs only one, but its old streams may be half-open. */
@@ -254,30 +251,8 @@ export class NodeSession {
     return this.#serialize(() => this.manager.removeNode(this.#node, { force }));
   }
 
-  /**
-   * Allocates addresses to the calling node, charging its quota for each address listed, changed or returned.
-   * Listed and changed addresses are charged up front, because requests can run concurrently. Throws
-   * QUOTA_EXCEEDED or an allocation error.
-   */
-  async assignAddresses(network: string, request: AddressesRequest): Promise<AddressesResponse> {
-    const { manager, quotas } = this.#deps;
-    const peer = this.#peer;
-    const holder = this.#holder(peer);
-    const charge = (tokens: number) => {
-      if (quotas.work.reserve(holder, tokens, waitForTokensMs) === undefined)
-        throw rateLimited(peer.id, "sends requests");
-    };
-    charge(request.Kept.length / addressesPerToken);
-    const response = await manager.assignAddresses(peer.id, network, request, {
-      mayRecall: () => quotas.broadcasts.take(`${peer.id} recalls`),
-      beforeCommit: (changed) => charge(changed / changesPerToken),
-      serialize: (attempt) => this.#serialize(attempt),
-    });
-    quotas.work.charge(
-      holder,
-      Math.max(0, response.Addresses.length - request.Kept.length) / addressesPerToken,
-    );
-    return response;
+  assignAddresses(network: string, request: AddressesRequest): Promise<AddressesResponse> {
+    return this.manager.assignAddresses(this.#node, network, request);
   }
 
   subscribe(network: string): Promise<void> {

@@ -10,7 +10,7 @@ import { putDraft } from "../ipam/orders.ts";
 import { assertSubnetsFree } from "../ipam/subnets.ts";
 import { isAssignable } from "../records/address-errors.ts";
 import {
-  type AddressShortage,
+  type AddressOrder,
   addressLeaseTable,
   asFailure,
   draftTable,
@@ -137,7 +137,7 @@ export class IpamSync {
   async #fulfill(
     leases: Leases,
     key: string,
-    { network, subnet, chosen, count }: AddressShortage,
+    { network, subnet, chosen, count }: AddressOrder,
   ): Promise<void> {
     const { store } = this.#deps.manager;
     if (!orderTable.has(store, key)) return; // the requester timed out
@@ -197,7 +197,7 @@ export class IpamSync {
   }
 }
 
-type Order = readonly [key: string, lack: AddressShortage];
+type Order = readonly [key: string, lack: AddressOrder];
 
 /** Converts a plugin's pool to a subnet. For overlays, a gateway address is reserved but unused. */
 function subnetOf(

@@ -10,7 +10,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
-import type { AddressShortage } from "./plugin-records.ts";
+import type { AddressOrder } from "./plugin-records.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
 /** Whether an endpoint may use the address: not a network, broadcast, gateway or reserved one. */
@@ -46,40 +46,40 @@ export function assertAssignable({ name }: ClusterNetwork, subnet: ClusterSubnet
 /** Returns the display name of an address's owner, or undefined if the ID is unknown. */
 export type NameOf = (id: Id) => string | undefined;
 
-/**
- * Builds an ADDRESS_IN_USE error. It includes the network ID so that withFreeAddresses() can reclaim spare
- * addresses from the nodes and retry.
- */
-export function addressInUseError(
+/** A failed allocation that may succeed once nodes release their spares or the IPAM plugin leases more. */
+export interface Shortage {
+  readonly network: Id;
+  /** What to ask the IPAM plugin for. Unset if the address is in use, because the plugin can't help then. */
+  readonly missing?: AddressOrder;
+  /** What to report if the shortage persists. */
+  readonly error: WeftError;
+}
+
+/** Returns the shortage for an address that has another holder, possibly just as a spare. */
+export function addressInUse(
   reader: StoreReader,
   { id }: ClusterNetwork,
   address: IpAddress,
   holder: Id,
   nameOf?: NameOf,
-): WeftError {
+): Shortage {
   const node = nodeTable.get(reader, holder);
   const place = node === undefined ? `by ${describeOwner(holder, nameOf)}` : `on node ${node.hostname}`;
-  return new WeftError("ADDRESS_IN_USE", `address ${address} is in use ${place}. Choose another address`, {
-    details: { network: id },
-  });
+  const message = `address ${address} is in use ${place}. Choose another address`;
+  return { network: id, error: new WeftError("ADDRESS_IN_USE", message) };
+}
+
+/** Returns the shortage for a fixed address that its owner has released but a node still holds. */
+export function addressStillInUse({ id }: ClusterNetwork, address: IpAddress): Shortage {
+  const message = `static address ${address} is still in use by a container. Try again after that container exits`;
+  return { network: id, error: new WeftError("ADDRESS_IN_USE", message) };
 }
 
 /** Returns the error for a fixed address that belongs to another owner. */
-export function addressReservedError(
-  { id }: ClusterNetwork,
-  address: IpAddress,
-  owner: Id,
-  nameOf?: NameOf,
-): WeftError {
-  if (owner !== id)
-    return new WeftError(
-      "ADDRESS_IN_USE",
-      `address ${address} is reserved for ${describeOwner(owner, nameOf)}. Choose another address`,
-    );
+export function addressReservedError(address: IpAddress, owner: Id, nameOf?: NameOf): WeftError {
   return new WeftError(
     "ADDRESS_IN_USE",
-    `static address ${address} is still in use by a container. Try again after that container exits`,
-    { details: { network: id } },
+    `address ${address} is reserved for ${describeOwner(owner, nameOf)}. Choose another address`,
   );
 }
 
@@ -87,26 +87,24 @@ function describeOwner(holder: Id, nameOf: NameOf | undefined): string {
   return nameOf?.(holder) ?? `${shortId(holder)} (see weft inspect ${shortId(holder)} on a manager)`;
 }
 
-export function addressQuotaError({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
+export function addressLimitError({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
   return new WeftError(
     "QUOTA_EXCEEDED",
-    `this node has reached its quota of ${count} addresses in subnet ${subnet} of network ${name}. Use another node or a network with a larger subnet`,
+    `this node has reached the limit of ${count} addresses in subnet ${subnet} of network ${name}. Use another node or network`,
   );
 }
 
-/**
- * Returns the error that tells withFreeAddresses() which addresses to obtain, either by recalling spares from
- * nodes or from the IPAM plugin.
- */
-export function shortageError(
-  { id, name, ipam }: ClusterNetwork,
-  shortage: Omit<AddressShortage, "network">,
-): WeftError {
+/** Returns the shortage for `chosen` addresses that aren't leased, or for `count` that aren't free. */
+export function missingAddresses(
+  { id: network, name, ipam }: ClusterNetwork,
+  subnet: Prefix,
+  chosen: readonly IpAddress[],
+  count: number,
+): Shortage {
   const message =
-    shortage.chosen.length > 0
-      ? `plugin ${ipam?.driver} did not allocate address ${shortage.chosen.join(", ")} on network ${name}`
-      : `subnet ${shortage.subnet} of network ${name} has no free addresses`;
-  return new WeftError("NO_AVAILABLE_ADDRESSES", message, {
-    details: { network: id, ...(ipam && shortage) },
-  });
+    chosen.length > 0
+      ? `plugin ${ipam?.driver} did not allocate address ${chosen.join(", ")} on network ${name}`
+      : `subnet ${subnet} of network ${name} has no free addresses`;
+  const error = new WeftError("NO_AVAILABLE_ADDRESSES", message);
+  return { network, missing: { network, subnet, chosen, count }, error };
 }

@@ -3,48 +3,17 @@ import {
   addressFromBigInt,
   addressToBigInt,
   contains,
-  deepEqual,
   type Id,
   type IpAddress,
   type Prefix,
   rangeOf,
-  WeftError,
 } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../core/store/index.ts";
-import {
-  addressInUseError,
-  addressQuotaError,
-  addressReservedError,
-  assertAssignable,
-  isAssignable,
-  type NameOf,
-  shortageError,
-} from "./address-errors.ts";
+import { isAssignable } from "./address-errors.ts";
 import { type AnyTable, ClusterTable } from "./cluster-table.ts";
 import { leasedIn } from "./plugin-records.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
-
-/** The addresses a node holds in one subnet, and those it is requesting. */
-export interface AddressRequest {
-  readonly subnet: Prefix;
-  /** Addresses the node currently holds, whether in use or spare. */
-  readonly kept: readonly IpAddress[];
-  /** Specific additional addresses requested by a user. */
-  readonly chosen: readonly IpAddress[];
-  /** Number of additional addresses to allocate. The node gets fewer if the subnet runs out. */
-  readonly count: number;
-  /** The last {@link AssignedAddresses} revision the node has seen, or 0 if none. */
-  readonly revision: number;
-  /** Maximum addresses the node may hold. Existing ones are never revoked. Default: unlimited. */
-  readonly quota?: number;
-  /** Resolves an address owner's ID to a name for error messages. By default the ID is shown. */
-  readonly nameOf?: NameOf;
-  /** Addresses to skip in dynamic allocation, because the caller will request them explicitly. */
-  readonly avoided?: readonly IpAddress[];
-  /** Whether the node may use `owner`'s fixed addresses; see pinAddresses(). Default: false. */
-  readonly mayUse?: (owner: Id) => boolean;
-}
 
 /** The addresses in a subnet assigned to one holder: a node, or an object managed by a feature. */
 const AssignedAddresses = recordOf({
@@ -97,99 +66,6 @@ export const addressTables: readonly AnyTable[] = [
   fixedTable,
 ];
 
-/**
- * Allocates addresses to a node and returns its full assignment in the subnet.
- *
- * The request lists the addresses the node holds. Unlisted ones are freed only if the node has seen the
- * latest revision. If it has not, either a response was lost or the request was delayed and the node has
- * received new addresses since.
- *
- * After a restore from backup, the node's revision may be ahead of the store's. A listed address is omitted
- * from the result if another holder has it or the IPAM plugin has not leased it.
- *
- * Throws ADDRESS_IN_USE or ADDRESS_OUT_OF_RANGE. Throws NO_AVAILABLE_ADDRESSES or QUOTA_EXCEEDED if more
- * addresses were requested and none could be allocated. Nothing is written on failure.
- */
-export function assignAddresses(
-  transaction: Transaction,
-  network: ClusterNetwork,
-  node: Id,
-  {
-    subnet: prefix,
-    kept,
-    chosen,
-    count,
-    revision,
-    quota = Number.POSITIVE_INFINITY,
-    mayUse,
-    nameOf,
-    avoided = [],
-  }: AddressRequest,
-): AssignedAddresses {
-  const subnet = network.subnets.find((one) => one.subnet === prefix);
-  if (subnet === undefined)
-    throw new WeftError("INVALID_POOL", `network ${network.name} has no subnet ${prefix}`);
-  const previous = assignedTo(transaction, network.id, node, prefix);
-  const own = previous.addresses;
-  const ownerOf = (address: IpAddress) => fixedTable.get(transaction, `${network.id}/${address}`);
-  const holderOf = (address: IpAddress) => takenTable.get(transaction, `${network.id}/${address}`);
-  /** Whether the node may take an address. Revokes a fixed address from its previous holder. */
-  const claim = (address: IpAddress) => {
-    const [owner, holder] = [ownerOf(address), holderOf(address)];
-    if (owner === undefined || holder === node) return (holder ?? node) === node;
-    if (!mayUse?.(owner)) return false;
-    if (holder !== undefined) revokeAddress(transaction, network.id, holder, prefix, address);
-    return true;
-  };
-  const leased = network.ipam && new Set(leasedIn(transaction, network.id));
-  const isLeased = (address: IpAddress) => leased?.has(address) ?? true;
-
-  // Unlike `assigned`, `held` may include addresses that the node doesn't know it was given.
-  const reported = new Set(kept);
-  const held = new Set(revision >= previous.revision ? own.filter((address) => reported.has(address)) : own);
-  const hold = (address: IpAddress) => {
-    if (held.size < quota) held.add(address);
-    return held.has(address);
-  };
-  const assigned = new Set(
-    kept.filter(
-      (address) => isAssignable(subnet, address) && isLeased(address) && claim(address) && hold(address),
-    ),
-  );
-  for (const address of chosen) {
-    assertAssignable(network, subnet, address);
-    const owner = ownerOf(address);
-    if (owner !== undefined && !mayUse?.(owner)) throw addressReservedError(network, address, owner, nameOf);
-    if (!claim(address))
-      throw addressInUseError(transaction, network, address, holderOf(address) ?? node, nameOf);
-    if (!hold(address)) throw addressQuotaError(network, prefix, held.size);
-    assigned.add(address);
-  }
-  assertLeased(
-    transaction,
-    network,
-    prefix,
-    chosen.filter((address) => !own.includes(address)),
-  );
-  const needed = assigned.size;
-  const wanted = needed + count;
-  for (const address of own)
-    if (assigned.size < wanted && ownerOf(address) === undefined && hold(address)) assigned.add(address);
-  const more = Math.min(wanted - assigned.size, quota - held.size);
-  for (const address of chooseFree(transaction, network, subnet, more, new Set([...assigned, ...avoided])))
-    assigned.add(address);
-  if (count > 0 && assigned.size === needed)
-    throw more <= 0
-      ? addressQuotaError(network, prefix, held.size)
-      : shortageError(network, { subnet: prefix, chosen: [], count: more });
-
-  for (const address of held) assigned.add(address);
-  const addresses = [...assigned];
-  if (revision === previous.revision && deepEqual(addresses, kept) && deepEqual(addresses, own))
-    return previous;
-  return putAssigned(transaction, prefix, previous, addresses);
-}
-
 /** Whether an address is assigned or fixed. */
 export function isAllocated(reader: StoreReader, network: Id, address: IpAddress): boolean {
   return takenTable.has(reader, `${network}/${address}`) || fixedTable.has(reader, `${network}/${address}`);
@@ -217,21 +93,19 @@ function free(transaction: Transaction, network: Id, address: IpAddress): void {
   if (fixedTable.get(transaction, key) === network) fixedTable.delete(transaction, key);
 }
 
-/** Throws unless the network's IPAM plugin, if any, has leased all of `addresses`. */
-export function assertLeased(
+/** Returns those of `addresses` that the network's IPAM plugin, if any, has not leased. */
+export function unleased(
   reader: StoreReader,
   network: ClusterNetwork,
-  subnet: Prefix,
   addresses: readonly IpAddress[],
-): void {
-  if (network.ipam === undefined || addresses.length === 0) return;
+): readonly IpAddress[] {
+  if (network.ipam === undefined || addresses.length === 0) return [];
   const leased = new Set(leasedIn(reader, network.id));
-  const chosen = addresses.filter((address) => !leased.has(address));
-  if (chosen.length > 0) throw shortageError(network, { subnet, chosen, count: 0 });
+  return addresses.filter((address) => !leased.has(address));
 }
 
 /** Replaces a holder's addresses in a subnet, and returns the new record. */
-function putAssigned(
+export function putAssigned(
   transaction: Transaction,
   subnet: Prefix,
   previous: AssignedAddresses,
@@ -328,7 +202,7 @@ export function assignedTo(reader: StoreReader, network: Id, node: Id, subnet: P
  * Picks up to `count` free addresses in the subnet's range, excluding `assigned`. Starts after the last
  * allocated address to avoid immediate reuse. With an IPAM plugin, only leased addresses are eligible.
  */
-function chooseFree(
+export function chooseFree(
   transaction: Transaction,
   { id: network, ipam }: ClusterNetwork,
   subnet: ClusterSubnet,

@@ -60,19 +60,19 @@ export const draftTable = new ClusterTable({
 });
 
 /** Addresses to lease from an IPAM plugin: those listed in `chosen`, plus `count` more. */
-export const AddressShortage = recordOf({
+const AddressOrder = recordOf({
   network: IdText,
   subnet: PrefixText,
   chosen: arrayOf(AddressText),
   count: z.number(),
 });
-export type AddressShortage = z.infer<typeof AddressShortage>;
+export type AddressOrder = z.infer<typeof AddressOrder>;
 
 /** Pending address requests, keyed by random ID. The leader deletes each once it is fulfilled. */
 export const orderTable = new ClusterTable({
   name: "address-orders",
   schema: recordOf({
-    ...AddressShortage.unwrap().shape,
+    ...AddressOrder.unwrap().shape,
     plugin: z.string(),
     failure: PluginFailure.optional(),
   }),

@@ -1,5 +1,6 @@
 import type { ServiceSpec, TaskContainer } from "../../api/index.ts";
 import {
+  type Abort,
   type ClusterNetwork,
   type ClusterNetworkRequest,
   freeAll,
@@ -37,6 +38,8 @@ export interface ServiceDeps extends SecretDeps {
   readonly unindexedContainers?: readonly TaskContainer[];
   /** Static addresses requested in this change, which must not be allocated as dynamic VIPs. */
   readonly chosenAddresses?: readonly IpAddress[];
+  /** Called on an address shortage; see withFreeAddresses(). By default the change fails without a retry. */
+  readonly abort?: Abort;
   readonly createNetwork: (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;
 }
 
@@ -94,7 +97,7 @@ export function putService(
     transaction,
     service,
     usedNetworks(networkTable.list(transaction), deps.index, service, deps.unindexedContainers),
-    deps.chosenAddresses,
+    deps,
   );
   serviceTable.put(transaction, service.id, service);
   return service;
@@ -241,7 +244,7 @@ function putVirtuals(
   transaction: Transaction,
   { id, spec }: ServiceRecord,
   networks: readonly UsedNetwork[],
-  avoided: readonly IpAddress[] = [],
+  { chosenAddresses = [], abort }: Pick<ServiceDeps, "chosenAddresses" | "abort"> = {},
 ): void {
   const previous = virtualTable.list(transaction, id);
   const aliasesIn = (network: ClusterNetwork) => {
@@ -256,7 +259,7 @@ function putVirtuals(
       name: spec.Name,
       aliases: aliasesIn(network),
       ...compact({ stack: spec.Labels[stackLabel] }),
-      vips: assignServiceAddresses(transaction, network, { id, spec }, avoided),
+      vips: assignServiceAddresses(transaction, network, { id, spec }, chosenAddresses, abort),
       balance: spec.Balance,
       ports: hasMesh ? meshPorts(spec.Ports) : [],
     }),

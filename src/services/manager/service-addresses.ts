@@ -1,8 +1,10 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import {
+  type Abort,
   assignAddresses,
   type ClusterNetwork,
   freeAll,
+  giveUp,
   networkTable,
   pinAddresses,
   revokeAddress,
@@ -69,19 +71,27 @@ export function releaseStaticIps(
 /**
  * Reserves a service's static task addresses in a network and returns its VIPs there. VIPs are kept unless
  * the user specifies new ones. Services use the same allocator as nodes, so addresses cannot collide.
- * Propagates errors from `pinAddresses` and assignAddresses().
+ * Propagates errors from `pinAddresses` and assignAddresses(), and passes their shortages to `abort`.
  */
 export function assignServiceAddresses(
   transaction: Transaction,
   network: ClusterNetwork,
   { id, spec }: Pick<ServiceRecord, "id" | "spec">,
   avoided: readonly IpAddress[],
+  abort: Abort = giveUp,
 ): readonly IpAddress[] {
   const nameOf = (owner: Id) => {
     const name = owner === id ? spec.Name : serviceTable.get(transaction, owner)?.spec.Name;
     return name && `service ${name}`;
   };
-  pinAddresses(transaction, network, id, taskAddresses(spec.Container, network.name), nameOf);
+  const shortage = pinAddresses(
+    transaction,
+    network,
+    id,
+    taskAddresses(spec.Container, network.name),
+    nameOf,
+  );
+  if (shortage !== undefined) abort(shortage);
   if (spec.EndpointMode !== "vip" || !supportsVips(network)) {
     freeAll(transaction, network.id, id);
     return [];
@@ -91,13 +101,14 @@ export function assignServiceAddresses(
     // Pass the highest possible revision so that the allocator frees the old VIP.
     const request =
       chosen.length > 0 ? { count: 0, revision: Number.MAX_SAFE_INTEGER } : { count: 1, revision: 0 };
-    return assignAddresses(transaction, network, id, {
+    const result = assignAddresses(transaction, network, id, {
       subnet,
       kept: [],
       chosen,
       avoided,
       nameOf,
       ...request,
-    }).addresses;
+    });
+    return "error" in result ? abort(result) : result.addresses;
   });
 }

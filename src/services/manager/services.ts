@@ -1,5 +1,6 @@
 import type { AuthConfig, ServiceSpec, StackChange } from "../../api/index.ts";
 import {
+  type Abort,
   addNetwork,
   type LeaderJob,
   type ManagerDeps,
@@ -109,9 +110,9 @@ export class Services {
     logins: readonly AuthConfig[] = [],
     claims: VolumeClaims = new Map(),
   ): Promise<ServiceRecord> {
-    return this.#change((transaction) => {
+    return this.#change((transaction, abort) => {
       putClaims(transaction, claims);
-      const service = putService(transaction, this.#depsFor([spec]), spec);
+      const service = putService(transaction, this.#depsFor([spec], abort), spec);
       checkVolumePlacement(transaction, service);
       shareLogin(transaction, this.index, service, logins);
       return service;
@@ -129,7 +130,7 @@ export class Services {
     logins: readonly AuthConfig[] = [],
     claims: VolumeClaims = new Map(),
   ): Promise<ServiceRecord> {
-    return this.#change((transaction) => {
+    return this.#change((transaction, abort) => {
       const service = findIn(transaction, reference);
       if (service.version !== version)
         throw new WeftError(
@@ -137,7 +138,7 @@ export class Services {
           `service ${service.spec.Name} was modified by another request. Inspect it and retry the update`,
         );
       putClaims(transaction, claims);
-      const updated = putService(transaction, this.#depsFor([spec]), spec, service);
+      const updated = putService(transaction, this.#depsFor([spec], abort), spec, service);
       checkVolumePlacement(transaction, updated);
       shareLogin(transaction, this.index, updated, logins);
       return updated;
@@ -146,8 +147,8 @@ export class Services {
 
   /** Restores the previous spec. Throws SERVICE_NOT_FOUND or {@link rollbackService} errors. */
   rollBack(reference: string): Promise<ServiceRecord> {
-    return this.#change((transaction) => {
-      const service = rollbackService(transaction, this.#deps, findIn(transaction, reference));
+    return this.#change((transaction, abort) => {
+      const service = rollbackService(transaction, { ...this.#deps, abort }, findIn(transaction, reference));
       checkVolumePlacement(transaction, service);
       return service;
     });
@@ -164,9 +165,9 @@ export class Services {
 
   /** Deploys a stack atomically. See {@link putStack} for errors. */
   deploy(stack: StackRequest, claims: VolumeClaims = new Map()): Promise<readonly StackChange[]> {
-    return this.#change((transaction) => {
+    return this.#change((transaction, abort) => {
       putClaims(transaction, claims);
-      return putStack(transaction, this.#depsFor(stack.services), stack);
+      return putStack(transaction, this.#depsFor(stack.services, abort), stack);
     });
   }
 
@@ -210,10 +211,11 @@ export class Services {
    * Returns dependencies that avoid allocating subnets containing any DNS server IP or extra-host IP in
    * `specs`. Nodes don't report those IPs until the tasks are running.
    */
-  #depsFor(specs: readonly ServiceSpec[]): ServiceDeps {
+  #depsFor(specs: readonly ServiceSpec[], abort: Abort): ServiceDeps {
     const machines = specs.flatMap(({ Container }) => configuredIps(Container));
     return {
       ...this.#deps,
+      abort,
       chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Container)]),
       createNetwork: (transaction, request) =>
         this.#deps.createNetwork(transaction, { ...request, machines }),
@@ -221,11 +223,11 @@ export class Services {
   }
 
   /** Runs a service transaction that may allocate VIPs, and prunes unused secret versions. */
-  #change<T>(work: (transaction: Transaction) => T): Promise<T> {
-    return withFreeAddresses(this.#manager, () =>
+  #change<T>(work: (transaction: Transaction, abort: Abort) => T): Promise<T> {
+    return withFreeAddresses(this.#manager, (abort) =>
       this.#store.transact(
         (transaction) => {
-          const result = work(transaction);
+          const result = work(transaction, abort);
           pruneUnusedVersions(transaction);
           return result;
         },

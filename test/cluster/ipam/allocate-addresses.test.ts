@@ -1,13 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ServiceSpec } from "../../../src/api/index.ts";
 import { createSigningRequest, type Role } from "../../../src/cluster/certificates/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { AddressesRequest } from "../../../src/cluster/protocol.ts";
 import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { Services } from "../../../src/services/manager/services.ts";
 import { front, nodeInfo } from "../manager/manager-fixture.ts";
 
 const { request: SigningRequest } = await createSigningRequest();
@@ -27,7 +25,7 @@ async function network() {
   const [leader, worker] = [await join(1, "manager"), await join(2, "worker")];
   const subnets = [{ subnet: "10.0.0.0/24" }, { subnet: "fd00::/64" }];
   const { id } = await manager.createNetwork({ ...front, ipv6: true, subnets });
-  const assign = async (node: Id, more: Partial<AddressesRequest>, mayRecall = true) => {
+  const assign = async (node: Id, more: Partial<AddressesRequest>) => {
     const request = {
       Subnet: "10.0.0.0/24",
       Kept: [],
@@ -37,45 +35,21 @@ async function network() {
       Revision: 0,
       ...more,
     };
-    return (await manager.assignAddresses(node, id, request, { mayRecall: () => mayRecall })).Addresses
-      .length;
+    return (await manager.assignAddresses(node, id, request)).Addresses.length;
   };
   return { manager, leader, worker, assign };
 }
 
 const whole = Array.from({ length: 254 }, (_, i) => `10.0.0.${i + 1}`);
 
-test("limits a worker to half of a subnet plus one address per task", async () => {
-  const { manager, leader, worker, assign } = await network();
-  assert.equal(await assign(worker, { Kept: whole }), 128);
-  assert.equal(await assign(worker, { Kept: whole.toReversed() }), 128, "with a stale revision");
-  for (const more of [{ Chosen: ["10.0.0.250"] }, { Kept: whole, Count: 1 }])
-    await assert.rejects(assign(worker, more), {
-      code: "QUOTA_EXCEEDED",
-      message: /quota of 128 addresses .* larger subnet/,
-    });
-  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
-  await Services.of(manager).create(
-    ServiceSpec.parse({ Name: "web", Replicas: 4, Container, EndpointMode: "dnsrr" }),
-  );
-  await Services.of(manager)
-    .orchestratorJob(new AbortController().signal)
-    .run({ runAgainIn: () => {} });
-  assert.equal(await assign(worker, { Kept: whole }), 130);
-  assert.equal(await assign(leader, { Kept: whole }), 124, "a manager can allocate the rest");
+test("names the node that holds the most addresses when a subnet is full", async () => {
+  const { leader, worker, assign } = await network();
+  assert.equal(await assign(worker, { Kept: whole }), 254);
+  assert.equal(await assign(leader, { Kept: whole }), 0);
   await assert.rejects(
-    assign(leader, { Kept: whole, Count: 1 }),
-    /no free addresses\. Node host2 holds the most addresses \(130\)$/,
+    assign(leader, { Count: 1 }),
+    /no free addresses\. Node host2 holds the most addresses \(254\)$/,
   );
-  await assign(leader, { Revision: 1 });
-  const own = Services.of(manager)
-    .tasks()
-    .filter(({ node }) => node === worker);
-  await Services.of(manager).report(worker, {
-    Tasks: own.map(({ id }) => ({ Task: id, State: "shutdown", Message: "" })),
-  });
-  assert.equal(await assign(worker, { Kept: whole.slice(0, 100), Revision: 3 }), 100);
-  assert.equal(await assign(worker, { Kept: whole }), 128, "stopped tasks do not count");
 });
 
 test("limits a node to 2048 addresses in a large subnet", async () => {
@@ -83,16 +57,18 @@ test("limits a node to 2048 addresses in a large subnet", async () => {
   for (const round of [1, 2]) {
     const Kept = Array.from({ length: 2048 }, (_, i) => `fd00::${round}:${i.toString(16)}`);
     assert.equal(await assign(worker, { Subnet: "fd00::/64", Kept }), 2048);
+    const more = round === 1 ? { Count: 1 } : { Chosen: ["fd00::5"] };
+    await assert.rejects(assign(worker, { Subnet: "fd00::/64", Kept, ...more }), /limit of 2048 addresses/);
   }
 });
 
 test("asks other nodes to return unused IP addresses only when reclaiming is allowed", async () => {
   const { manager, leader, worker, assign } = await network();
   await assign(leader, { Kept: whole });
-  for (const mayRecall of [false, true]) {
-    await assert.rejects(assign(worker, { Count: 1, Recall: true }, mayRecall), {
+  for (const Recall of [false, true]) {
+    await assert.rejects(assign(worker, { Count: 1, Recall }), {
       code: "NO_AVAILABLE_ADDRESSES",
     });
-    assert.equal(manager.networks()[0]?.recalls, Number(mayRecall));
+    assert.equal(manager.networks()[0]?.recalls, Number(Recall));
   }
 });

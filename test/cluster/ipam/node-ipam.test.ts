@@ -3,7 +3,6 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { type HeldAddresses, NodeIpam, poolIdOf } from "../../../src/cluster/ipam/node-ipam.ts";
 import { createNetwork } from "../../../src/cluster/ipam/subnets.ts";
-import { assignAddresses } from "../../../src/cluster/records/addresses.ts";
 import type { ClusterNetwork } from "../../../src/cluster/records/records.ts";
 import {
   addressPart,
@@ -16,6 +15,7 @@ import {
   WeftError,
 } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
+import { assignOrThrow } from "./assign-fixture.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 
@@ -72,7 +72,7 @@ class TestManager {
           revision: Revision,
         };
         const assign = () =>
-          this.#store.transact((transaction) => assignAddresses(transaction, overlay, id(node), wanted));
+          this.#store.transact((transaction) => assignOrThrow(transaction, overlay, id(node), wanted));
         if (connection === "delays requests") this.#late.push(assign);
         if (connection === "delays requests") throw unreachable;
         const given = await assign();

@@ -1,5 +1,3 @@
-// Automatic subnet allocation avoids every node's prefixes, unless workers claim so many that no subnet is
-// left.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { avoidNodePrefixes } from "../../../src/cluster/ipam/node-prefixes.ts";
@@ -45,15 +43,10 @@ test("picks a subnet that does not overlap any node's addresses or routes", () =
   assert.equal(choose([manager, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
 });
 
-test("still allocates a subnet when a worker claims to use the entire address pool", () => {
-  const nodes = [node("honest", "worker", ["10.0.0.2/32"]), node("liar", "worker", ["10.0.0.0/22"])];
-  assert.equal(choose(nodes), "10.0.1.0/24");
-});
-
-test("fails to allocate a subnet when plausible host subnets use up the address pool", () => {
-  const manager = node("boss", "manager", ["10.0.0.0/22"]);
+test("fails to allocate a subnet when host subnets use up the address pool", () => {
+  const large = node("boss", "worker", ["10.0.0.0/22"]);
   assert.throws(
-    () => choose([node("a", "worker", ["10.0.0.2/32"]), manager]),
+    () => choose([node("a", "worker", ["10.0.0.2/32"]), large]),
     /10.0.0.0\/22, which is in use on node boss/,
   );
   const half = node("a", "worker", ["10.0.2.1/32", "10.0.2.2/32", "10.0.3.1/32"]);

@@ -254,7 +254,7 @@ test("rejects a plugin address outside the network's IP range", async () => {
   });
 });
 
-test("a worker can neither bypass the IPAM plugin nor flood it to starve other nodes", async () => {
+test("a worker cannot bypass the IPAM plugin", async () => {
   const plugin = new FakePlugin();
   const fixture = await plugin.fixture(2);
   const id = await create(fixture, withIpam);
@@ -269,13 +269,6 @@ test("a worker can neither bypass the IPAM plugin nor flood it to starve other n
       ...fields,
     });
   assert.deepEqual((await fixture.cluster.during(assign({ Kept: ["10.77.1.5"] }))).Addresses, []);
-
-  plugin.beforeReply = () => fixture.manager.clock.sleep(100);
-  const flood = Promise.allSettled(Array.from({ length: 25 }, () => assign({ Count: 64 })));
-  await fixture.pass(0.1);
-  await fixture.run(1, "box", "app");
-  assert.ok(plugin.allocated.size < 20, `${plugin.allocated.size} addresses were allocated first`);
-  await fixture.cluster.during(flood);
 });
 
 test("every service in a stack gets a virtual IP even if the IPAM plugin is slow", async () => {

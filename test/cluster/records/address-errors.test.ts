@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  addressInUseError,
+  addressInUse,
   addressReservedError,
+  addressStillInUse,
   assertAssignable,
   isAssignable,
-  shortageError,
+  missingAddresses,
   subnetWith,
 } from "../../../src/cluster/records/address-errors.ts";
 import { ClusterNetwork } from "../../../src/cluster/records/records.ts";
@@ -24,6 +25,7 @@ const lan = subnetOf("10.0.0.0/24", { gateway: "10.0.0.1", reserved: { printer: 
 const network = ClusterNetwork.parse({
   id: newId(systemRandom),
   name: "app",
+  driver: "overlay",
   internal: false,
   subnets: [lan, subnetOf("fd00::/64")],
   options: {},
@@ -59,34 +61,23 @@ test("rejects an address outside the network and lists the valid subnets", () =>
 
 test("address conflict errors say who is using the address", () => {
   const [address, owner] = [parseAddress("10.0.0.5"), newId(systemRandom)];
-  const recall = { network: network.id };
   const cases = [
-    [
-      addressInUseError(new MemoryStore(), network, address, owner, () => "service web"),
-      "by service web",
-      recall,
-    ],
-    [addressInUseError(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
-    [addressReservedError(network, address, owner, () => "service web"), "is reserved for service web", {}],
-    [addressReservedError(network, address, network.id), "is still in use by a container", recall],
+    [addressInUse(new MemoryStore(), network, address, owner, () => "service web").error, "by service web"],
+    [addressInUse(new MemoryStore(), network, address, owner).error, `weft inspect ${shortId(owner)}`],
+    [addressReservedError(address, owner, () => "service web"), "is reserved for service web"],
+    [addressStillInUse(network, address).error, "is still in use by a container"],
   ] as const;
-  for (const [error, text, details] of cases) {
-    assert.ok(error.message.includes(text), error.message);
-    assert.deepEqual({ ...error.details }, details);
-  }
+  for (const [error, text] of cases) assert.ok(error.message.includes(text), error.message);
 });
 
-test("an out-of-addresses error includes the requested subnet and count if an IPAM plugin is used", () => {
+test("a shortage names the full subnet, or the address that the IPAM plugin did not lease", () => {
   const withPlugin = { ...network, ipam: { driver: "acme", options: {} } };
-  const any = { subnet: lan.subnet, chosen: [], count: 2 };
-  assert.deepEqual(shortageError(network, any).details, { network: network.id });
-  assert.deepEqual(shortageError(withPlugin, any).details, { network: network.id, ...any });
   assert.equal(
-    shortageError(withPlugin, any).message,
+    missingAddresses(withPlugin, lan.subnet, [], 2).error.message,
     "subnet 10.0.0.0/24 of network app has no free addresses",
   );
   assert.equal(
-    shortageError(withPlugin, { ...any, chosen: [parseAddress("10.0.0.5")] }).message,
+    missingAddresses(withPlugin, lan.subnet, [parseAddress("10.0.0.5")], 0).error.message,
     "plugin acme did not allocate address 10.0.0.5 on network app",
   );
 });

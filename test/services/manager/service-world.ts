@@ -6,7 +6,7 @@ import { AddressReports } from "../../../src/cluster/ipam/address-reports.ts";
 import { createNetwork } from "../../../src/cluster/ipam/subnets.ts";
 import { livenessTable, type NodeStatus } from "../../../src/cluster/records/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/records/records.ts";
-import { deepEqual, type Id, KeyedLock, newId, parseAddress } from "../../../src/core/index.ts";
+import { deepEqual, type Id, newId, parseAddress } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
 import type { ServiceDeps } from "../../../src/services/manager/put-service.ts";
@@ -57,7 +57,6 @@ export class ServiceWorld {
         store: this.store,
         clock,
         random: this.#random,
-        pluginLocks: new KeyedLock(),
         addressReports: new AddressReports(this.store, clock),
       },
       parts,

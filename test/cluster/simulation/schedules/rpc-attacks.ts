@@ -34,7 +34,6 @@ function forgeNodeInfo(fixture: Fixture): Promise<void> {
     { Hostname: fixture.idOf(victim).slice(0, 12) },
     { Address: victim.address },
     { DataAddress: victim.address },
-    { Subnets: ["0.0.0.0/0", "::/0"] },
     { Mtu: 1280 },
   ]);
   const real = {
@@ -55,7 +54,7 @@ async function claimAddresses(fixture: Fixture): Promise<void> {
   if (overlay === undefined) return;
   const { subnet } = dice.pick(overlay.subnets);
   const { family, first } = rangeOf(subnet);
-  const addresses = Array.from({ length: 254 }, (_, i) => addressFromBigInt(family, first + BigInt(i + 1)));
+  const addresses = Array.from({ length: 64 }, (_, i) => addressFromBigInt(family, first + BigInt(i + 1)));
   const claim = dice.pick([{ Kept: addresses }, { Chosen: addresses.slice(0, 8) }, { Count: 64 }]);
   const request = { Subnet: subnet, Kept: [], Chosen: [], Count: 0, Recall: true, Revision: 0, ...claim };
   await send(fixture, `claims addresses of ${subnet}`, (manager) =>
