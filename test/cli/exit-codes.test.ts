@@ -66,12 +66,11 @@ test("suggests weft up when the daemon isn't running", async () => {
   });
 });
 
-test("prefers --host over WEFT_HOST, and WEFT_HOST over the legacy WEFT_SOCKET", async () => {
+test("prefers --host over WEFT_HOST", async () => {
   for (const host of ["/elsewhere", "unix:///elsewhere"]) {
     for (const [argv, env] of [
       [["-H", host], {}],
-      [[], { WEFT_HOST: host, WEFT_SOCKET: "/former" }],
-      [[], { WEFT_HOST: "", WEFT_SOCKET: host }],
+      [[], { WEFT_HOST: host }],
     ] as const) {
       const { stderr } = await weftAt("/not/there", [...argv, "network", "ls"], { env });
       assert.match(stderr, /daemon at \/elsewhere\. /);

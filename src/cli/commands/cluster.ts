@@ -147,7 +147,6 @@ function joinCommand(command: Command, context: CliContext): void {
     .argument("<manager>", "Manager address as HOST[:PORT] (default port: 2377)")
     .action(async (manager: string, { Token, ...addresses }: FieldsOf<typeof joinOptions>) => {
       const token = Token === "-" ? await context.readLine() : Token;
-      // An older daemon that is still running after an upgrade omits `Warnings`.
       const { NodeId, Warnings = [] } = await new Progress(context.environment).during(
         `Joining the cluster at ${manager}`,
         () => context.client.joinCluster({ Token: token, Manager: manager, ...addresses }),

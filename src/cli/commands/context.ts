@@ -69,8 +69,8 @@ function useCommand(command: Command, context: CliContext): void {
       const { env } = context.environment;
       writeContexts(env, { ...readContexts(env), Current: context.daemon.find(name).Name });
       await context.print(`${name}\n`);
-      const variable = ["WEFT_HOST", "WEFT_SOCKET", "WEFT_CONTEXT"].find((one) => env[one]);
-      // WEFT_HOST and WEFT_SOCKET select the default context and set its address.
+      const variable = ["WEFT_HOST", "WEFT_CONTEXT"].find((one) => env[one]);
+      // WEFT_HOST selects the default context and sets its address.
       const selected = variable === "WEFT_CONTEXT" ? env.WEFT_CONTEXT : defaultContext;
       if (variable !== undefined && selected !== name)
         await context.printWarnings([

@@ -52,13 +52,12 @@ export class SelectedDaemon {
     const { env } = this.#environment;
     if (this.host) return defaultContext;
     if (this.context) return this.context;
-    if (env.WEFT_HOST || env.WEFT_SOCKET) return defaultContext;
+    if (env.WEFT_HOST) return defaultContext;
     return env.WEFT_CONTEXT || readContexts(env).Current;
   }
 
   get defaultContext(): NamedContext {
-    const { WEFT_HOST, WEFT_SOCKET } = this.#environment.env; // WEFT_SOCKET is the legacy name
-    const Host = this.host || WEFT_HOST || WEFT_SOCKET || localHost;
+    const Host = this.host || this.#environment.env.WEFT_HOST || localHost;
     return { Name: defaultContext, Host, Description: "Local daemon, or WEFT_HOST if set" };
   }
 

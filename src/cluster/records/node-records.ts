@@ -59,12 +59,6 @@ export class NodeRecords {
 
   /** `tables` is the result of tablesWith(). Throws STORE. */
   constructor(store: Store, tables: readonly AnyTable[]) {
-    // Reject the old storage format rather than silently dropping out of the cluster.
-    if (store.get("member") !== undefined)
-      throw new WeftError(
-        "STORE",
-        "this host's cluster state was written by an older build of weft. Start that build, run weft cluster leave --force, then upgrade again",
-      );
     this.#store = store;
     this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
     this.#member = memberTable.get(store, memberKey);

@@ -157,7 +157,7 @@ export type ClusterSubnet = z.infer<typeof ClusterSubnet>;
 export const ClusterNetwork = recordOf({
   id: IdText,
   name: z.string(),
-  driver: z.string().default("overlay"),
+  driver: z.string(),
   /** The VXLAN network identifier of an overlay network, 24 bits. */
   vni: z.number().optional(),
   /** The config-only network that supplies per-node options, such as the parent interface. */

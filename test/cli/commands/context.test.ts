@@ -32,7 +32,7 @@ test("context rm treats the context selected by WEFT_CONTEXT as in use", () =>
 test("context use warns only if an environment variable selects a different daemon", () =>
   withContexts(async (context) => {
     for (const [name, env, warned] of [
-      ["west", { WEFT_SOCKET: "/s" }, "WEFT_SOCKET"],
+      ["west", { WEFT_HOST: "/s" }, "WEFT_HOST"],
       ["west", { WEFT_CONTEXT: "east" }, "WEFT_CONTEXT"],
       ["west", { WEFT_CONTEXT: "west" }, undefined],
       ["default", { WEFT_HOST: "/s" }, undefined],

@@ -91,12 +91,3 @@ test("a node's cached cluster state is the same after a restart", async () => {
   await take(true, network, true);
   assert.deepEqual(known(), [[network], [network]]);
 });
-
-test("rejects cluster state saved in an older, incompatible format", async () => {
-  const store = new MemoryStore();
-  await store.transact((transaction) => transaction.put("member", {}));
-  assert.throws(
-    () => new NodeRecords(store, tablesWith([])),
-    /written by an older build of weft\. Start that build/,
-  );
-});
