@@ -1,3 +1,4 @@
+import { access } from "node:fs/promises";
 import { setFlagsFromString } from "node:v8";
 import { serveHttp } from "../api/index.ts";
 import { type Dirs, socketPath, weftVersion } from "../core/index.ts";
@@ -7,8 +8,11 @@ import { openHost } from "./open-host.ts";
 export interface DaemonOptions extends Dirs {
   /** Path of the configuration file. Default: no file. */
   readonly config?: string | undefined;
-  /** Called once state is restored and the API socket is serving, with any startup warnings. */
-  readonly onReady?: (warnings: readonly string[]) => void;
+  /**
+   * Called once state is restored and the API socket is serving, with any startup warnings. Each of the
+   * `probes` settles unless the daemon is hung. None of them depends on another host.
+   */
+  readonly onReady?: (warnings: readonly string[], probes: readonly (() => Promise<unknown>)[]) => void;
   /** Called once when shutdown starts, before anything is closed. */
   readonly onStopping?: () => void;
 }
@@ -52,7 +56,9 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
       ...(metricsPort === undefined ? {} : { metricsPort: Number(metricsPort) }),
     });
     log.info({ component: "daemon", root: options.root, run: options.run, version: weftVersion }, "ready");
-    options.onReady?.(open.warnings);
+    const probeThreadPool = () => access("/");
+    const probeStore = () => open.controller.own("watchdog").transact(() => {}); // takes the write lock only
+    options.onReady?.(open.warnings, [probeThreadPool, probeStore]);
     metrics
       .load()
       .catch((error: unknown) => log.error({ component: "metrics", err: error }, "cannot load the metrics"));

@@ -48,9 +48,10 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
     await runDaemon({
       ...dirs,
       config: options.config === undefined ? undefined : resolve(cwd(), options.config),
-      onReady: (warnings) => {
+      onReady: (warnings, probes) => {
         report.send({ pid: process.pid, warnings });
         manager.ready(`Listening on ${socketPath(dirs.run)}`);
+        void manager.feedWatchdog(probes);
       },
       onStopping: () => manager.stopping(stoppingStatus),
     });
@@ -65,6 +66,8 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
     report.send({ error: errorLine(error) });
     if (errorLine(error) !== "") manager.status(errorLine(error));
     throw error;
+  } finally {
+    manager.close();
   }
 }
 
@@ -89,6 +92,7 @@ async function runInNetns(
   const result = await readiness;
   if (result !== undefined) report.send(result);
   if (result !== undefined && "pid" in result) manager.ready(`Running as PID ${result.pid} in ${netns}`);
+  void manager.feedWatchdog([]); // systemd would only kill this process, which cannot fix a hung child
   const status = await exited;
   if (status === 0) return;
   // Don't repeat an error that the child has already printed.

@@ -3,6 +3,8 @@ import path from "node:path";
 import { test } from "node:test";
 import { ServiceManager } from "../../../src/cli/daemon-process/service-manager.ts";
 import { withDir } from "../../api/http-fixture.ts";
+import { ClusterTime } from "../../cluster/simulation/cluster-time.ts";
+import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
 import { NotifySocket } from "../../support/notify-socket.ts";
 
 for (const kind of ["path", "abstract name"]) {
@@ -44,4 +46,30 @@ test("does not throw when NOTIFY_SOCKET is unset or unreachable", async () => {
     manager.ready("serving");
     assert.deepEqual(errors, expected === undefined ? [] : [expected]);
   }
+});
+
+test("feeds the watchdog while probes succeed or fail, but not during a hang or shutdown", async (t) => {
+  const socket = new NotifySocket(`@weft-watchdog-${process.pid}`);
+  t.after(() => socket.close());
+  const env = { NOTIFY_SOCKET: socket.address, WATCHDOG_USEC: "120000000", WATCHDOG_PID: "1" };
+  const manager = await ServiceManager.of(env, assert.fail);
+  assert.deepEqual(env, {});
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const feedsWithin = async (ms: number) => {
+    await time.run(ms);
+    return socket.received().filter((message) => message === "WATCHDOG=1").length;
+  };
+
+  let probe = async () => {};
+  const feeding = manager.feedWatchdog([async () => {}, () => probe()], clock);
+  assert.equal(await feedsWithin(25_000), 3);
+  probe = () => Promise.reject(new Error("disk full"));
+  assert.equal(await feedsWithin(20_000), 2);
+  probe = () => clock.sleep(200_000);
+  assert.equal(await feedsWithin(200_000), 0);
+  assert.equal(await feedsWithin(20_000), 1);
+  manager.stopping("stopping");
+  assert.equal(await feedsWithin(400_000), 0);
+  await feeding;
 });

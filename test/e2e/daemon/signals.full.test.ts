@@ -14,7 +14,7 @@ function asService(daemon: TestDaemon, socket: NotifySocket, startedIn: "there" 
   const args = [weftProgram, "daemon", ...daemon.dirs];
   const options = {
     cwd: "/",
-    env: { PATH: process.env.PATH, NOTIFY_SOCKET: socket.address },
+    env: { PATH: process.env.PATH, NOTIFY_SOCKET: socket.address, WATCHDOG_USEC: "120000000" },
     stdio: "ignore",
   } as const;
   if (startedIn === "there") return daemon.netns.start(process.execPath, args, options);
@@ -31,15 +31,17 @@ suite("daemon signal handling", () => {
           try {
             const child = asService(daemon, socket, startedIn);
             const received: string[] = [];
-            await until("the daemon is ready", () => {
+            await until("the daemon is ready and feeds the watchdog", () => {
               received.push(...socket.received());
-              return received.some((one) => one.startsWith("READY=1\nSTATUS="));
+              return (
+                received.some((one) => one.startsWith("READY=1\nSTATUS=")) && received.includes("WATCHDOG=1")
+              );
             });
             const { Pid } = await daemon.client.info(); // the API must be up by now
             assert.equal(Pid === child.pid, startedIn === "there");
             // Processes that the daemon starts must not notify the service manager.
             const output = await daemon.ok("run", "--rm", "--rootfs", "/", "env");
-            assert.doesNotMatch(output, /NOTIFY_SOCKET/);
+            assert.doesNotMatch(output, /NOTIFY_SOCKET|WATCHDOG/);
             const ended = once(child, "exit");
             child.kill("SIGTERM");
             assert.deepEqual(await ended, [0, null]);
