@@ -55,6 +55,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
     "test/cluster/gossip/serf/serf.full.test.ts",
+    "test/cluster/etcd/space-reclaimer.full.test.ts",
     "test/core/store/etcd-store.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",
   ],

@@ -274,6 +274,10 @@ export const errorCatalog = {
     "Unavailable",
     "The manager cannot reach a majority of managers, so the cluster cannot accept changes. Run `weft doctor` for recovery steps.",
   ),
+  ETCD_FULL: entry(
+    "Unavailable",
+    "etcd has reached its storage quota, and automatic compaction has not freed enough space. Free up disk space on the managers. If the error persists, run `weft cluster backup` and `weft cluster restore` on one manager.",
+  ),
   NODE_UNREACHABLE: entry(
     "Unavailable",
     "A node is not responding, or can only be queried from a manager. See the message for details.",

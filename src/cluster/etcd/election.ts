@@ -1,4 +1,4 @@
-import type { Clock, Jobs } from "../../core/index.ts";
+import { type Clock, isWeftError, type Jobs } from "../../core/index.ts";
 import { type EtcdClient, toEtcd } from "../../core/store/index.ts";
 
 /** A manager's current status in the leader election. */
@@ -42,6 +42,7 @@ export async function campaign(
   await jobs.add("election").repeat({ delayMs: renewIntervalMs, maxDelayMs: renewIntervalMs }, async () => {
     const startedAt = clock.monotonic();
     const leadership = await attempt().catch((error: unknown) => {
+      if (isWeftError(error, "ETCD_FULL")) return "follower" as const; // it has quorum, but grants no lease
       if (clock.monotonic() - confirmed <= quorumTimeoutMs) return undefined; // etcd drops requests during a Raft election
       if (!jobs.signal.aborted) onChange("no quorum");
       throw error;

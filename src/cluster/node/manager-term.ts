@@ -4,6 +4,7 @@ import type { NodeCredentials } from "../certificates/certificates.ts";
 import { serverTls } from "../certificates/tls.ts";
 import { campaign, type Leadership } from "../etcd/election.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
+import { SpaceReclaimer } from "../etcd/space-reclaimer.ts";
 import type { ClusterFeature } from "../feature.ts";
 import type { HostProbes } from "../liveness/host-probes.ts";
 import { livenessIntervalMs } from "../liveness/liveness-monitor.ts";
@@ -33,6 +34,8 @@ export interface ManagerTermInit extends LeaderDeps {
 /** Polling intervals for other managers' heartbeat data and for a starting etcd. */
 const managerPollMs = 1000;
 const etcdPollMs = 200;
+/** How often to check whether etcd is full. Short enough to reclaim space before a transaction gives up. */
+const spacePollMs = 2000;
 /** Timeout for etcd to start and reach quorum. */
 const etcdStartMs = 15_000;
 
@@ -143,6 +146,8 @@ export class ManagerTerm {
         this.#use(await this.#openEtcd());
         wake();
       });
+    const space = new SpaceReclaimer(etcd.client, clock);
+    void jobs.add("etcd space").repeat({ delayMs: spacePollMs }, () => space.reconcile());
     await campaign(etcd.client, clock, jobs, (leadership) => this.#setLeadership(leadership));
   }
 

@@ -24,6 +24,12 @@ const EtcdMember = z.object({
 });
 export type EtcdMember = z.infer<typeof EtcdMember>;
 
+/** An alarm raised by one member. It applies to the whole cluster until it is disarmed. */
+const EtcdAlarm = z.object({ memberID: z.string().optional(), alarm: z.string() });
+
+/** The gRPC status codes that weft acts on (grpc.io/docs/guides/status-codes). */
+export const grpcStatus = { resourceExhausted: 8, outOfRange: 11 } as const;
+
 const responses = {
   "kv/range": z.object({
     header: z.object({ revision: z.string() }),
@@ -32,6 +38,10 @@ const responses = {
     more: z.boolean().optional(),
   }),
   "kv/txn": z.object({ succeeded: z.boolean().optional() }),
+  "kv/compaction": z.unknown(),
+  "maintenance/status": z.object({ errors: z.array(z.string()).readonly().optional() }),
+  "maintenance/alarm": z.object({ alarms: z.array(EtcdAlarm).readonly().optional() }),
+  "maintenance/defragment": z.unknown(),
   "lease/grant": z.object({ ID: z.string() }),
   "lease/keepalive": z.object({ result: z.object({ TTL: z.string().optional() }) }),
   "lease/revoke": z.unknown(),
@@ -65,6 +75,15 @@ export function toEtcd(plain: string): string {
   return Buffer.from(plain).toString("base64");
 }
 
+/** Builds the error for an etcd that rejects writes because of a NOSPACE alarm. */
+export function etcdFull(cause?: unknown): WeftError {
+  return new WeftError(
+    "ETCD_FULL",
+    "etcd has reached its storage quota (NOSPACE), so the cluster cannot accept changes. Free up disk space on the managers so that weft can defragment it. If that does not help, run weft cluster backup and weft cluster restore on one manager",
+    { cause },
+  );
+}
+
 /** Client for etcd's JSON gateway (etcd.io/docs/v3.4/dev-guide/api_grpc_gateway) over a Unix socket. */
 export class EtcdClient {
   readonly #socketPath: string;
@@ -74,20 +93,40 @@ export class EtcdClient {
     this.#socketPath = socketPath;
   }
 
-  /** Throws STORE on an etcd error or after `timeoutMs`. The call may still have taken effect. */
+  /**
+   * Throws ETCD_FULL, or STORE after `timeoutMs` or on any other etcd error, with the gRPC code in
+   * `details.status`. The call may still have taken effect.
+   */
   async call<Path extends keyof EtcdResponses>(
     path: Path,
     body: object = {},
     timeoutMs = 5000,
   ): Promise<EtcdResponses[Path]> {
+    let status: unknown;
     try {
       const response = JSON.parse(await text(await this.#send(path, body, AbortSignal.timeout(timeoutMs))));
+      status = response.code;
       const failure = response.message ?? response.error?.message;
       if (failure !== undefined) throw new Error(failure);
       return schemas[path].parse(response);
     } catch (cause) {
-      throw new WeftError("STORE", `etcd request ${path} failed: ${messageOf(cause)}`, { cause });
+      // etcd uses the same code when it is overloaded, so check for the alarm.
+      const mayBeFull = status === grpcStatus.resourceExhausted && !path.startsWith("maintenance/");
+      if (mayBeFull && (await this.spaceAlarms()).length > 0) throw etcdFull(cause);
+      throw new WeftError("STORE", `etcd request ${path} failed: ${messageOf(cause)}`, {
+        cause,
+        details: { status },
+      });
     }
+  }
+
+  /** Lists the active NOSPACE alarms. Throws STORE. */
+  async spaceAlarms(): Promise<readonly z.infer<typeof EtcdAlarm>[]> {
+    // The status is a local read, while listing alarms costs a Raft commit.
+    const { errors = [] } = await this.call("maintenance/status");
+    if (errors.length === 0) return [];
+    const { alarms = [] } = await this.call("maintenance/alarm", { action: "GET" });
+    return alarms.filter(({ alarm }) => alarm === "NOSPACE");
   }
 
   /** Yields changes. Returns or throws when `signal` aborts or the connection drops. */

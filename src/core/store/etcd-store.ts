@@ -1,4 +1,4 @@
-import { type Clock, type Job, type Jobs, newId, type Random, WeftError } from "../index.ts";
+import { type Clock, isWeftError, type Job, type Jobs, newId, type Random, WeftError } from "../index.ts";
 import { BatchingStore } from "./batching-store.ts";
 import { type EtcdClient, type EtcdEntry, toEtcd } from "./etcd-client.ts";
 import type { Writes } from "./overlay.ts";
@@ -28,7 +28,7 @@ const retryMs = 50;
 /**
  * A store replicated across hosts with etcd. Reads come from an in-memory cache fed by a watch, so they may
  * be slightly stale. A transaction sees all earlier commits and is retried if another host commits first.
- * Transactions throw NO_QUORUM if etcd does not respond.
+ * Transactions throw NO_QUORUM if etcd does not respond, or ETCD_FULL if it stays out of space.
  */
 export class EtcdStore extends BatchingStore {
   readonly #init: EtcdStoreInit;
@@ -126,10 +126,13 @@ export class EtcdStore extends BatchingStore {
         this.#lastResponse = clock.monotonic();
         return result;
       } catch (error) {
-        cause = error;
+        if (isWeftError(error, "ETCD_FULL")) this.#lastResponse = clock.monotonic();
+        if (!isWeftError(cause, "ETCD_FULL")) cause = error; // defragmenting makes later attempts time out
       }
       await clock.sleep(retryMs);
     }
+    if (isWeftError(cause, "ETCD_FULL"))
+      throw new WeftError("ETCD_FULL", `${cause.message}. ${outcome}`, { cause });
     throw new WeftError(
       "NO_QUORUM",
       `this manager cannot reach a majority of the managers. ${outcome}. Run weft doctor for recovery steps`,

@@ -6,7 +6,7 @@ export { batchesOf, deleteBatched, writeBatched } from "./batches.ts";
 export { CachedStore } from "./cached-store.ts";
 export { type CheckedStore, checkStore } from "./check-store.ts";
 export { DirStore } from "./dir-store.ts";
-export { EtcdClient, toEtcd } from "./etcd-client.ts";
+export { EtcdClient, etcdFull, grpcStatus, toEtcd } from "./etcd-client.ts";
 export { EtcdStore } from "./etcd-store.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";

@@ -120,7 +120,8 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
     } catch (error) {
       // These errors are not the task's fault. If the disk is full, the node tells the manager, which
       // reschedules the task.
-      if (isManagerUnavailable(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
+      const isFull = isWeftError(error, "DISK_FULL") || isWeftError(error, "ETCD_FULL");
+      if (isManagerUnavailable(error) || isFull || signal.aborted) throw error;
       return { State: "rejected", Message: messageOf(error) };
     }
   }

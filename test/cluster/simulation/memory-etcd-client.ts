@@ -31,6 +31,11 @@ type Handlers = {
 const handlers: Handlers = {
   "kv/range": ({ history }, range) => history.range(range),
   "kv/txn": ({ history }, transaction) => history.transact(transaction),
+  // The simulated etcd has no storage quota.
+  "kv/compaction": () => ({}),
+  "maintenance/status": () => ({}),
+  "maintenance/alarm": () => ({}),
+  "maintenance/defragment": () => ({}),
   "lease/grant": ({ history }, { TTL }) => history.grant(TTL),
   "lease/keepalive": ({ history }, { ID }) => history.keepAlive(ID),
   "lease/revoke": ({ history }, { ID }) => history.revoke(ID),

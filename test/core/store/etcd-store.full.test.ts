@@ -1,55 +1,26 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { request } from "node:http";
 import { connect, createServer, type Socket } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, before, type TestContext, test } from "node:test";
+import { after, type TestContext, test } from "node:test";
 import { systemClock, systemRandom } from "../../../src/core/index.ts";
 import { EtcdClient, EtcdStore, type Store, toEtcd, writeBatched } from "../../../src/core/store/index.ts";
 import { until } from "../../e2e/until.ts";
-import { findProgram } from "../../support/peers/programs.ts";
+import { startEtcd } from "../../support/peers/etcd.ts";
 import { testJobs } from "../job-fixture.ts";
 import { atEnd } from "./cleanup.ts";
 import { testStore } from "./store-compliance.ts";
 
-// Run a real etcd on Unix sockets only, so that it stays off the host network.
-const dir = mkdtempSync(join(tmpdir(), "weft-etcd-"));
-const socket = join(dir, "client:0");
-const [clients, peers] = ["unix://client:0", "unix://localhost:0"];
-const etcd = spawn(
-  findProgram("etcd"),
-  [
-    `--listen-client-urls=${clients}`,
-    `--advertise-client-urls=${clients}`,
-    `--listen-peer-urls=${peers}`,
-    `--initial-advertise-peer-urls=${peers}`,
-    `--initial-cluster=default=${peers}`,
-    "--max-txn-ops=100000",
-    "--max-request-bytes=10000000",
-  ],
-  { cwd: dir, stdio: "ignore" },
-);
-const direct = new EtcdClient(socket);
+const {
+  dir,
+  socket,
+  client: direct,
+  stop,
+} = await startEtcd(["--max-txn-ops=100000", "--max-request-bytes=10000000"]);
 const everything = { key: toEtcd("\0"), range_end: toEtcd("\0") };
 const clear = () => direct.call("kv/txn", { success: [{ request_delete_range: everything }] }, 60_000);
 
-before(() =>
-  until("etcd is ready", () =>
-    clear().then(
-      () => true,
-      () => false,
-    ),
-  ),
-);
-after(async () => {
-  direct.close();
-  etcd.kill("SIGKILL");
-  await once(etcd, "exit");
-  rmSync(dir, { recursive: true });
-});
+after(stop);
 
 let proxyCount = 0;
 
@@ -176,10 +147,7 @@ test("a host that was cut off from etcd catches up even after etcd compacts its 
   await other.transact((transaction) => transaction.delete("old"));
   for (let i = 0; i < 2; i++) await increment(other);
   const { revision } = (await direct.call("kv/range", everything)).header;
-  // `EtcdClient` has no compaction call because weft never needs one.
-  const compaction = request({ socketPath: socket, method: "POST", path: "/v3/kv/compaction", agent: false });
-  const [response] = await once(compaction.end(JSON.stringify({ revision })), "response");
-  assert.equal(response.resume().statusCode, 200);
+  await direct.call("kv/compaction", { revision });
   isCut = false;
   await until("the host has caught up", () => isolated.revision === other.revision);
   assert.deepEqual([...isolated.range("")], [{ key: "count", value: 2 }]);
