@@ -19,6 +19,8 @@ export interface ManagerDeps {
   readonly random: Random;
   /** Tracks which nodes have reported their addresses. Allocation waits for these reports. */
   readonly addressReports: AddressReports;
+  /** Without quorum, the store holds only the last known state. */
+  readonly hasQuorum: () => boolean;
 }
 
 /** Context for a request from a node whose certificate has been verified. */

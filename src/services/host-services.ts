@@ -307,6 +307,7 @@ export class HostServices implements ServiceOperations {
       Version: service.version,
       Spec: service.spec,
       Running: service.running,
+      ...(service.unknown > 0 && { Unknown: service.unknown }),
       Desired: service.desired,
       VirtualIPs: Object.fromEntries(
         service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),

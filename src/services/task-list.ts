@@ -4,9 +4,9 @@ import {
   filterBy,
   hasLabel,
   identityKeys,
+  ListedTaskState,
   type ServiceProgress,
   type Task,
-  TaskState,
 } from "../api/index.ts";
 import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
@@ -42,7 +42,7 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
       },
     },
     "desired-state": enumFilter("desired-state", ["running", "shutdown"], ({ spec }) => spec.desiredState),
-    state: enumFilter("state", TaskState.options, ({ status }) => status.state),
+    state: enumFilter("state", ListedTaskState.options, (task) => services.listedState(task)),
   });
   const ids = filters.service?.length
     ? new Set(filters.service.map((one) => services.find(one).id))
@@ -72,7 +72,10 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
 export class SentTasks {
   readonly #node: ClusterNode;
   /** The last version sent of each task and, if its node wasn't ready at the time, the reason. */
-  #sent = new Map<string, { readonly task: TaskRecord; readonly reason: string }>();
+  #sent = new Map<
+    string,
+    { readonly task: TaskRecord; readonly state: ListedTaskState; readonly reason: string }
+  >();
 
   constructor(node: ClusterNode) {
     this.#node = node;
@@ -83,8 +86,14 @@ export class SentTasks {
     const { manager } = this.#node;
     const nodes = new Set(tasks.map(({ node }) => node));
     const reasons = new Map(Array.from(nodes, (node) => [node, node ? manager.statusOf(node).reason : ""]));
+    const services = Services.of(manager);
     const previous = this.#sent;
-    this.#sent = new Map(tasks.map((task) => [task.id, { task, reason: reasons.get(task.node) ?? "" }]));
+    this.#sent = new Map(
+      tasks.map((task) => [
+        task.id,
+        { task, state: services.listedState(task), reason: reasons.get(task.node) ?? "" },
+      ]),
+    );
     const changed = tasks.filter(({ id }) => !deepEqual(previous.get(id), this.#sent.get(id)));
     return {
       Tasks: [...taskViews(this.#node, changed)],
@@ -99,6 +108,7 @@ function taskViews(
   tasks: readonly TaskRecord[],
   known?: ReadonlyMap<string, TaskTemplate>,
 ): readonly Task[] {
+  const services = Services.of(manager);
   const hostname = ({ node }: TaskRecord) => {
     if (node === undefined) return "";
     const record = nodeTable.get(manager.store, node);
@@ -106,15 +116,18 @@ function taskViews(
   };
   const notReadyReason = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
+    if (!manager.hasQuorum()) return "this manager has no quorum";
     if (task.node === undefined)
       return task.spec.notBefore > manager.clock.now() ? "waiting for the restart delay" : "";
-    if (task.spec.isHeld && task.status.state === "ready") return "waiting for any previous task to stop";
+    if (task.spec.isHeld && services.listedState(task) === "ready")
+      return "waiting for any previous task to stop";
     const status = manager.statusOf(task.node);
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;
   };
   return tasks.map((task) => {
     const template = known?.get(task.spec.template) ?? templateFor(manager.store, task);
     const { container, ports } = template;
+    const State = services.listedState(task);
     return {
       Id: task.id,
       Name: task.name,
@@ -128,8 +141,8 @@ function taskViews(
       ...compact({ Image: container.Command.Image }),
       ...(ports.length > 0 && { Ports: [...ports] }),
       DesiredState: task.spec.desiredState,
-      State: task.status.state,
-      Message: task.status.message || notReadyReason(task),
+      State,
+      Message: (State !== "unknown" && task.status.message) || notReadyReason(task),
       Created: timeText(task.created),
       Changed: timeText(task.status.changed),
       ...(task.spec.notBefore > 0 && { NotBefore: timeText(task.spec.notBefore) }),

@@ -180,7 +180,10 @@ export const Service = z
     Updated: Time,
     Version: z.number().int().meta({ description: "Incremented on each configuration change." }),
     Spec: ServiceSpec,
-    Running: z.number().int().meta({ description: "Number of running tasks." }),
+    Running: z.number().int().meta({ description: "Number of tasks known to be running." }),
+    Unknown: z.number().int().optional().meta({
+      description: "Number of tasks that were last seen running but are now in the unknown state, if any.",
+    }),
     Desired: z.number().int().meta({ description: "Desired number of tasks." }),
     VirtualIPs: z
       .record(z.string(), z.array(z.string()))
@@ -220,26 +223,28 @@ export const ServiceChange = z
 export type ServiceChange = z.infer<typeof ServiceChange>;
 
 /** A subset of Docker Swarm's task states. */
-export const TaskState = z
-  .enum([
-    "pending",
-    "assigned",
-    "preparing",
-    "ready",
-    "starting",
-    "running",
-    "complete",
-    "failed",
-    "rejected",
-    "shutdown",
-    "orphaned",
-  ])
-  .meta({
-    id: "TaskState",
-    description:
-      "pending: not yet assigned to a node; ready: prepared and waiting to start; starting: running but not yet healthy; complete: exited with code 0; rejected: the node could not start it; shutdown: stopped; orphaned: its node is gone.",
-  });
+export const TaskState = z.enum([
+  "pending",
+  "assigned",
+  "preparing",
+  "ready",
+  "starting",
+  "running",
+  "complete",
+  "failed",
+  "rejected",
+  "shutdown",
+  "orphaned",
+]);
 export type TaskState = z.infer<typeof TaskState>;
+
+/** A task's state as shown in listings. */
+export const ListedTaskState = z.enum([...TaskState.options, "unknown"]).meta({
+  id: "TaskState",
+  description:
+    "pending: not yet assigned to a node; ready: prepared and waiting to start; starting: running but not yet healthy; complete: exited with code 0; rejected: the node could not start it; shutdown: stopped; orphaned: its node is gone; unknown: its node is not responding, or the manager has no quorum.",
+});
+export type ListedTaskState = z.infer<typeof ListedTaskState>;
 
 export const Task = z
   .strictObject({
@@ -252,7 +257,7 @@ export const Task = z
     Image: z.string().optional(),
     Ports: z.array(ServicePort).optional().meta({ description: "Ports published in host mode." }),
     DesiredState: z.enum(["running", "shutdown"]),
-    State: TaskState,
+    State: ListedTaskState,
     Message: z.string().meta({ description: "Why the task is waiting or has stopped." }),
     Created: Time,
     Changed: Time,

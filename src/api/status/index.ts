@@ -41,6 +41,11 @@ export function hasEnded({ State }: Task): boolean {
   return ["complete", "failed", "rejected", "shutdown", "orphaned"].includes(State);
 }
 
+/** Formats a service's task counts, such as `3/3` or `2/3 (1 unknown)`. `unit` follows the fraction. */
+export function replicasText({ Running, Desired, Unknown }: Service, unit = ""): string {
+  return `${Running}/${Desired}${unit}${Unknown === undefined ? "" : ` (${Unknown} unknown)`}`;
+}
+
 /** Strips the ID suffix from a task name, for display. */
 export function shortTaskName(name: string): string {
   const parts = name.split(".");

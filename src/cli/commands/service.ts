@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import type { Service } from "../../api/index.ts";
+import { replicasText } from "../../api/status/index.ts";
 import { isWeftError, messageOf } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
@@ -123,7 +124,7 @@ export const serviceListing: Listing<Service> = {
     { name: "ID", header: "ID", value: ({ Id }, { whole }) => idText(Id, whole) },
     { name: "Name", header: "NAME", value: ({ Spec }) => Spec.Name },
     { name: "Mode", header: "MODE", value: ({ Spec }) => Spec.Mode },
-    { name: "Replicas", header: "REPLICAS", value: ({ Running, Desired }) => `${Running}/${Desired}` },
+    { name: "Replicas", header: "REPLICAS", value: (service) => replicasText(service) },
     {
       name: "Command",
       header: "COMMAND",

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Engine, Finding, Network, Node, Service } from "../../api/index.ts";
-import { isClusterCheck } from "../../api/status/index.ts";
+import { isClusterCheck, replicasText } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -110,11 +110,11 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
     ),
     ...table(
       ["SERVICE", "REPLICAS", "PORTS", "UPDATE"],
-      services.map(({ Spec, Running, Desired, UpdateStatus }) => [
-        Spec.Name,
-        `${Running}/${Desired}`,
-        portsText(Spec.Ports),
-        UpdateStatus?.State ?? "",
+      services.map((service) => [
+        service.Spec.Name,
+        replicasText(service),
+        portsText(service.Spec.Ports),
+        service.UpdateStatus?.State ?? "",
       ]),
       "weft service ls",
     ),

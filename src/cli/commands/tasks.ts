@@ -43,6 +43,7 @@ export function addTaskListOptions(command: Command): Command {
 
 function stateText(task: Task, now: number): string {
   const { State, Changed, NotBefore } = task;
+  if (State === "unknown") return State;
   const duration = (ms: number) => durationText(ms).toLowerCase();
   const waitMs = NotBefore === undefined ? 0 : Date.parse(NotBefore) - now;
   if (State === "pending" && waitMs > 0) return `restarts in ${duration(waitMs)}`;

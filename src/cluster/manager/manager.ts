@@ -91,6 +91,7 @@ export class Manager implements ManagerDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly features: readonly ClusterFeature[];
+  readonly hasQuorum: () => boolean;
   readonly tables: readonly AnyTable[];
   readonly authority: Authority;
   readonly liveness: LivenessMonitor;
@@ -106,11 +107,18 @@ export class Manager implements ManagerDeps {
   readonly inboxes = new Map<Id, Pick<Inbox<unknown>, "take">>();
   readonly dialBacks: DialBacks;
 
-  constructor(store: Store, clock: Clock, random: Random, features: readonly ClusterFeature[]) {
+  constructor(
+    store: Store,
+    clock: Clock,
+    random: Random,
+    features: readonly ClusterFeature[],
+    hasQuorum = () => true,
+  ) {
     this.store = store;
     this.clock = clock;
     this.random = random;
     this.features = features;
+    this.hasQuorum = hasQuorum;
     this.tables = tablesWith(features);
     this.authority = new Authority(this);
     this.liveness = new LivenessMonitor(store, clock);

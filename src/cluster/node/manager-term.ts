@@ -154,7 +154,7 @@ export class ManagerTerm {
   #use(backing: Store): void {
     const { clock, random, features } = this.#init;
     const store = new MovableStore(backing);
-    const manager = new Manager(store, clock, random, features);
+    const manager = new Manager(store, clock, random, features, () => this.leadership !== "no quorum");
     this.#open = { store, manager };
     this.#watchNodes(manager);
     // An unreadable record must not block startup, since restoring a backup needs a running daemon.

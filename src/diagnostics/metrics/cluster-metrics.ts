@@ -75,12 +75,11 @@ function gossipCounters({ gossip }: ClusterNode): readonly MetricValue[] {
 
 function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly MetricValue[] {
   const states = manager.nodes().map(({ id }) => manager.statusOf(id).state);
+  const isLeader = hasQuorum && leaderOf(manager.store) === member?.node;
+  const leader = gauge("cluster_leader", "1 if this manager is the leader.", Number(isLeader));
+  if (!hasQuorum) return [leader]; // stale values would contradict the other managers' metrics
   return [
-    gauge(
-      "cluster_leader",
-      "1 if this manager is the leader.",
-      Number(hasQuorum && leaderOf(manager.store) === member?.node),
-    ),
+    leader,
     ...NodeState.options.map((state) =>
       gauge("cluster_nodes", "Number of nodes, by state.", states.filter((one) => one === state).length, {
         state,
@@ -88,11 +87,17 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
     ),
     ...Services.of(manager)
       .status()
-      .flatMap(({ spec, desired, running, update, closedPorts }) => {
+      .flatMap(({ spec, desired, running, unknown, update, closedPorts }) => {
         const labels = { service: spec.Name };
         return [
           gauge("service_tasks_desired", "Desired number of tasks per service.", desired, labels),
           gauge("service_tasks_running", "Number of running tasks per service.", running, labels),
+          gauge(
+            "service_tasks_unknown",
+            "Number of tasks last seen running on unresponsive nodes.",
+            unknown,
+            labels,
+          ),
           gauge(
             "service_update_paused",
             "1 while a service's update is paused.",

@@ -1,7 +1,7 @@
 // Converts cluster state to Docker API types. Fields are copied explicitly, so that a newly added service
 // field cannot leak to clients.
 
-import type { ServicePort } from "../../api/index.ts";
+import type { NodeState, ServicePort } from "../../api/index.ts";
 import {
   type ClusterNetwork,
   type ClusterNode,
@@ -14,6 +14,15 @@ import { type FilledTask, type ServiceRecord, Services, serviceTable, virtualTab
 
 /** The cluster state exposed on the Docker API socket. */
 export type Swarm = Awaited<ReturnType<typeof readSwarm>>;
+
+/** Docker's equivalent of each node state. */
+const nodeStates: Readonly<Record<NodeState, string>> = {
+  ready: "ready",
+  unready: "ready",
+  away: "disconnected",
+  disconnected: "disconnected",
+  down: "down",
+};
 
 /** Takes a snapshot of the cluster. Throws NOT_A_MANAGER or NOT_IN_CLUSTER. */
 export async function readSwarm(node: ClusterNode) {
@@ -48,7 +57,11 @@ export async function readSwarm(node: ClusterNode) {
     }));
   return {
     networks: Array.from(networks.values(), networkOf),
-    nodes: manager.nodes().map((one) => nodeOf(one, manager.statusOf(one.id).state)),
+    nodes: manager
+      .nodes()
+      .map((one) =>
+        nodeOf(one, manager.hasQuorum() ? nodeStates[manager.statusOf(one.id).state] : "unknown"),
+      ),
     services: Array.from(services.values(), (service) => serviceOf(service, vipsOf(service))),
     // Prometheus can't handle tasks that have no node or whose service was removed.
     tasks: Services.of(manager)
@@ -56,9 +69,10 @@ export async function readSwarm(node: ClusterNode) {
       .flatMap((record) => {
         const task = Services.of(manager).filled(record);
         const service = services.get(task.service);
+        const isStale = Services.of(manager).listedState(record) === "unknown";
         return service === undefined || task.node === undefined
           ? []
-          : { ...taskOf(task, task.node, service), NetworksAttachments: attachmentsOf(task) };
+          : { ...taskOf(task, task.node, service, isStale), NetworksAttachments: attachmentsOf(task) };
       }),
   };
 }
@@ -96,7 +110,7 @@ function nodeOf(
       Platform: { OS: "linux", Architecture: machine?.architecture },
       Engine: { EngineVersion: version },
     },
-    Status: { State: state === "down" ? "down" : "ready", Addr: address },
+    Status: { State: state, Addr: address },
     ...(role === "manager" && {
       ManagerStatus: { Addr: `${isIpv4(address) ? address : `[${address}]`}:${managerPort}` },
     }),
@@ -125,7 +139,7 @@ function serviceOf(
   };
 }
 
-function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord) {
+function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord, isStale: boolean) {
   return {
     ID: task.id,
     Name: task.name,
@@ -135,7 +149,9 @@ function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord) {
     Slot: task.slot,
     DesiredState: task.spec.desiredState,
     Status: {
+      // Traefik drops tasks in any state but `running`, and containers keep serving without their daemon.
       State: task.status.state,
+      ...(isStale && { Message: "last known state" }),
       Timestamp: timeText(task.status.changed),
       PortStatus: { Ports: task.ports.map(portOf) },
     },

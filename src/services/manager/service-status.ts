@@ -32,6 +32,8 @@ export interface ServiceStatus extends ServiceRecord {
   /** Running and desired task counts. */
   readonly running: number;
   readonly desired: number;
+  /** Tasks that were last seen running but whose state is now unknown. Not included in `running`. */
+  readonly unknown: number;
   /** Whether all tasks have converged on the latest spec. */
   readonly isSettled: boolean;
   /** Whether every running task has been up for longer than the update monitor period. */
@@ -62,6 +64,7 @@ export function statusOfServices(
   index: TaskIndex,
   services: readonly ServiceRecord[],
   now: number,
+  isUnknown: (task: TaskRecord) => boolean,
 ): readonly ServiceStatus[] {
   const known = [...index.nodes.all.values()];
   const all = known.map(({ node }) => node);
@@ -70,7 +73,7 @@ export function statusOfServices(
   const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
   const nodes = { all, notDown, ready, closedPorts };
   return services.map((service) =>
-    statusOfService(service, virtualTable.list(reader, service.id), index, nodes, now),
+    statusOfService(service, virtualTable.list(reader, service.id), index, nodes, now, isUnknown),
   );
 }
 
@@ -106,6 +109,7 @@ function statusOfService(
   index: TaskIndex,
   nodes: NodesView,
   now: number,
+  isUnknown: (task: TaskRecord) => boolean,
 ): ServiceStatus {
   const { spec } = service;
   const {
@@ -144,10 +148,12 @@ function statusOfService(
       )
       .map((task) => `task ${task.name} may still be running: ${reasonOf(task)}`),
   ];
+  const unknown = running.filter(isUnknown).length;
   return {
     ...service,
     virtuals,
-    running: running.length,
+    running: running.length - unknown,
+    unknown,
     desired,
     isSettled: isIdle && served.size === desired && writers.length === 0,
     isStable: !running.some(isMonitored),

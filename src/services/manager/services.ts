@@ -1,7 +1,8 @@
-import type { AuthConfig, ServiceSpec, StackChange } from "../../api/index.ts";
+import type { AuthConfig, ListedTaskState, ServiceSpec, StackChange } from "../../api/index.ts";
 import {
   type Abort,
   addNetwork,
+  isResponsive,
   type LeaderJob,
   type ManagerDeps,
   nodeTable,
@@ -24,6 +25,7 @@ import { type FilledTask, fillTask } from "../model/placeholders.ts";
 import type { TaskReports } from "../model/protocol.ts";
 import {
   closedPortTable,
+  hasEnded,
   isBeingPrepared,
   type ServiceRecord,
   serviceTable,
@@ -99,9 +101,21 @@ export class Services {
     return findIn(this.#store, reference);
   }
 
+  /**
+   * Returns the state to show for a task. The stored state is only the last report, which stays current as
+   * long as the task's node is responding and this manager has quorum. All listings and counts use this.
+   */
+  listedState(task: TaskRecord): ListedTaskState {
+    if (hasEnded(task)) return task.status.state;
+    const node = task.node && this.index.nodes.all.get(task.node);
+    const isReported = task.node === undefined || (node !== undefined && isResponsive(node.status));
+    return isReported && this.#manager.hasQuorum() ? task.status.state : "unknown";
+  }
+
   /** Returns each service's status as shown in listings. */
   status(services = this.all()): readonly ServiceStatus[] {
-    return statusOfServices(this.#store, this.index, services, this.#deps.clock.now());
+    const isUnknown = (task: TaskRecord) => this.listedState(task) === "unknown";
+    return statusOfServices(this.#store, this.index, services, this.#deps.clock.now(), isUnknown);
   }
 
   /** Creates a service, whose tasks start asynchronously. See {@link putService} for errors. */

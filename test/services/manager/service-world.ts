@@ -57,6 +57,7 @@ export class ServiceWorld {
         store: this.store,
         clock,
         random: this.#random,
+        hasQuorum: () => true,
         addressReports: new AddressReports(this.store, clock),
       },
       parts,

@@ -1,5 +1,5 @@
 import type { ContainerSummary, Network, Node, NodeList, Service, Task } from "../../../api/index.ts";
-import { hasEnded, shortTaskName } from "../../../api/status/index.ts";
+import { hasEnded, replicasText, shortTaskName } from "../../../api/status/index.ts";
 import { serviceLabel, shortId, taskLabel } from "../../../core/index.ts";
 import { type Item, itemId } from "../fabric.ts";
 import { sanitize } from "../sanitize.ts";
@@ -126,12 +126,12 @@ function networkItem({ Name, Scope, Driver, Internal, IPAM, Labels }: Network, h
 }
 
 function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: NetworkIdOf): Item {
-  const { Spec, Running, Desired, VirtualIPs, UpdateStatus } = service;
+  const { Spec, VirtualIPs, UpdateStatus } = service;
   // Prefer a task's network list, which includes the implicitly added `ingress` network.
   const networks = tasks.find((task) => task.Service === Spec.Name)?.Networks ?? Object.keys(VirtualIPs);
   return {
     ...plainItem("service", Spec.Name),
-    state: `${Running}/${Desired} tasks`,
+    state: replicasText(service, " tasks"),
     networks: networks.map((name) => networkIdOf(name)),
     addresses: Object.values(VirtualIPs).flat(),
     details: detailsOf({

@@ -1,0 +1,43 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { replicasText } from "../../src/api/status/index.ts";
+import { clusterMetrics } from "../../src/diagnostics/metrics/cluster-metrics.ts";
+import { readSwarm } from "../../src/services/docker-api/swarm.ts";
+import { HostServices } from "../../src/services/index.ts";
+import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
+
+test("lists tasks as unknown while their node is silent or the manager has no quorum", async () => {
+  const fixture = await ServiceFixture.create(3, 3);
+  await fixture.serve("web", { Replicas: 3 });
+  const { node, policies } = fixture.host(1);
+  const api = new HostServices(node, node.manager.clock, async () => "", policies);
+  const replicas = async () => replicasText(await api.service("web"));
+  const reasons = async () => (await api.clusterTasks({ state: ["unknown"] })).map(({ Message }) => Message);
+  const metric = () =>
+    clusterMetrics(node, { peers: new Map(), losses: () => [] }).find(
+      ({ name }) => name === "service_tasks_running",
+    )?.value;
+  assert.equal(await replicas(), "3/3");
+
+  await fixture.host(3).stop();
+  await fixture.pass(2);
+  assert.equal(await replicas(), "2/3 (1 unknown)");
+  assert.match((await reasons()).join(), /^node host3 is away/);
+  assert.equal(metric(), 2);
+  const { tasks } = await fixture.cluster.during(readSwarm(node));
+  assert.deepEqual(tasks.map(({ Status }) => Status.Message ?? "").sort(), ["", "", "last known state"]);
+  assert.ok(
+    tasks.every(({ Status }) => Status.State === "running"),
+    "proxies must keep routing",
+  );
+
+  await fixture.host(2).stop();
+  await fixture.pass(40);
+  assert.equal(await replicas(), "0/3 (3 unknown)");
+  assert.deepEqual(await reasons(), Array(3).fill("this manager has no quorum"));
+  assert.equal(metric(), undefined);
+
+  for (const number of [2, 3]) await fixture.cluster.during(fixture.host(number).start());
+  await fixture.pass(30);
+  assert.equal(await replicas(), "3/3");
+});
