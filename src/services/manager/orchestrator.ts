@@ -1,6 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { KeyedLock } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
+import { clockToleranceMs } from "../scheduler/cluster-view.ts";
 import { orchestrate } from "../scheduler/orchestrate.ts";
 import { type DueSlots, TaskBoard } from "../scheduler/task-board.ts";
 import { type BatchLimits, defaultBatchLimits, WorkQueue } from "../scheduler/work-queue.ts";
@@ -13,8 +14,12 @@ export class Orchestrator {
   readonly #deps: ServiceDeps;
   readonly #limits: BatchLimits;
   readonly #workQueue: WorkQueue;
-  readonly #leadsSince: number;
   readonly #lock = new KeyedLock();
+  #leadsSince: number;
+  /** The difference between the wall clock and the monotonic clock, which changes when the former jumps. */
+  #clockOffset: number;
+  /** Whether the work queue's timers predate a clock jump. */
+  #hasStaleTimers = false;
   #isClosed = false;
 
   constructor(
@@ -27,6 +32,7 @@ export class Orchestrator {
     this.#limits = slice;
     this.#workQueue = new WorkQueue(store, deps.index, slice);
     this.#leadsSince = leadsSince;
+    this.#clockOffset = deps.clock.now() - deps.clock.monotonic();
   }
 
   close(): void {
@@ -39,7 +45,9 @@ export class Orchestrator {
     return this.#lock.run("decisions", async () => {
       let sinceYield = 0;
       for (;;) {
-        const now = this.#deps.clock.now();
+        const now = this.#readClock();
+        if (this.#hasStaleTimers) this.#workQueue.queueAll();
+        this.#hasStaleTimers = false;
         const next = this.#workQueue.nextDecision(now);
         if (next > now || this.#isClosed) return next;
         sinceYield += await this.#reconcileBatch();
@@ -51,16 +59,29 @@ export class Orchestrator {
     });
   }
 
+  /** Returns the time in Unix ms. A clock jump restarts all timeouts, just as a leader change does. */
+  #readClock(): number {
+    const { clock } = this.#deps;
+    const now = clock.now();
+    const offset = now - clock.monotonic();
+    if (Math.abs(offset - this.#clockOffset) > clockToleranceMs) {
+      this.#clockOffset = offset;
+      this.#leadsSince = now;
+      this.#hasStaleTimers = true;
+    }
+    return now;
+  }
+
   /** Reconciles one batch in a single transaction. Returns the number of slots processed. */
   async #reconcileBatch(): Promise<number> {
-    const { clock, newId, index } = this.#deps;
+    const { newId, index } = this.#deps;
     let due: readonly DueSlots[] = [];
     try {
       const { slots } = await this.#store.transact(
         (transaction) => {
           this.#workQueue.requeue(due); // the transaction is retried if another manager commits first
           const facts = {
-            now: clock.now(),
+            now: this.#readClock(),
             newId,
             leadsSince: this.#leadsSince,
             maxSlots: this.#limits.slots,

@@ -168,6 +168,8 @@ const TaskRecord = recordOf({
   /** The only node that may run the task. Set for global services. */
   onlyNode: IdText.optional(),
   node: IdText.optional(),
+  /** Orders the tasks of a slot, oldest first. `created` cannot, because clocks may jump. */
+  sequence: z.number(),
   /** In Unix ms. */
   created: z.number(),
   spec: TaskSpec,

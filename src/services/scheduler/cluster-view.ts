@@ -27,7 +27,10 @@ export interface OrchestratorInput {
   /** The current time, in Unix ms. */
   readonly now: number;
   readonly newId: () => Id;
-  /** When this manager became leader, in Unix ms. Earlier task reports may have been missed. */
+  /**
+   * When this manager became leader or its clock last jumped, in Unix ms. Timeouts restart at this time,
+   * because earlier task reports may have been missed and earlier timestamps came from a different clock.
+   */
   readonly leadsSince: number;
   /** Maximum number of replicas that a rolling update may start replacing in one pass. */
   readonly maxSlots: number;
@@ -37,6 +40,9 @@ export interface OrchestratorInput {
 export function heartbeatTimeoutIn(reader: StoreReader): number {
   return fabricTable.get(reader, settingsKey)?.times.heartbeatTimeout ?? 0;
 }
+
+/** Clock differences up to this size are ignored. They shift a delay or timeout by at most as much. */
+export const clockToleranceMs = 5000;
 
 const removed: NodeStatus = nodeStatus("removed");
 
@@ -67,6 +73,20 @@ export class ClusterView {
   /** The time of this pass, in Unix ms. */
   get now(): number {
     return this.facts.now;
+  }
+
+  /**
+   * Converts the stored timestamp of a past event to this leader's clock. A timestamp in the future was
+   * written under a different clock, so all that is known is that the event precedes `leadsSince`.
+   */
+  timeOf(timestamp: number): number {
+    return timestamp > this.now + clockToleranceMs ? this.facts.leadsSince - 1 : timestamp;
+  }
+
+  /** Returns when a timeout that began at the stored timestamp `since` expires, or Infinity if it is unset. */
+  deadline(since: number | undefined, timeoutMs: number): number {
+    if (since === undefined) return Number.POSITIVE_INFINITY;
+    return Math.max(this.timeOf(since), this.facts.leadsSince) + timeoutMs;
   }
 
   /** Returns a node's record, or undefined if it was removed or `id` is undefined. */

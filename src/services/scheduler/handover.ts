@@ -125,8 +125,9 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
       : { kind: "stopping" };
 
   // Once the slot has failed over, the old task no longer blocks restarts or updates.
-  const hasTakenOver = ({ created, status }: TaskRecord) =>
-    created > old.created && status.runningSince !== undefined;
+  const hasTakenOver = ({ sequence, created, status }: TaskRecord) =>
+    (old.service === service.id ? sequence > old.sequence : created > old.created) &&
+    status.runningSince !== undefined;
   if (hasEnded(old) && slot.tasks.some(hasTakenOver)) return { kind: "clear" };
 
   const { Replicas, Failover } = service.spec;

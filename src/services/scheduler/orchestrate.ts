@@ -74,10 +74,11 @@ function replaceEnded(slot: ServiceSlot): void {
   const { Condition, Delay, MaxAttempts } = slot.service.spec.Restart;
   const task = slot.wanted.at(-1);
   if (task === undefined || !hasEnded(task)) return;
+  const endedAt = slot.cluster.timeOf(task.status.changed);
   if (task.status.state === "shutdown") {
     slot.stop(task);
     // The node stopped the task unprompted. Delay the restart so that a node can't cause constant churn.
-    slot.add(task, { notBefore: task.status.changed + selfStopDelay });
+    slot.add(task, { notBefore: endedAt + selfStopDelay });
     return;
   }
   const hasFailed = task.status.state !== "complete";
@@ -91,7 +92,7 @@ function replaceEnded(slot: ServiceSlot): void {
     Math.max(Delay * 1000, maxDelay),
   );
   slot.stop(task);
-  slot.add(task, { failures, notBefore: task.status.changed + delay });
+  slot.add(task, { failures, notBefore: endedAt + delay });
 }
 
 /** Adds a task to an empty slot, or stops the tasks in a slot that is no longer needed. */

@@ -64,8 +64,11 @@ function isSchedulable(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
   if (awaitsOrphan(slot)) return false;
-  slot.requeueAt(task.spec.notBefore);
-  return task.spec.notBefore <= cluster.now;
+  const delayMs = task.spec.notBefore - task.created; // both come from the same clock
+  if (delayMs <= 0) return true;
+  const due = cluster.timeOf(task.created) + delayMs;
+  slot.requeueAt(due);
+  return due <= cluster.now;
 }
 
 /** The node of the task being replaced, and what the node load will be once that task stops. */

@@ -17,10 +17,10 @@ export function recoveryShare(board: TaskBoard, service: ServiceRecord): number 
   const earlier = board
     .tasksBySlot(service.id)
     .flat()
-    .filter(({ created }) => created < leadsSince);
+    .filter(({ created }) => board.timeOf(created) < leadsSince);
   const hasSurvived = (task: TaskRecord) => task.status.state === "running" && board.isReady(task.node);
   const hasDied = (task: TaskRecord) =>
-    hasEnded(task) && task.status.state !== "orphaned" && task.status.changed >= leadsSince;
+    hasEnded(task) && task.status.state !== "orphaned" && board.timeOf(task.status.changed) >= leadsSince;
   if (earlier.length === 0 || (earlier.some(hasSurvived) && !earlier.some(hasDied))) return undefined;
 
   const nodes = [...board.index.nodes.all.values()].filter(({ node }) => acceptsTasks(service, node));

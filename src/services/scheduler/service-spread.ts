@@ -25,7 +25,7 @@ export class ServiceSpread {
     for (const tasks of slots)
       for (const task of tasks)
         if (
-          (task.status.state === "rejected" && cluster.now - task.status.changed < avoidMs) ||
+          (task.status.state === "rejected" && cluster.now - cluster.timeOf(task.status.changed) < avoidMs) ||
           isUnacked(task, cluster)
         )
           this.#noteRejection(task);

@@ -119,7 +119,8 @@ export class ServiceSlot extends Slot {
       service: service.id,
       slot,
       onlyNode: typeof key === "number" ? undefined : key,
-      created: Math.max(cluster.now, (this.tasks.at(-1)?.created ?? 0) + 1), // sorts after its predecessor despite clock skew
+      sequence: (this.tasks.at(-1)?.sequence ?? 0) + 1,
+      created: cluster.now,
       spec: {
         template,
         version,

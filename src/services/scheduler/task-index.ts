@@ -99,7 +99,9 @@ export class TaskIndex {
 
     const previous = slots.get(slotKey(task)) ?? [];
     const tasks =
-      sign === 1 ? [...previous, task].sort(byAge) : previous.toSpliced(previous.indexOf(task), 1);
+      sign === 1
+        ? [...previous, task].sort((a, b) => a.sequence - b.sequence)
+        : previous.toSpliced(previous.indexOf(task), 1);
     if (tasks.length === 0) slots.delete(slotKey(task));
     else slots.set(slotKey(task), tasks);
     if (slots.size === 0) this.#services.delete(task.service);

@@ -78,7 +78,7 @@ function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | unde
   if (state !== "ready") return `is ${state}: ${reason}`;
   if (task.status.state !== "assigned") return undefined;
   const { assignedMs } = cluster;
-  const due = Math.max(task.status.changed, cluster.facts.leadsSince) + assignedMs;
+  const due = cluster.deadline(task.status.changed, assignedMs);
   slot.requeueAt(due);
   return cluster.now >= due ? `did not accept the task within ${assignedMs / 1000}s` : undefined;
 }
@@ -94,7 +94,7 @@ export function rejectUnstarted(slot: Slot): void {
     const startRequested =
       cluster.isReady(node.id) && !isWaiting ? (task.status.startRequested ?? cluster.now) : undefined;
     const timeoutMs = startTimeoutMs + healthCheckMs(task, cluster.templateOf(task));
-    const due = Math.max(startRequested ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + timeoutMs;
+    const due = cluster.deadline(startRequested, timeoutMs);
     slot.requeueAt(due);
     const minutes = Math.round(timeoutMs / 60_000);
     if (cluster.now >= due)
@@ -127,9 +127,10 @@ export function orphanUnstopped(slot: Slot): void {
     if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
     const stopRequested = cluster.isReady(task.node) ? (task.status.stopRequested ?? cluster.now) : undefined;
     const { StopTimeout } = cluster.templateOf(task).container;
-    const due = (stopRequested ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stopMarginMs;
+    const due = cluster.deadline(stopRequested, StopTimeout * 1000 + stopMarginMs);
     slot.requeueAt(due);
-    if (task.status.state === "assigned") slot.requeueAt(task.status.changed + cluster.assignedMs); // see isUnacked()
+    if (task.status.state === "assigned")
+      slot.requeueAt(cluster.deadline(task.status.changed, cluster.assignedMs)); // see isUnacked()
     if (cluster.now >= due)
       slot.setStatus(task, {
         state: "orphaned",
@@ -141,8 +142,12 @@ export function orphanUnstopped(slot: Slot): void {
 }
 
 /** Whether a task was canceled and its node didn't acknowledge the assignment in time. */
-export function isUnacked(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
+export function isUnacked(task: TaskRecord, cluster: ClusterView): boolean {
   const { state, changed } = task.status;
   const { desiredState } = task.spec;
-  return state === "assigned" && desiredState === "shutdown" && now >= changed + assignedMs;
+  return (
+    state === "assigned" &&
+    desiredState === "shutdown" &&
+    cluster.now >= cluster.deadline(changed, cluster.assignedMs)
+  );
 }

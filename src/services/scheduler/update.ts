@@ -39,9 +39,10 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     (task.status.state === "complete" && spec.Restart.Condition === "any");
   const failures = slots.flatMap((tasks) => tasks.filter((task) => isNew(task) && isFailure(task)));
   // Restart the monitor period on a new leader, since failures may have gone unreported.
-  const monitoredUntil = ({ status }: TaskRecord) =>
-    Math.max(status.runningSince ?? Number.POSITIVE_INFINITY, leadsSince) + Monitor * 1000;
-  const [failed] = failures.filter((task) => task.status.changed <= monitoredUntil(task)).sort(byAge);
+  const monitoredUntil = ({ status }: TaskRecord) => board.deadline(status.runningSince, Monitor * 1000);
+  const [failed] = failures
+    .filter((task) => board.timeOf(task.status.changed) <= monitoredUntil(task))
+    .sort(byAge);
   const outcome = failed && {
     message: `task ${failed.name} failed: ${failed.status.message}`,
     failure: { task: failed.name, version: service.version },
@@ -65,7 +66,7 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const waitMs = (Monitor + (outdated.length === 0 ? 0 : Delay)) * 1000;
   const doneAt = (task: TaskRecord) => {
     if (task.status.state === "running")
-      return Math.max(task.status.changed + waitMs, leadsSince + Monitor * 1000);
+      return Math.max(board.timeOf(task.status.changed) + waitMs, leadsSince + Monitor * 1000);
     const isOver = task.status.state === "complete" || failedSlots.has(slotKey(task));
     return isOver ? board.now : Number.POSITIVE_INFINITY;
   };

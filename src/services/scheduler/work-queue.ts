@@ -73,7 +73,7 @@ export class WorkQueue {
     this.#store = store;
     this.#index = index;
     this.#limits = limits;
-    this.#onAll();
+    this.queueAll();
     let timeout = heartbeatTimeoutIn(store);
     this.#stops = [
       index.changes.subscribe((change) => this.#onTask(change)),
@@ -87,7 +87,7 @@ export class WorkQueue {
         }),
       ),
       fabricTable.watch(store, () => {
-        if (heartbeatTimeoutIn(store) !== timeout) this.#onAll();
+        if (heartbeatTimeoutIn(store) !== timeout) this.queueAll();
         timeout = heartbeatTimeoutIn(store);
       }),
     ];
@@ -167,7 +167,7 @@ export class WorkQueue {
   }
 
   /** Queues every service, including removed ones that still have templates. */
-  #onAll(): void {
+  queueAll(): void {
     const withTemplates = templateTable.list(this.#store).map(({ service }) => service);
     for (const id of new Set([
       ...serviceTable.list(this.#store).map((service) => service.id),

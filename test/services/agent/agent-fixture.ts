@@ -63,6 +63,7 @@ export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInp
     service: serviceId,
     slot: 1,
     node: nodeId,
+    sequence: 1,
     created: 0,
     spec: {
       template: newId(systemRandom),

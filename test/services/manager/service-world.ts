@@ -35,6 +35,8 @@ export class ServiceWorld {
   faultState: "failed" | "rejected" = "failed";
   onStep = () => {};
   now = 1_800_000_000_000;
+  /** How far the manager's wall clock is ahead of `now`, in ms. */
+  clockOffset = 0;
   readonly #random;
   readonly parts: ServiceDeps;
   readonly services: Services;
@@ -44,7 +46,11 @@ export class ServiceWorld {
 
   constructor(seed = "services", slice = defaultBatchLimits) {
     this.#random = seededRandom(seed);
-    const clock = { now: () => this.now, monotonic: () => this.now, sleep: async () => {} };
+    const clock = {
+      now: () => this.now + this.clockOffset,
+      monotonic: () => this.now,
+      sleep: async () => {},
+    };
     const source = { cluster: newId(this.#random), pools: [] };
     const parts: Omit<ServiceDeps, "index"> = {
       clock,
