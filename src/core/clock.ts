@@ -18,7 +18,8 @@ export const systemClock: Clock = {
 
 async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   try {
-    await delay(ms, undefined, signal === undefined ? {} : { signal });
+    // A deadline may already have passed, and Node warns about negative delays.
+    await delay(Math.max(0, ms), undefined, signal === undefined ? {} : { signal });
   } catch (error) {
     throw signal?.aborted ? signal.reason : error; // Node wraps the reason in an AbortError
   }

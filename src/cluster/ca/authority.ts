@@ -50,8 +50,11 @@ export class Authority {
   issueToken(role: Role, ttlMs: number): Promise<string> {
     return this.#store.transact((transaction) => {
       const token = createSingleUseToken(clusterIn(transaction).tokens[role], this.#random);
-      const expires = this.#clock.now() + ttlMs;
-      singleUseTokenTable.put(transaction, tokenKey(transaction, role, token), { expires });
+      const issued = this.#clock.now();
+      singleUseTokenTable.put(transaction, tokenKey(transaction, role, token), {
+        issued,
+        expires: issued + ttlMs,
+      });
       return token;
     });
   }

@@ -10,10 +10,20 @@ import { Role } from "../certificates/index.ts";
 import { clusterIn } from "../records/cluster-records.ts";
 import { ClusterTable } from "../records/cluster-table.ts";
 
-/** Unused tokens, keyed by {@link tokenKey}. `expires` is in Unix ms. */
+/** A token's lifetime, in Unix ms. */
+const TokenRecord = recordOf({ issued: z.number(), expires: z.number() });
+/** How far the issuing manager's clock may be ahead. */
+const clockSkewMs = 3_600_000;
+
+/** A token issued in the future is invalid, or a wrong clock could extend its lifetime by years. */
+function isValid({ issued, expires }: z.infer<typeof TokenRecord>, now: number): boolean {
+  return issued - clockSkewMs <= now && now < expires;
+}
+
+/** Unused tokens, keyed by {@link tokenKey}. */
 export const singleUseTokenTable = new ClusterTable({
   name: "single-use-tokens",
-  schema: recordOf({ expires: z.number() }),
+  schema: TokenRecord,
   audience: "managers",
 });
 
@@ -26,7 +36,7 @@ export function findToken(reader: StoreReader, token: string, now: number) {
   for (const role of Role.options) {
     const key = tokenKey(reader, role, token);
     const record = singleUseTokenTable.get(reader, key);
-    if (record !== undefined && now < record.expires) return { key, role };
+    if (record !== undefined && isValid(record, now)) return { key, role };
   }
   throw new WeftError(
     "JOIN_TOKEN_REJECTED",
@@ -36,6 +46,7 @@ export function findToken(reader: StoreReader, token: string, now: number) {
 
 /** Deletes expired tokens. Starts no transaction if there are none. */
 export async function removeExpiredTokens(store: Store, now: number): Promise<void> {
-  for (const [key, { expires }] of singleUseTokenTable.entries(store))
-    if (expires <= now) await store.transact((transaction) => singleUseTokenTable.delete(transaction, key));
+  for (const [key, record] of singleUseTokenTable.entries(store))
+    if (!isValid(record, now))
+      await store.transact((transaction) => singleUseTokenTable.delete(transaction, key));
 }

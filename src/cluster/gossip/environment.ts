@@ -30,7 +30,7 @@ export interface GossipLog {
 export const systemTimers: Timers = {
   monotonic: () => performance.now(),
   after(delay, task) {
-    const timer = setTimeout(task, delay);
+    const timer = setTimeout(task, Math.max(0, delay)); // Node warns about negative delays
     return () => clearTimeout(timer);
   },
 };

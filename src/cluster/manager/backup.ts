@@ -125,8 +125,17 @@ export function removeNodesAt({ store, tables }: Manager, addresses: readonly st
   });
 }
 
-/** Rewrites restored records to make `manager` the only manager and demote the others. */
-export function takeOver(store: Store, manager: Id, clock: Clock, random: Random): Promise<void> {
+/**
+ * Rewrites restored records to make `manager` the only manager and demote the others. `lastRestore` is the
+ * time of the latest restore that this host knows of, which may be newer than the backup.
+ */
+export function takeOver(
+  store: Store,
+  manager: Id,
+  clock: Clock,
+  random: Random,
+  lastRestore = 0,
+): Promise<void> {
   const now = clock.now();
   return store.transact((transaction) => {
     const nodes = nodeTable.list(transaction);
@@ -153,7 +162,8 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     fabricTable.put(transaction, settingsKey, {
       ...fabric,
       keyring: resetKeyring(newSecret(random), now),
-      restored: now,
+      // Managers follow the latest restore, so this must increase even if a clock is or was wrong.
+      restored: Math.max(now, lastRestore + 1, (fabric.restored ?? 0) + 1),
     });
   });
 }

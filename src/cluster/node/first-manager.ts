@@ -84,7 +84,7 @@ export async function prepareRestore(
   } else checkRestore(manager, records, addresses);
 
   const node = previous ?? (await firstManager(host, manager, addresses, "worker"));
-  await takeOver(store, node.node, clock, random);
+  await takeOver(store, node.node, clock, random, records.fabric?.restored);
   const { key, request } = await createSigningRequest();
   const { Certificate: certificate } = await manager.authority.renew({ id: node.node }, request);
   const listen =

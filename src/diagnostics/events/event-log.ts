@@ -134,7 +134,7 @@ export class EventLog {
         continue;
       }
       next++;
-      if (end !== undefined && Date.parse(event.Time) > end) return;
+      if (end !== undefined && Date.parse(event.Time) > end) continue;
       const shown =
         cluster === undefined || isClusterEvent(event) ? event : withNode(event, cluster.hostname);
       if (matches(shown)) yield shown;
@@ -168,8 +168,8 @@ export class EventLog {
       return id.number + 1;
     }
     const time = parseTime("since", since, this.#clock.now());
-    const index = this.#events.findIndex((event) => Date.parse(event.Time) > time);
-    return index < 0 ? this.#first + this.#events.length : this.#first + index;
+    // Search backward, because older events have later timestamps if the clock was ahead.
+    return this.#first + this.#events.findLastIndex((event) => Date.parse(event.Time) <= time) + 1;
   }
 }
 

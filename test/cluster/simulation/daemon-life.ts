@@ -15,13 +15,14 @@ export class DaemonLife {
   readonly #cleanups: (() => unknown)[] = [];
   #isDead = false;
 
-  constructor(time: Timers) {
+  /** `clockOffset` returns how far the wall clock is ahead, in ms. */
+  constructor(time: Timers, clockOffset = () => 0) {
     this.timers = {
       monotonic: () => time.monotonic(),
       after: (ms, task) => time.after(ms, () => this.#isDead || task()),
     };
     this.clock = {
-      now: () => startTime + Math.floor(time.monotonic()),
+      now: () => startTime + Math.floor(time.monotonic()) + clockOffset(),
       monotonic: () => time.monotonic(),
       sleep: (ms, signal) => this.ifAlive(() => this.#sleep(ms, signal)),
     };

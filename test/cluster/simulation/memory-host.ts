@@ -50,6 +50,8 @@ export class MemoryHost {
   isGossipPortTaken = false;
   /** Makes all store writes fail with DISK_FULL. */
   isDiskFull = false;
+  /** How far the host's wall clock is ahead, in ms. Survives daemon restarts. */
+  clockOffset = 0;
   readonly #cluster: MemoryCluster;
   readonly facts: FakeHostFacts;
   readonly #base: WorldBase;
@@ -125,7 +127,7 @@ export class MemoryHost {
   async start(): Promise<void> {
     this.#isOn = true;
     const { time, random } = this.#cluster;
-    const life = new DaemonLife(time);
+    const life = new DaemonLife(time, () => this.clockOffset);
     const base = await this.#base.open();
     life.onExit(() => base.die());
     this.#store = base.store;

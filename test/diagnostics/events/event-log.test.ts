@@ -172,3 +172,15 @@ test("an event about repaired network configuration lists at most ten repairs", 
   assert.deepEqual(failed.events[0]?.Actor.Attributes, { error: "no such device" });
   assert.match(JSON.stringify(failed.logged), /^\[\["error","repair-failed"/);
 });
+
+test("since and until ignore events that were logged while the clock was ahead", async () => {
+  let time = 0;
+  const log = new EventLog({ now: () => time, sleep: async () => {} }, "run");
+  for (const [name, year] of Object.entries({ first: 2020, ahead: 2090, old: 2022, recent: 2024 })) {
+    time = Date.UTC(year);
+    log.add(network(name));
+  }
+  const namesSince = (since: string) => take(log.follow(query({ since, until: "2024-01-01T00:00:00Z" })), 4);
+  assert.deepEqual(await namesSince("2023-01-01"), ["recent"]);
+  assert.deepEqual(await namesSince("2019-01-01"), ["first", "old", "recent"]);
+});

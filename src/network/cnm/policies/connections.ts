@@ -123,7 +123,8 @@ export function listDenials({ facts, clock, policyState }: CnmContext): PolicyDe
   if (external > 0) lost.set("outside", external);
   for (const [sandbox, lookups] of policyState.lookups) {
     for (const [name, counted] of lookups.denied)
-      if (now - counted.first < denialSeconds * 1000) denied.push({ of: "name", sandbox, name, ...counted });
+      if (Math.abs(now - counted.first) < denialSeconds * 1000)
+        denied.push({ of: "name", sandbox, name, ...counted });
       else lookups.denied.delete(name);
     if (lookups.lost > 0) lost.set(sandbox, lookups.lost);
   }

@@ -75,7 +75,7 @@ export class PolicyEvaluator {
     this.#context = context;
     this.#policiesOf = policiesOf;
     for (const entry of context.policyState.departed.filter(
-      ({ left }) => context.clock.now() - left < denialSeconds * 1000,
+      ({ left }) => Math.abs(context.clock.now() - left) < denialSeconds * 1000,
     ))
       for (const address of entry.member.addresses)
         this.#departed.set(address, [...(this.#departed.get(address) ?? []), entry]);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import type { MemoryHost } from "../memory-cluster.ts";
 import type { MemoryContainer } from "../memory-containers.ts";
+import { trueTime } from "./clock-jumps.ts";
 import type { Fixture } from "./fixture.ts";
 import { readSecret } from "./service-model.ts";
 
@@ -29,8 +30,9 @@ export function dataIsSafe(fixture: Fixture): () => void {
     for (const other of fixture.hosts)
       for (const writer of other.containers.running()) {
         if (writer.task === started.task || slotOf(other, writer) !== slot) continue;
-        const [older, olderHost] = writer.created < started.created ? [writer, other] : [started, host];
-        const wasUnreachable = other !== host && (lastCut.get(olderHost) ?? 0) >= older.created;
+        const [older, olderHost] =
+          trueTime(writer.created) < trueTime(started.created) ? [writer, other] : [started, host];
+        const wasUnreachable = other !== host && (lastCut.get(olderHost) ?? 0) >= trueTime(older.created);
         if (!(kind.failover === "auto" && wasUnreachable))
           violations.push(`${started.name} started while ${writer.name} was writing on ${other.name}`);
       }

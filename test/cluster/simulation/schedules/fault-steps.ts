@@ -1,4 +1,5 @@
 import type { MemoryHost } from "../memory-cluster.ts";
+import { clockOffsets } from "./clock-jumps.ts";
 import type { Fixture, ScheduleStep } from "./fixture.ts";
 
 /** Returns a step that applies `act` to a random host from `among`. */
@@ -32,11 +33,14 @@ export async function start(host: MemoryHost, fixture: Fixture): Promise<void> {
   await fixture.during(host.start());
 }
 
-/** Clears all partitions, blocked ports and disk-full faults. */
+/** Clears all partitions, blocked ports, disk-full faults and wrong clocks. */
 export function heal(fixture: Fixture): void {
   fixture.note("heal");
   fixture.cluster.heal();
-  for (const host of fixture.hosts) host.isDiskFull = false;
+  for (const host of fixture.hosts) {
+    host.isDiskFull = false;
+    host.clockOffset = 0;
+  }
 }
 
 async function shutDown(host: MemoryHost, { shuttingDown }: Fixture): Promise<void> {
@@ -56,6 +60,11 @@ function cutFromOne(host: MemoryHost, fixture: Fixture): void {
 function cutFromAll(host: MemoryHost, { cluster, dice }: Fixture): void {
   const oneWay = dice.oneIn(3);
   for (const other of cluster.hosts) if (other !== host) cluster.cut(host, other, { oneWay });
+}
+
+function setClock(host: MemoryHost, fixture: Fixture): void {
+  host.clockOffset = fixture.dice.pick(clockOffsets.filter((offset) => offset !== host.clockOffset));
+  fixture.note(`to an offset of ${host.clockOffset} ms`);
 }
 
 function fillDisk(host: MemoryHost): void {
@@ -84,6 +93,7 @@ export const faultSteps: readonly ScheduleStep[] = [
   [2, onHost("isolate", all, cutFromAll)],
   [1, onHost("block", blockable, (host, { cluster }) => cluster.block(host))],
   [1, onHost("fill the disk of", up, fillDisk)],
+  [3, onHost("set the clock of", all, setClock)],
   [4, heal],
   [
     1,

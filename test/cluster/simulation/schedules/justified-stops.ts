@@ -4,6 +4,7 @@ import { startTime } from "../daemon-life.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import type { MemoryContainer } from "../memory-containers.ts";
 import { killed, terminated } from "../memory-executor.ts";
+import { trueTime } from "./clock-jumps.ts";
 import type { Fixture } from "./fixture.ts";
 import { LivenessOracle } from "./liveness-oracle.ts";
 import { readSecret } from "./service-model.ts";
@@ -42,7 +43,8 @@ function hasReason(
   host: MemoryHost,
   container: MemoryContainer,
 ): boolean {
-  const { task, service, slot, created } = container;
+  const { task, service, slot } = container;
+  const created = trueTime(container.created);
   const { name, generation } = readSecret(container.env);
   if (fixture.services.find(({ kind }) => kind.name === name)?.obsoletes({ slot, generation, created }))
     return true;
@@ -60,7 +62,8 @@ function hasReason(
     .flatMap(({ containers }) => containers.history)
     .filter(
       (one) => one.event === "start" && one.service === service && one.slot === slot && one.task !== task,
-    );
+    )
+    .map((one) => ({ ...one, created: trueTime(one.created) }));
   if (liveness.wasLost(host, created) && siblings.some((sibling) => sibling.created > created)) return true;
   // After a partition heals, the manager keeps the original task and stops the replacement.
   return siblings.some(

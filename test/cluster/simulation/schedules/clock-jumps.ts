@@ -1,0 +1,14 @@
+import { startTime } from "../daemon-life.ts";
+
+const minute = 60_000;
+
+/**
+ * How far a host's clock can be ahead, in ms. The offsets must be further apart than a schedule is long; see
+ * {@link trueTime}.
+ */
+export const clockOffsets: readonly number[] = [-29 * minute, 0, 29 * minute];
+
+/** Removes the clock offset from a timestamp that any host wrote, so that invariants can compare it. */
+export function trueTime(timestamp: number): number {
+  return Math.min(...clockOffsets.map((offset) => timestamp - offset).filter((time) => time >= startTime));
+}
