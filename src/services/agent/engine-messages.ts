@@ -19,7 +19,12 @@ export function containerConfig({ container, ports }: FilledTask) {
     Hostname,
     Domainname,
     StopTimeout,
-    ...names
+    Dns,
+    DnsSearch,
+    DnsOptions,
+    ExtraHosts,
+    Sysctls,
+    ...otherOptions
   } = container;
   const {
     Image,
@@ -33,8 +38,20 @@ export function containerConfig({ container, ports }: FilledTask) {
     Mounts,
     Devices = [],
     Rootfs: _,
-    ...limits
+    ReadonlyRootfs,
+    CapAdd,
+    CapDrop,
+    Privileged,
+    SecurityOpt,
+    Init,
+    Memory,
+    NanoCpus,
+    PidsLimit,
+    Ulimits,
+    ...otherSettings
   } = Command;
+  // A new field fails to compile here, so that it is neither dropped nor sent to the engine by accident.
+  ({ ...otherOptions, ...otherSettings }) satisfies Record<string, never>;
   const PortBindings: Record<string, { HostIp: string | undefined; HostPort: string }[]> = {};
   for (const { HostAddress, Published, Target, Protocol } of ports) {
     const key = `${Target}/${Protocol}`;
@@ -61,8 +78,9 @@ export function containerConfig({ container, ports }: FilledTask) {
     ExposedPorts: Object.fromEntries(Object.keys(PortBindings).map((key) => [key, {}])),
     Volumes: Object.fromEntries(Mounts.filter(isAnonymous).map(({ Target }) => [Target, {}])),
     HostConfig: {
-      ...names,
-      ...limits,
+      ...{ Dns, DnsSearch, DnsOptions, ExtraHosts, Sysctls },
+      ...{ ReadonlyRootfs, CapAdd, CapDrop, Privileged, SecurityOpt, Init },
+      ...{ Memory, NanoCpus, PidsLimit, Ulimits },
       NetworkMode: Networks[0]?.Network ?? NetworkMode,
       PortBindings,
       ...mountsOf(Mounts.filter((mount) => !isAnonymous(mount))),
