@@ -183,7 +183,7 @@ hitlessTest("a partitioned manager rejects writes while the majority keeps worki
   await next.ok("service", "scale", "rolling=3");
   await lab.ok("heal");
   await leaderFirst(nodes(1, 2, 3));
-  assert.equal((await leader.client.service("rolling")).Running, 3);
+  await until("all tasks are confirmed", async () => (await leader.client.service("rolling")).Running === 3);
 });
 
 hitlessTest("etcd picks up a rotated CA and restarts after a crash", async () => {
