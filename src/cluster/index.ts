@@ -49,8 +49,8 @@ export {
   weightOf,
 } from "./records/records.ts";
 export { isManagerUnavailable } from "./rpc/managers.ts";
-export type { Answerer } from "./rpc/outbox.ts";
-export { type Question, question } from "./rpc/question.ts";
-export type { NodeAnswer, Questions } from "./rpc/questions.ts";
+export type { MethodHandler } from "./rpc/outbox.ts";
+export { type NodeMethod, nodeMethod } from "./rpc/question.ts";
+export type { NodeResponse, NodeRpc } from "./rpc/questions.ts";
 export { acceptStreams, openStream, streamQuestion } from "./rpc/streams.ts";
 export { formatPeerPath, type PeerStatus } from "./wireguard/wireguard-peers.ts";

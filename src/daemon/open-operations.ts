@@ -163,7 +163,7 @@ function openLocalOperations(
   const deps = {
     controller,
     cluster: node,
-    name: () => node.questions.hostnameOf(node.questions.own),
+    name: () => node.nodeRpc.hostnameOf(node.nodeRpc.own),
     checkTraffic: () => checkTraffic({ node, prober, controller, registry }),
     checkNames: () => names.findings(),
     jobs,

@@ -15,7 +15,7 @@ import {
   type Trace,
   type TraceRequest,
 } from "../api/index.ts";
-import { type Question, question } from "../cluster/index.ts";
+import { type NodeMethod, nodeMethod } from "../cluster/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { compact, WeftError } from "../core/index.ts";
 import { capture } from "./capture/capture.ts";
@@ -38,10 +38,10 @@ export interface HostExplainInit extends TraceDeps {
   readonly prober: NodeProber;
 }
 
-const doctorRpc = question({ name: "doctor", body: z.null(), item: Finding });
-const enginesRpc = question({ name: "engines", body: z.null(), item: Engine });
-const statsRpc = question({ name: "stats", body: z.null(), item: ContainerStats });
-const containersRpc = question({
+const doctorRpc = nodeMethod({ name: "doctor", body: z.null(), item: Finding });
+const enginesRpc = nodeMethod({ name: "engines", body: z.null(), item: Engine });
+const statsRpc = nodeMethod({ name: "stats", body: z.null(), item: ContainerStats });
+const containersRpc = nodeMethod({
   name: "containers",
   body: z.object({ filters: Filters, all: z.boolean() }),
   item: ContainerSummary,
@@ -61,10 +61,10 @@ export class HostExplain implements ExplainOperations {
     serveTraces(init, signal);
     servePings(node, prober);
     serveEvents(init);
-    node.questions.answer(doctorRpc, () => host.doctor());
-    node.questions.answer(enginesRpc, () => init.engines());
-    node.questions.answer(statsRpc, () => this.stats());
-    node.questions.answer(containersRpc, ({ filters, all }) =>
+    node.nodeRpc.handle(doctorRpc, () => host.doctor());
+    node.nodeRpc.handle(enginesRpc, () => init.engines());
+    node.nodeRpc.handle(statsRpc, () => this.stats());
+    node.nodeRpc.handle(containersRpc, ({ filters, all }) =>
       host.containers(filters, { all }).map(truncateSummary),
     );
   }
@@ -98,7 +98,7 @@ export class HostExplain implements ExplainOperations {
     const { node, prober } = this.#init;
     const lists = await this.#callAll(doctorRpc, null, timeoutMs.doctor);
     // Re-read packet loss findings, since other nodes may have reported theirs after the local check ran.
-    const own = node.questions.hostnameOf(node.questions.own);
+    const own = node.nodeRpc.hostnameOf(node.nodeRpc.own);
     const losses = lossFindings(node.records, prober.losses());
     return lists.map((list) =>
       list.Node === own
@@ -124,13 +124,13 @@ export class HostExplain implements ExplainOperations {
   }
 
   async #callAll<Body, Item>(
-    rpc: Question<Body, Item>,
+    rpc: NodeMethod<Body, Item>,
     body: Body,
-    silenceMs: number,
+    idleMs: number,
   ): Promise<readonly NodeList<Item>[]> {
     const { node } = this.#init;
     if (node.member !== undefined) await node.manager.catchUp(); // throws on a worker or without quorum
-    const responses = await node.questions.collect(rpc, body, { nodes: "all", silenceMs });
+    const responses = await node.nodeRpc.collect(rpc, body, { nodes: "all", idleMs });
     return responses.map(({ hostname, items, failure }) => ({
       Node: hostname,
       Items: [...items],

@@ -12,7 +12,7 @@ import {
   type PolicyOperations,
   type PolicyReport,
 } from "../api/index.ts";
-import { question } from "../cluster/index.ts";
+import { nodeMethod } from "../cluster/index.ts";
 import { KeyedLock, WeftError } from "../core/index.ts";
 import { optionBlockerOf } from "../network/cnm/index.ts";
 import {
@@ -41,7 +41,7 @@ export interface HostPoliciesInit extends PolicyDeps {
 }
 
 /** RPC that returns once the node enforces the given policy revision. */
-const enforceRpc = question({ name: "policy-enforce", body: z.number(), item: z.null() });
+const enforceRpc = nodeMethod({ name: "policy-enforce", body: z.number(), item: z.null() });
 /** How long to wait for a node to enforce a new revision. */
 const enforceTimeoutMs = 30_000;
 
@@ -57,7 +57,7 @@ export class HostPolicies implements PolicyOperations {
     this.#init = init;
     serveFlows(init);
     serveSurveys(init);
-    init.node.questions.answer(enforceRpc, (revision, signal) =>
+    init.node.nodeRpc.handle(enforceRpc, (revision, signal) =>
       init.follower.untilEnforced(revision, signal).then(() => []),
     );
   }
@@ -158,10 +158,10 @@ export class HostPolicies implements PolicyOperations {
    * confirm. Throws NOT_A_MANAGER.
    */
   async untilEnforced(): Promise<PolicyReport["UnreachableNodes"]> {
-    const { questions, manager } = this.#init.node;
-    const responses = await questions.collect(enforceRpc, policyRevision(manager.store), {
+    const { nodeRpc, manager } = this.#init.node;
+    const responses = await nodeRpc.collect(enforceRpc, policyRevision(manager.store), {
       nodes: "all",
-      silenceMs: enforceTimeoutMs,
+      idleMs: enforceTimeoutMs,
     });
     return responses.flatMap(({ hostname: Node, failure: Reason }) =>
       Reason === undefined ? [] : { Node, Reason },

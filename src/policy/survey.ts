@@ -3,7 +3,7 @@
 
 import { z } from "zod";
 import { Flow } from "../api/index.ts";
-import { question } from "../cluster/index.ts";
+import { nodeMethod } from "../cluster/index.ts";
 import { AddressText } from "../core/store/index.ts";
 import { type ScopedPolicies, serviceOf } from "../network/cnm/index.ts";
 import { LabelDigests, type NamedContainer, Policy, truncateDigests } from "../network/policy-rules/index.ts";
@@ -13,7 +13,7 @@ import { type PolicyDeps, samplerDeps } from "./flows/flows.ts";
 
 const Text = z.string().max(1000);
 
-const surveyRpc = question({
+const surveyRpc = nodeMethod({
   name: "policy-survey",
   body: z.object({
     scope: z.enum(["local", "global"]),
@@ -63,7 +63,7 @@ const limits = { gaps: 20, cuts: 1000 } as const;
 export function serveSurveys(deps: PolicyDeps): void {
   const { controller, node } = deps;
   const { policies } = controller;
-  node.questions.answer(surveyRpc, async ({ scope, networks, change, findsCuts }) => {
+  node.nodeRpc.handle(surveyRpc, async ({ scope, networks, change, findsCuts }) => {
     const proposed = { scope, policies: applyChange(policies.list(scope), change) };
     const existing = controller
       .networks()
@@ -119,14 +119,14 @@ export function serveSurveys(deps: PolicyDeps): void {
 
 /** Runs the pre-flight check on this host, or on every node for `global` scope. Never rejects. */
 export async function survey(
-  { node: { questions } }: PolicyDeps,
+  { node: { nodeRpc } }: PolicyDeps,
   request: SurveyRequest,
 ): Promise<PolicySurvey> {
   const isLocal = request.scope === "local";
   const body = { ...request, networks: [...request.networks] };
-  const responses = await questions.collect(surveyRpc, body, {
-    nodes: isLocal ? [questions.own] : "all",
-    silenceMs: timeoutMs,
+  const responses = await nodeRpc.collect(surveyRpc, body, {
+    nodes: isLocal ? [nodeRpc.own] : "all",
+    idleMs: timeoutMs,
   });
   const items = responses.flatMap(({ hostname, items }) => items.map((item) => ({ ...item, hostname })));
   const containers = items.filter((item) => item.kind === "container");

@@ -29,7 +29,7 @@ import {
   type VolumeClaims,
 } from "./model/storage.ts";
 
-const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
+const allNodes = { nodes: "all", idleMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
@@ -48,11 +48,11 @@ export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]):
  * in a container engine that the service wouldn't use.
  */
 async function survey(
-  { manager, questions }: ClusterNode,
+  { manager, nodeRpc }: ClusterNode,
   users: ReadonlyMap<string, ServiceSpec | undefined>,
 ): Promise<VolumeClaims> {
   const names = [...users.keys()];
-  const responses = names.length === 0 ? [] : await questions.collect(volumesRpc, { names }, allNodes);
+  const responses = names.length === 0 ? [] : await nodeRpc.collect(volumesRpc, { names }, allNodes);
   const isUsable = ({ Name, Engine, RunsImages, Kind }: NodeVolume) => {
     const command = users.get(Name)?.Container.Command;
     return (
@@ -77,11 +77,11 @@ async function survey(
 
 /** Lists each node's volumes and reports missing ones. Throws NOT_A_MANAGER or INVALID_OPTION. */
 export async function listVolumes(
-  { manager, questions }: ClusterNode,
+  { manager, nodeRpc }: ClusterNode,
   filters: Filters,
 ): Promise<readonly NodeVolumes[]> {
   const passes = volumeFilter(filters);
-  const responses = await questions.collect(volumesRpc, {}, allNodes);
+  const responses = await nodeRpc.collect(volumesRpc, {}, allNodes);
   const bindings = bindingTable.list(manager.store);
   const removed = new Map(
     bindings
@@ -142,7 +142,7 @@ export async function releaseVolume(
   const nodesWith = (...contents: Claim["content"][]) =>
     claims
       .filter(({ content }) => contents.includes(content))
-      .map((claim) => node.questions.hostnameOf(claim.node));
+      .map((claim) => node.nodeRpc.hostnameOf(claim.node));
   const copies = move.to === undefined ? nodesWith("data", "network") : [move.to];
 
   await store.transact(

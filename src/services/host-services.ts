@@ -148,7 +148,7 @@ export class HostServices implements ServiceOperations {
       since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
     };
     const tasks = services.index.tasksOf(request.service);
-    for await (const line of serviceLogs(this.#node.manager, tasks, this.#node.questions, request, signal)) {
+    for await (const line of serviceLogs(this.#node.manager, tasks, this.#node.nodeRpc, request, signal)) {
       // The reference can name a task or a replica such as `web.2`, which also matches its future tasks.
       const isWanted =
         task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);

@@ -60,7 +60,7 @@ test("cluster-wide diagnostics report nodes that do not respond", async () => {
 test("cluster-wide diagnostics include a blocked port that is detected mid-run", async () => {
   const { cluster, hosts, manager, losses } = await threeHosts();
   const lists = manager.clusterDoctor();
-  const [from, to] = [hosts[1].node.questions.own, hosts[2].node.questions.own];
+  const [from, to] = [hosts[1].node.nodeRpc.own, hosts[2].node.nodeRpc.own];
   losses.push({ from, to, channel: "tunnel", isDirected: true });
   assert.deepEqual(
     (await cluster.during(lists)).map(({ Items }) => Items.map(({ Found }) => Found).join("")),

@@ -72,7 +72,7 @@ test("shows a consistent, unique name for a node that has a duplicate hostname",
   const [task] = await fixture.cluster.during(findTasks(node, {}));
   const { UniqueName } = await new HostCluster(node).node("self");
   assert.deepEqual(
-    [task?.Node, UniqueName, node.questions.hostnameOf(own.id)],
+    [task?.Node, UniqueName, node.nodeRpc.hostnameOf(own.id)],
     Array(3).fill(`host1.${own.id.slice(0, 12)}`),
   );
 });

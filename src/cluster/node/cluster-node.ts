@@ -30,7 +30,7 @@ import type { MemberRecord } from "../records/member-record.ts";
 import { inCluster, NodeRecords, notInCluster } from "../records/node-records.ts";
 import { votersAmong } from "../records/records.ts";
 import { Managers } from "../rpc/managers.ts";
-import { Questions } from "../rpc/questions.ts";
+import { NodeRpc } from "../rpc/questions.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
@@ -78,7 +78,7 @@ export class ClusterNode {
   readonly networks: ClusterNetworks;
   readonly wireguard: WireguardPeers;
   /** Sends RPCs to other nodes and serves RPCs from managers. */
-  readonly questions: Questions;
+  readonly nodeRpc: NodeRpc;
   #controller: Controller | undefined;
   #session: Session | undefined;
   /** Resolves once {@link start} has finished erasing leftover records. */
@@ -90,7 +90,7 @@ export class ClusterNode {
     this.#records = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
-    this.questions = new Questions({
+    this.nodeRpc = new NodeRpc({
       ...init,
       records: this.#records,
       hostname: () => this.#network.hostname(),
@@ -344,7 +344,7 @@ export class ClusterNode {
   /** Stops the node but leaves containers running. With `reason`, sends a shutdown notice first. */
   async close(reason?: ShutdownNotice["Reason"]): Promise<void> {
     const session = this.#session;
-    this.questions.close();
+    this.nodeRpc.close();
     if (reason !== undefined) await session?.announceShutdown(reason);
     this.#session = undefined;
     await session?.close();

@@ -76,12 +76,12 @@ export class Inbox<Item> {
   }
 
   /** Yields the parts until all nodes have ended, or until `signal` fires. A node that says nothing for `silenceMs` has failed. */
-  async *read(silenceMs: number, signal: AbortSignal): AsyncIterable<AnswerPart<Item>> {
+  async *read(idleMs: number, signal: AbortSignal): AsyncIterable<AnswerPart<Item>> {
     while (!signal.aborted) {
       const part = this.#parts.shift();
       if (part !== undefined) yield part;
       else if (this.#awaited.size === 0 && !this.#rules.outlastsNodes) return;
-      else await this.#wait(silenceMs, signal);
+      else await this.#wait(idleMs, signal);
     }
   }
 
@@ -104,17 +104,16 @@ export class Inbox<Item> {
     return { Taken: true };
   }
 
-  async #wait(silenceMs: number, signal: AbortSignal): Promise<void> {
+  async #wait(idleMs: number, signal: AbortSignal): Promise<void> {
     const woken = new AbortController();
     const wake = () => woken.abort();
     this.#woken = woken;
     signal.addEventListener("abort", wake);
-    const leftMs = Math.min(...this.#awaited.values()) + silenceMs - this.#clock.monotonic();
+    const leftMs = Math.min(...this.#awaited.values()) + idleMs - this.#clock.monotonic();
     await this.#clock.sleep(Math.max(0, Math.min(leftMs, maxSleepMs)), woken.signal).catch(() => {}); // woken
     signal.removeEventListener("abort", wake);
     for (const [node, heard] of this.#awaited)
-      if (this.#clock.monotonic() - heard >= silenceMs)
-        this.end(node, `no response within ${silenceMs / 1000}s`);
+      if (this.#clock.monotonic() - heard >= idleMs) this.end(node, `no response within ${idleMs / 1000}s`);
   }
 }
 

@@ -6,7 +6,7 @@ import { type AnswerBatch, type AnswerReceipt, batchLimits } from "./question.ts
  * Answers a question on a node. It returns its items, or passes them to `send` one by one, or does both. `send` resolves when there is
  * room for the next item. `signal` fires when nobody reads any more.
  */
-export type Answerer<Body, Item> = (
+export type MethodHandler<Body, Item> = (
   body: Body,
   signal: AbortSignal,
   send: (item: Item) => Promise<void>,
@@ -25,7 +25,10 @@ const pauseMs = 200;
  * its failure. Rejects if `post` refuses that too, and when `signal` fires.
  */
 export async function postAnswer<Item>(
-  answer: (signal: AbortSignal, send: (item: Item) => Promise<void>) => ReturnType<Answerer<never, Item>>,
+  answer: (
+    signal: AbortSignal,
+    send: (item: Item) => Promise<void>,
+  ) => ReturnType<MethodHandler<never, Item>>,
   post: Post,
   clock: Clock,
   signal: AbortSignal,

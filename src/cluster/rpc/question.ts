@@ -7,7 +7,7 @@ import { listOf, StatusMessage } from "../protocol.ts";
 import { ClusterTable } from "../records/cluster-table.ts";
 
 /** Something that a manager can ask a node. The answer is a list of items, which may go on for as long as somebody reads it. */
-export interface Question<Body, Item> {
+export interface NodeMethod<Body, Item> {
   /** Unique among the questions of all features. */
   readonly name: string;
   readonly body: z.ZodType<Body>;
@@ -16,7 +16,7 @@ export interface Question<Body, Item> {
 }
 
 /** Returns its argument, with the types of its schemas. */
-export function question<Body, Item>(definition: Question<Body, Item>): Question<Body, Item> {
+export function nodeMethod<Body, Item>(definition: NodeMethod<Body, Item>): NodeMethod<Body, Item> {
   return definition;
 }
 

@@ -6,8 +6,8 @@ import { isResponsive, statusTables } from "../records/node-status.ts";
 import { uniqueNameOf } from "../records/records.ts";
 import { type AnswerPart, type AnswerSize, Inbox } from "./inbox.ts";
 import { isManagerUnavailable, type Managers } from "./managers.ts";
-import { type Answerer, type Post, postAnswer } from "./outbox.ts";
-import { broadcastTable, type Question, type QuestionRecord, questionTable } from "./question.ts";
+import { type MethodHandler, type Post, postAnswer } from "./outbox.ts";
+import { broadcastTable, type NodeMethod, type QuestionRecord, questionTable } from "./question.ts";
 import { managerRoutes } from "./routes.ts";
 
 /** The parts of a node that {@link Questions} uses. */
@@ -25,14 +25,14 @@ export interface QuestionsInit {
 export interface Asking {
   readonly nodes: readonly Id[] | "all" | "others";
   /** A node that says nothing for so many ms has failed. With Infinity, nodes that join or return later answer too. */
-  readonly silenceMs: number;
+  readonly idleMs: number;
   /** If set, a node has also failed when it sends more, or when its whole answer takes longer than `silenceMs`. */
   readonly limits?: AnswerSize;
   readonly signal?: AbortSignal | undefined;
 }
 
 /** The whole answer of one node. With a failure, items may be missing. */
-export interface NodeAnswer<Item> {
+export interface NodeResponse<Item> {
   readonly node: Id;
   readonly hostname: string;
   readonly items: readonly Item[];
@@ -49,9 +49,9 @@ const againMs = 1000;
 const loneHost = "0".repeat(64) as Id; // 64 hexadecimal digits
 
 /** Asks nodes, and answers for this host. Every host can ask itself, and only a manager can ask the others. */
-export class Questions {
+export class NodeRpc {
   readonly #init: QuestionsInit;
-  readonly #answerers = new Map<string, Answerer<unknown, unknown>>();
+  readonly #answerers = new Map<string, MethodHandler<unknown, unknown>>();
   /** What ends each answer that this node gives or has given, by the question's id. */
   readonly #served = new Map<Id, AbortController>();
 
@@ -73,16 +73,16 @@ export class Questions {
   }
 
   /** Says how this host answers a question. */
-  answer<Body, Item>({ name, body }: Question<Body, Item>, answerer: Answerer<Body, Item>): void {
+  handle<Body, Item>({ name, body }: NodeMethod<Body, Item>, answerer: MethodHandler<Body, Item>): void {
     this.#answerers.set(name, (input, signal, send) => answerer(body.parse(input), signal, send));
     this.#serve();
   }
 
   /** Yields the parts of the nodes' answers as they arrive. A node that cannot be asked gets a part with the reason. Never rejects. */
-  async *ask<Body, Item>(
-    { name, item }: Question<Body, Item>,
+  async *stream<Body, Item>(
+    { name, item }: NodeMethod<Body, Item>,
     body: Body,
-    { nodes, silenceMs, limits, signal }: Asking,
+    { nodes, idleMs, limits, signal }: Asking,
   ): AsyncIterable<AnswerPart<Item>> {
     const { records, clock, random } = this.#init;
     const record = { id: newId(random), name, body: JSON.parse(JSON.stringify(body)), manager: this.own };
@@ -91,7 +91,7 @@ export class Questions {
       (node) => node !== this.own,
     );
     const asked = (isToAll ? nodes === "all" : nodes.includes(this.own)) ? [this.own, ...others] : others;
-    const isEndless = silenceMs === Number.POSITIVE_INFINITY;
+    const isEndless = idleMs === Number.POSITIVE_INFINITY;
     const inbox = new Inbox(item, clock, asked, {
       isOpen: isEndless && isToAll,
       outlastsNodes: isEndless && nodes === "others",
@@ -102,7 +102,7 @@ export class Questions {
     if (asked.includes(this.own)) this.#answer(record, (batch) => inbox.take(this.own, batch), ended);
     const published = this.#publish(record, inbox, { others, isToAll, isEndless });
     try {
-      yield* inbox.read(silenceMs, ended);
+      yield* inbox.read(idleMs, ended);
     } finally {
       done.abort();
       void published.then((withdraw) => withdraw());
@@ -111,13 +111,13 @@ export class Questions {
 
   /** Like {@link ask}, but returns the whole answers, in the order of the nodes' names. Each has to end within `silenceMs`. */
   async collect<Body, Item>(
-    question: Question<Body, Item>,
+    nodeMethod: NodeMethod<Body, Item>,
     body: Body,
     asking: Asking,
-  ): Promise<readonly NodeAnswer<Item>[]> {
+  ): Promise<readonly NodeResponse<Item>[]> {
     const items = new Map<Id, Item[]>();
-    const whole: NodeAnswer<Item>[] = [];
-    for await (const { node, isLast, failure, ...part } of this.ask(question, body, {
+    const whole: NodeResponse<Item>[] = [];
+    for await (const { node, isLast, failure, ...part } of this.stream(nodeMethod, body, {
       ...asking,
       limits: maxAnswer,
     })) {

@@ -5,11 +5,11 @@ import { type Id, WeftError } from "../../core/index.ts";
 import { IdText } from "../../core/store/index.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { Managers } from "./managers.ts";
-import { type Question, question } from "./question.ts";
-import type { Questions } from "./questions.ts";
+import { type NodeMethod, nodeMethod } from "./question.ts";
+import type { NodeRpc } from "./questions.ts";
 
 /** A question that asks a node for a stream. Its body is a replicated record, so secrets belong into the stream. */
-export type StreamQuestion<Body> = Question<
+export type StreamQuestion<Body> = NodeMethod<
   { readonly manager: Id; readonly ticket: Id; readonly body: Body },
   never
 >;
@@ -19,7 +19,7 @@ const waitForNodeMs = 10_000;
 
 /** Defines a {@link StreamQuestion}. `name` is unique among the questions of all features. */
 export function streamQuestion<Body>(name: string, body: z.ZodType<Body>): StreamQuestion<Body> {
-  return question({ name, body: z.object({ manager: IdText, ticket: IdText, body }), item: z.never() });
+  return nodeMethod({ name, body: z.object({ manager: IdText, ticket: IdText, body }), item: z.never() });
 }
 
 /**
@@ -27,15 +27,15 @@ export function streamQuestion<Body>(name: string, body: z.ZodType<Body>): Strea
  * QUOTA_EXCEEDED, and the reason of `signal`.
  */
 export async function openStream<Body>(
-  { manager, questions }: { readonly manager: Pick<Manager, "dialBacks">; readonly questions: Questions },
+  { manager, nodeRpc }: { readonly manager: Pick<Manager, "dialBacks">; readonly nodeRpc: NodeRpc },
   asked: StreamQuestion<Body>,
   { node, body, signal }: { readonly node: Id; readonly body: Body; readonly signal: AbortSignal },
 ): Promise<Duplex> {
   const dialBack = manager.dialBacks.expect(node);
-  const [answer] = await questions.collect(
+  const [answer] = await nodeRpc.collect(
     asked,
-    { manager: questions.own, ticket: dialBack.ticket, body },
-    { nodes: [node], silenceMs: waitForNodeMs, signal },
+    { manager: nodeRpc.own, ticket: dialBack.ticket, body },
+    { nodes: [node], idleMs: waitForNodeMs, signal },
   );
   const { connection } = dialBack;
   if (connection?.destroyed === false && answer !== undefined && answer.failure === undefined)
@@ -43,16 +43,16 @@ export async function openStream<Body>(
   dialBack.close();
   signal.throwIfAborted();
   const reason = answer?.failure ?? "it did not connect back to the manager";
-  throw new WeftError("NODE_UNREACHABLE", `cannot reach node ${questions.hostnameOf(node)}: ${reason}`);
+  throw new WeftError("NODE_UNREACHABLE", `cannot reach node ${nodeRpc.hostnameOf(node)}: ${reason}`);
 }
 
 /** Lets this node open the streams that managers ask for. `accept` returns what serves a stream, or throws why there is none. */
 export function acceptStreams<Body>(
-  node: { readonly managers: Pick<Managers, "at">; readonly questions: Questions },
+  node: { readonly managers: Pick<Managers, "at">; readonly nodeRpc: NodeRpc },
   asked: StreamQuestion<Body>,
   accept: (body: Body) => Promise<(connection: Duplex) => void>,
 ): void {
-  node.questions.answer(asked, async ({ manager, ticket, body }, signal) => {
+  node.nodeRpc.handle(asked, async ({ manager, ticket, body }, signal) => {
     const serve = await accept(body);
     serve(await node.managers.at(manager).dialBack(ticket, signal));
     return [];

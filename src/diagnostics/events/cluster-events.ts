@@ -1,11 +1,11 @@
 import { z } from "zod";
 import { Event, type EventQuery, Filters } from "../../api/index.ts";
-import { type ClusterNode, isResponsive, question } from "../../cluster/index.ts";
+import { type ClusterNode, isResponsive, nodeMethod } from "../../cluster/index.ts";
 import { type Clock, newId, parseTime, type Random, timeText, waitUntil } from "../../core/index.ts";
 import { type EventLog, eventFilter, isClusterEvent, withNode } from "./event-log.ts";
 
 /** RPC that streams a node's local events. A `null` item marks the end of the backlog. */
-const eventsRpc = question({
+const eventsRpc = nodeMethod({
   name: "events",
   body: z.object({ reader: z.string(), since: z.string(), filters: Filters }),
   item: Event.extend({ Time: z.iso.datetime() })
@@ -21,7 +21,7 @@ const maxBuffer = { bytes: 16_000_000, intervalMs: 50 } as const;
 const maxReaders = 64;
 
 export interface EventDeps {
-  readonly node: Pick<ClusterNode, "questions" | "records" | "manager">;
+  readonly node: Pick<ClusterNode, "nodeRpc" | "records" | "manager">;
   readonly events: EventLog;
   readonly clock: Clock;
   readonly random: Random;
@@ -31,11 +31,11 @@ export interface EventDeps {
 export function serveEvents({ node, events }: EventDeps): void {
   // Remember the last event sent to each reader, so a redelivered request causes no duplicates.
   const lastSent = new Map<string, string>();
-  node.questions.answer(eventsRpc, async ({ reader, since: first, filters }, signal, send) => {
+  node.nodeRpc.handle(eventsRpc, async ({ reader, since: first, filters }, signal, send) => {
     const since = lastSent.get(reader) ?? first;
     lastSent.set(reader, since);
     for (const old of [...lastSent.keys()].slice(0, -maxReaders)) lastSent.delete(old);
-    const hostname = node.questions.hostnameOf(node.questions.own);
+    const hostname = node.nodeRpc.hostnameOf(node.nodeRpc.own);
     // Errors from `send(null)` can be ignored, because a failed send aborts `signal` and ends this loop.
     for await (const event of events.follow(
       { since, filters, signal },
@@ -56,10 +56,7 @@ export function clusterEvents(deps: EventDeps, query: EventQuery): AsyncIterable
   const { node, events, clock } = deps;
   const done = new AbortController();
   const signal = AbortSignal.any([query.signal, done.signal]);
-  const local = events.follow(
-    { ...query, signal },
-    { hostname: node.questions.hostnameOf(node.questions.own) },
-  );
+  const local = events.follow({ ...query, signal }, { hostname: node.nodeRpc.hostnameOf(node.nodeRpc.own) });
   const since = timeText(query.since === undefined ? clock.now() : events.timeOf(query.since));
   const until =
     query.until === undefined ? Number.POSITIVE_INFINITY : parseTime("until", query.until, clock.now());
@@ -72,12 +69,12 @@ async function* merged(
   { since, until, filters, signal }: { since: string; until: number; filters: Filters; signal: AbortSignal },
   end: () => void,
 ): AsyncIterable<Event> {
-  const { questions, records, manager } = node;
+  const { nodeRpc, records, manager } = node;
   const buffer: Event[] = [];
-  const others = records.nodes.map(({ id }) => id).filter((id) => id !== questions.own);
+  const others = records.nodes.map(({ id }) => id).filter((id) => id !== nodeRpc.own);
   const awaited = new Set(others.filter((id) => isResponsive(manager.statusOf(id))));
   for (const id of others.filter((other) => !awaited.has(other)))
-    buffer.push(missingEvent(questions.hostnameOf(id), `node is ${manager.statusOf(id).state}`, clock));
+    buffer.push(missingEvent(nodeRpc.hostnameOf(id), `node is ${manager.statusOf(id).state}`, clock));
   let wake = () => {};
   let bufferBytes = 0;
   const add = async (event: Event) => {
@@ -87,10 +84,10 @@ async function* merged(
     wake();
   };
   const readRemote = async () => {
-    const options = { nodes: "others", silenceMs: Number.POSITIVE_INFINITY, signal } as const;
+    const options = { nodes: "others", idleMs: Number.POSITIVE_INFINITY, signal } as const;
     const body = { reader: newId(random), since, filters };
-    for await (const { node: id, items, failure } of questions.ask(eventsRpc, body, options)) {
-      const hostname = questions.hostnameOf(id);
+    for await (const { node: id, items, failure } of nodeRpc.stream(eventsRpc, body, options)) {
+      const hostname = nodeRpc.hostnameOf(id);
       for (const event of filterRemote(items, hostname, { until, filters })) await add(event);
       if (failure !== undefined) await add(missingEvent(hostname, failure, clock));
       if (failure !== undefined || items.includes(null)) awaited.delete(id);
@@ -114,7 +111,7 @@ async function* merged(
     );
     buffer.sort((a, b) => Date.parse(a.Time) - Date.parse(b.Time));
     for (const id of signal.aborted ? [] : awaited)
-      buffer.push(missingEvent(questions.hostnameOf(id), "node has not responded yet", clock));
+      buffer.push(missingEvent(nodeRpc.hostnameOf(id), "node has not responded yet", clock));
     while (!isOver || buffer.length > 0) {
       if (buffer.length === 0)
         await new Promise<void>((resolve) => {

@@ -11,7 +11,7 @@ export function clusterMetrics(
   node: ClusterNode,
   prober: Pick<NodeProber, "peers" | "losses">,
 ): readonly MetricValue[] {
-  const { member, records, questions } = node;
+  const { member, records, nodeRpc } = node;
   if (member === undefined) return [];
   const expiry = Date.parse(new X509Certificate(member.credentials.certificate).validTo) / 1000;
   const alive = records.nodes.filter(({ id }) => node.isAlive(id)).length;
@@ -34,7 +34,7 @@ export function clusterMetrics(
     gauge("probe_losses", "Number of failing node-to-node port probes.", losses.length),
     ...losses.map(({ from, to, channel }) =>
       gauge("probe_lost", "1 for each port that is unreachable between two nodes.", 1, {
-        ...{ from: questions.hostnameOf(from), to: questions.hostnameOf(to) },
+        ...{ from: nodeRpc.hostnameOf(from), to: nodeRpc.hostnameOf(to) },
         port: portText(records, channel),
       }),
     ),
@@ -45,7 +45,7 @@ export function clusterMetrics(
             "probe_round_trip_seconds",
             "Latest round-trip time to a node through the tunnel.",
             roundTripMs / 1000,
-            { node: questions.hostnameOf(id) },
+            { node: nodeRpc.hostnameOf(id) },
           ),
     ),
     ...(records.own?.role === "manager"

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import type { NodePing } from "../../api/index.ts";
-import { type ClusterNode, formatPeerPath, listOf, question, StatusMessage } from "../../cluster/index.ts";
+import { type ClusterNode, formatPeerPath, listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { compact } from "../../core/index.ts";
 import { IdText } from "../../core/store/index.ts";
 import { lossText } from "./losses.ts";
@@ -8,7 +8,7 @@ import type { NodeProber } from "./node-prober.ts";
 import { ProbeChannel } from "./records.ts";
 
 /** RPC that makes a node probe its peers immediately. Returns one item per peer. */
-const pingRpc = question({
+const pingRpc = nodeMethod({
   name: "ping",
   body: z.null(),
   item: z.object({
@@ -29,11 +29,11 @@ const timeoutMs = 20_000;
 
 /** Registers the RPC handler for `weft node ping`. */
 export function servePings(node: ClusterNode, prober: NodeProber): void {
-  node.questions.answer(pingRpc, async () => {
+  node.nodeRpc.handle(pingRpc, async () => {
     const paths = await node.checkPaths();
     await prober.probeNow();
     const losses = prober.losses();
-    const isSelf = (id: string) => id === node.questions.own;
+    const isSelf = (id: string) => id === node.nodeRpc.own;
     const routes = new Map(
       node.wireguard.statuses().map((status) => [status.node.id, formatPeerPath(status)]),
     );
@@ -56,19 +56,15 @@ export function servePings(node: ClusterNode, prober: NodeProber): void {
  * On a manager, asks every node to probe its peers. On a worker, probes only from this node. Throws
  * NOT_IN_CLUSTER.
  */
-export async function pingNodes({
-  questions,
-  records,
-  isManager,
-}: ClusterNode): Promise<readonly NodePing[]> {
+export async function pingNodes({ nodeRpc, records, isManager }: ClusterNode): Promise<readonly NodePing[]> {
   const nodes = isManager ? "all" : [records.joined.node];
   const peers = records.nodes.toSorted((a, b) =>
     a.hostname.localeCompare(b.hostname, "en", { numeric: true }),
   );
-  return (await questions.collect(pingRpc, null, { nodes, silenceMs: timeoutMs })).flatMap(
+  return (await nodeRpc.collect(pingRpc, null, { nodes, idleMs: timeoutMs })).flatMap(
     ({ node, hostname: From, items, failure }) =>
       peers.flatMap(({ id }): NodePing[] => {
-        const To = questions.hostnameOf(id);
+        const To = nodeRpc.hostnameOf(id);
         const item = items.find(({ peer }) => peer === id);
         const isStopped = records.shutdownNotices.has(id);
         if (id === node || (item === undefined && failure === undefined && !isStopped)) return [];

@@ -1,4 +1,4 @@
-import type { Questions } from "../../cluster/index.ts";
+import type { NodeRpc } from "../../cluster/index.ts";
 import { type Id, isWeftError, WeftError } from "../../core/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import { hasEnded, matchTasks, taskTable, templateTable, whereTasksRun } from "../../services/index.ts";
@@ -20,14 +20,13 @@ export const rpcTimeoutMs = 5000;
  * Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID.
  */
 export async function findSource({ node, controller }: TraceDeps, reference: string): Promise<TraceSource> {
-  const { questions, records } = node;
+  const { nodeRpc, records } = node;
   const [name = "", hostname] = reference.split("@");
-  const matchesNode = (id: Id) => hostname === undefined || questions.hostnameOf(id) === hostname;
-  const local = matchesNode(questions.own)
+  const matchesNode = (id: Id) => hostname === undefined || nodeRpc.hostnameOf(id) === hostname;
+  const local = matchesNode(nodeRpc.own)
     ? controller.sandboxes().find(({ containerId }) => containerId === name)
     : undefined;
-  if (local !== undefined)
-    return { node: questions.own, container: local.info().hostNetns ? undefined : name };
+  if (local !== undefined) return { node: nodeRpc.own, container: local.info().hostNetns ? undefined : name };
 
   const tasks = node.isManager ? taskTable.list(node.manager.store) : [...records.all(taskTable).values()];
   const [task] = matchTasks(tasks, name)
@@ -38,7 +37,7 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
     .sort(
       (a, b) =>
         Number(b.status.state === "running") - Number(a.status.state === "running") ||
-        Number(b.node === questions.own) - Number(a.node === questions.own) ||
+        Number(b.node === nodeRpc.own) - Number(a.node === nodeRpc.own) ||
         a.slot - b.slot,
     );
   if (task?.node !== undefined) {
@@ -48,12 +47,12 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
     return { node: task.node, container: template?.container.NetworkMode === "host" ? undefined : task.name };
   }
 
-  const host = [questions.own, ...records.nodes.map(({ id }) => id)].find(
-    (id) => questions.hostnameOf(id) === reference,
+  const host = [nodeRpc.own, ...records.nodes.map(({ id }) => id)].find(
+    (id) => nodeRpc.hostnameOf(id) === reference,
   );
   if (host !== undefined) return { node: host };
 
-  const { containers, unreachable } = await locate(questions, name);
+  const { containers, unreachable } = await locate(nodeRpc, name);
   const found = containers.filter((one) => !one.isAlias && matchesNode(one.node));
   const [first, second] = found;
   if (first !== undefined && second === undefined) return first;
@@ -69,7 +68,7 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
       `container ${name} not found on any reachable node. Could not query ${failed.hostname}: ${failed.failure}`,
     );
   return {
-    node: questions.own,
+    node: nodeRpc.own,
     container: byId(controller, reference, whereTasksRun(node, name) ?? adviceOn(node)),
   };
 }
@@ -103,7 +102,7 @@ export async function findNameOwner(
       text: `service ${services[0].name}`,
       networks: services.map(({ network }) => ({ name: overlays.get(network) ?? "", isReachable: true })),
     };
-  const { containers: found } = await locate(node.questions, name);
+  const { containers: found } = await locate(node.nodeRpc, name);
   const container = found.find((one) => one.node === source.node) ?? found[0];
   const isShared = (network: string) =>
     container?.node === source.node || [...overlays.values()].includes(network);
@@ -115,8 +114,8 @@ export async function findNameOwner(
   );
 }
 
-async function locate(questions: Questions, name: string) {
-  const responses = await questions.collect(locateRpc, { name }, { nodes: "all", silenceMs: rpcTimeoutMs });
+async function locate(nodeRpc: NodeRpc, name: string) {
+  const responses = await nodeRpc.collect(locateRpc, { name }, { nodes: "all", idleMs: rpcTimeoutMs });
   return {
     containers: responses.flatMap(({ node, hostname, items }) =>
       items.map((item) => ({ ...item, node, hostname })),

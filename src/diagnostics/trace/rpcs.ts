@@ -2,12 +2,12 @@
 
 import { z } from "zod";
 import { ProbeProtocol } from "../../api/index.ts";
-import { listOf, question, StatusMessage } from "../../cluster/index.ts";
+import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { AddressText, IdText } from "../../core/store/index.ts";
 import { Denial, limits, NodeReport, ProbeOutcome } from "./evidence.ts";
 
 /** RPC that finds a node's containers by name or alias. */
-export const locateRpc = question({
+export const locateRpc = nodeMethod({
   name: "locate",
   body: z.object({ name: z.string() }),
   item: z.object({
@@ -58,7 +58,7 @@ const TraceTarget = z.object({
 export type TraceTarget = z.infer<typeof TraceTarget>;
 
 /** RPC that makes the source node resolve the target and prepare the probes. */
-export const resolveRpc = question({
+export const resolveRpc = nodeMethod({
   name: "aim",
   body: Sender.extend({ to: z.string(), isIpv6: z.boolean() }),
   item: TraceTarget,
@@ -74,13 +74,13 @@ const ProbeRound = Sender.extend({
 export type ProbeRound = z.infer<typeof ProbeRound>;
 
 /** RPC that starts tracing on a node. Returns once tracing is active. */
-export const watchRpc = question({ name: "watch", body: ProbeRound, item: z.never() });
+export const watchRpc = nodeMethod({ name: "watch", body: ProbeRound, item: z.never() });
 
 /** RPC that makes the source node send the probes. Returns one outcome per probe. */
-export const probeRpc = question({ name: "probe", body: ProbeRound, item: ProbeOutcome });
+export const probeRpc = nodeMethod({ name: "probe", body: ProbeRound, item: ProbeOutcome });
 
 /** RPC that stops tracing on a node and returns its report for the given probes. */
-export const reportRpc = question({
+export const reportRpc = nodeMethod({
   name: "report",
   body: z.object({ id: IdText, probes: z.array(z.int()), isVerbose: z.boolean(), hasFailed: z.boolean() }),
   item: NodeReport,

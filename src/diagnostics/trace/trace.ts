@@ -1,5 +1,5 @@
 import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
-import type { NodeAnswer, Question } from "../../cluster/index.ts";
+import type { NodeMethod, NodeResponse } from "../../cluster/index.ts";
 import { type Id, newId, WeftError } from "../../core/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
 import { findNameOwner, findSource, rpcTimeoutMs, type TraceSource } from "./find.ts";
@@ -99,7 +99,7 @@ async function traceFrom(
   const { To, Port: port, Verbose } = request;
   const { container } = source;
   const sender = { container, port, protocol: port === undefined ? "icmp" : request.Protocol } as const;
-  const node = deps.node.questions.hostnameOf(source.node);
+  const node = deps.node.nodeRpc.hostnameOf(source.node);
   const origin = {
     name: container ?? node,
     node,
@@ -141,15 +141,15 @@ async function runRound(
   target: TraceTarget,
   isVerbose: boolean,
 ): Promise<readonly Evidence[]> {
-  const { questions } = deps.node;
+  const { nodeRpc } = deps.node;
   const ids = [...new Set([round.node, ...target.nodes])];
-  const watching = await questions.collect(watchRpc, round, { nodes: ids, silenceMs: rpcTimeoutMs });
+  const watching = await nodeRpc.collect(watchRpc, round, { nodes: ids, idleMs: rpcTimeoutMs });
   const nodes = watching.flatMap(({ node, failure }) => (failure === undefined ? node : []));
   const report = (probes: number[], hasFailed: boolean) =>
-    questions.collect(
+    nodeRpc.collect(
       reportRpc,
       { id: round.id, probes, isVerbose, hasFailed },
-      { nodes, silenceMs: rpcTimeoutMs },
+      { nodes, idleMs: rpcTimeoutMs },
     );
   const outcomes = await callSource(deps, round, probeRpc, round, round.probes.length).catch(
     async (error: unknown) => {
@@ -160,12 +160,12 @@ async function runRound(
   const unanswered = outcomes.flatMap(({ result }, probe) => (result === "answered" ? [] : probe));
   const probes = [...new Set([...unanswered, 0])];
   const reports = await report(probes, unanswered.length > 0);
-  const of = <Item>(responses: readonly NodeAnswer<Item>[], id: Id) =>
+  const of = <Item>(responses: readonly NodeResponse<Item>[], id: Id) =>
     responses.find(({ node }) => node === id);
   const seen = ids.map((id) => ({
     id,
-    name: questions.hostnameOf(id),
-    needsManager: !deps.node.isManager && id !== questions.own,
+    name: nodeRpc.hostnameOf(id),
+    needsManager: !deps.node.isManager && id !== nodeRpc.own,
     report: of(reports, id)?.items[0],
     failure: of(watching, id)?.failure ?? of(reports, id)?.failure,
   }));
@@ -191,19 +191,19 @@ async function runRound(
 async function callSource<Body, Item>(
   { node }: TraceDeps,
   source: TraceSource,
-  rpc: Question<Body, Item>,
+  rpc: NodeMethod<Body, Item>,
   body: Body,
   count: number,
 ): Promise<readonly [Item, ...Item[]]> {
-  const [response] = await node.questions.collect(rpc, body, {
+  const [response] = await node.nodeRpc.collect(rpc, body, {
     nodes: [source.node],
-    silenceMs: 2 * rpcTimeoutMs,
+    idleMs: 2 * rpcTimeoutMs,
   });
   const [first, ...rest] = response?.items ?? [];
   if (first !== undefined && rest.length === count - 1) return [first, ...rest];
   throw new WeftError(
     "NODE_UNREACHABLE",
-    `cannot send a probe from ${node.questions.hostnameOf(source.node)}: ${response?.failure ?? "incomplete response"}`,
+    `cannot send a probe from ${node.nodeRpc.hostnameOf(source.node)}: ${response?.failure ?? "incomplete response"}`,
   );
 }
 

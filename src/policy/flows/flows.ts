@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 import { type Flow, type FlowQuery, FlowReport } from "../../api/index.ts";
-import { type ClusterNode, isResponsive, question } from "../../cluster/index.ts";
+import { type ClusterNode, isResponsive, nodeMethod } from "../../cluster/index.ts";
 import { type Clock, type Id, isWeftError, runAll } from "../../core/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import { flowFilter } from "./flow-filter.ts";
@@ -29,20 +29,20 @@ const FlowsBody = z.object({
   to: FilterValue,
   port: FilterValue,
 });
-const flowsRpc = question({ name: "flows", body: FlowsBody, item: FlowReport });
+const flowsRpc = nodeMethod({ name: "flows", body: FlowsBody, item: FlowReport });
 
 /** Minimum interval between samples. Conntrack keeps closed connections for at least 10 s. */
 const sampleIntervalMs = 1000;
 /** Idle timeout for a node's response. Does not apply in follow mode. */
 const idleTimeoutMs = 15_000;
 
-export function samplerDeps({ controller, node: { questions }, clock }: PolicyDeps): SamplerDeps {
-  return { controller, clock, hostnameOf: (id = questions.own) => questions.hostnameOf(id) };
+export function samplerDeps({ controller, node: { nodeRpc }, clock }: PolicyDeps): SamplerDeps {
+  return { controller, clock, hostnameOf: (id = nodeRpc.own) => nodeRpc.hostnameOf(id) };
 }
 
 /** Registers the RPC handler that streams this host's flows. */
 export function serveFlows(deps: PolicyDeps): void {
-  deps.node.questions.answer(flowsRpc, async (body, signal, send) => {
+  deps.node.nodeRpc.handle(flowsRpc, async (body, signal, send) => {
     const { controller, clock } = deps;
     const sampler = new FlowSampler(samplerDeps(deps), body);
     const isWanted = flowFilter(body);
@@ -54,7 +54,7 @@ export function serveFlows(deps: PolicyDeps): void {
         const reports = await sampler.sample();
         const tookMs = clock.monotonic() - start;
         for (const report of reports) if (report.Type !== "flow" || isWanted(report)) await send(report);
-        if (isFirst || body.reader === deps.node.questions.own) await send({ Type: "complete", Node: "" });
+        if (isFirst || body.reader === deps.node.nodeRpc.own) await send({ Type: "complete", Node: "" });
         if (body.follow) await clock.sleep(Math.max(sampleIntervalMs, 4 * tookMs), signal); // back off so a large table cannot hog the CPU
       }
       return [];
@@ -90,13 +90,13 @@ export function queryFlows(
   const body = {
     ...query,
     network: network?.name,
-    reader: node.questions.own,
+    reader: node.nodeRpc.own,
     isAlone: !node.isManager || network?.info().scope === "local",
   };
   const blocker = controller.policies.blocker(network?.driver ?? "bridge");
   const gaps: FlowReport[] = [];
   if (blocker !== undefined)
-    gaps.push(missing(node.questions.hostnameOf(body.reader), `${blocker.text}: ${blocker.advice}`));
+    gaps.push(missing(node.nodeRpc.hostnameOf(body.reader), `${blocker.text}: ${blocker.advice}`));
   if (body.isAlone && network?.info().scope === "global")
     gaps.push(missing("the other nodes", "only a manager can query other nodes"));
   return readFlows(node, body, gaps, flowFilter(body), signal);
@@ -109,7 +109,7 @@ async function* readFlows(
   isWanted: (flow: Flow) => boolean,
   signal: AbortSignal,
 ): AsyncIterable<FlowReport> {
-  const { questions, records } = node;
+  const { nodeRpc, records } = node;
   const [complete, down] = [new Set<Id>(), new Set<Id>()];
   // Follow mode has no timeout, so unreachable nodes must be reported explicitly.
   const newlyDown = () =>
@@ -118,19 +118,19 @@ async function* readFlows(
       if (isResponsive(status)) down.delete(id);
       if (isResponsive(status) || down.has(id)) return [];
       down.add(id);
-      return missing(questions.hostnameOf(id), `the node is ${status.state}`);
+      return missing(nodeRpc.hostnameOf(id), `the node is ${status.state}`);
     });
   yield* [...gaps, ...newlyDown()];
   const options = {
-    nodes: body.isAlone ? [questions.own] : "all",
-    silenceMs: body.follow ? Number.POSITIVE_INFINITY : idleTimeoutMs,
+    nodes: body.isAlone ? [nodeRpc.own] : "all",
+    idleMs: body.follow ? Number.POSITIVE_INFINITY : idleTimeoutMs,
     signal,
   } as const;
-  for await (const { node: id, items, failure } of questions.ask(flowsRpc, body, options)) {
-    const Node = questions.hostnameOf(id); // don't trust the remote node's hostname or filter
+  for await (const { node: id, items, failure } of nodeRpc.stream(flowsRpc, body, options)) {
+    const Node = nodeRpc.hostnameOf(id); // don't trust the remote node's hostname or filter
     for (const item of items)
       if (item.Type === "complete" && complete.has(id))
-        yield* id === questions.own ? newlyDown() : [missing(Node, "the daemon restarted")];
+        yield* id === nodeRpc.own ? newlyDown() : [missing(Node, "the daemon restarted")];
       else if (item.Type !== "flow" || isWanted(item)) {
         if (item.Type === "complete") complete.add(id);
         yield { ...item, Node };

@@ -32,7 +32,7 @@ import { runTask, type TaskContext } from "./task-runner.ts";
 import { nodeVolumes } from "./task-storage.ts";
 
 export interface TaskAgentInit {
-  readonly node: TaskContext["node"] & Pick<ClusterNode, "questions">;
+  readonly node: TaskContext["node"] & Pick<ClusterNode, "nodeRpc">;
   readonly executors: Executors;
   readonly secretFiles: Pick<SecretFiles, "tasks" | "write" | "remove">;
   readonly addressesOf: TaskContext["addressesOf"];
@@ -85,8 +85,8 @@ export class TaskAgent {
   start(): void {
     const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
-    node.questions.answer(logsRpc, taskLogs({ ...this.#init, records: node.records }));
-    node.questions.answer(volumesRpc, ({ names }) => nodeVolumes(executors, names));
+    node.nodeRpc.handle(logsRpc, taskLogs({ ...this.#init, records: node.records }));
+    node.nodeRpc.handle(volumesRpc, ({ names }) => nodeVolumes(executors, names));
     const update = () => {
       for (const task of localTasks(node.records)) this.#manage(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager may be stale

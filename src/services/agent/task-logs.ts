@@ -1,5 +1,5 @@
 import { setMaxListeners } from "node:events";
-import type { Answerer, NodeRecords } from "../../cluster/index.ts";
+import type { MethodHandler, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { type LogLine, type LogRequest, maxLineLength } from "../model/protocol.ts";
@@ -14,7 +14,7 @@ export interface TaskLogsDeps {
 }
 
 /** RPC handler for `weft service logs` on this node. Follow mode also picks up tasks started later. */
-export function taskLogs(deps: TaskLogsDeps): Answerer<LogRequest, LogLine> {
+export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogLine> {
   const { records } = deps;
   return async (request, signal, send) => {
     setMaxListeners(0, signal);

@@ -30,11 +30,11 @@ export class HostChannels implements ChannelOperations {
   }
 
   async taskStream(reference: string, signal: AbortSignal): Promise<UpgradeHandler> {
-    const { manager, questions } = this.#init.node;
+    const { manager, nodeRpc } = this.#init.node;
     const { id, name, node } = runningTask(manager, reference);
-    const peer = `task ${name} on ${questions.hostnameOf(node)}`;
-    if (node === questions.own) return { peer, take: this.#serverOf(await taskTarget(this.#init, id)) };
-    const toNode = await openStream({ manager, questions }, channelRpc, {
+    const peer = `task ${name} on ${nodeRpc.hostnameOf(node)}`;
+    if (node === nodeRpc.own) return { peer, take: this.#serverOf(await taskTarget(this.#init, id)) };
+    const toNode = await openStream({ manager, nodeRpc }, channelRpc, {
       node,
       body: { task: id },
       signal,

@@ -1,5 +1,5 @@
 import type { TaskOutput } from "../../api/index.ts";
-import type { ManagerDeps, Questions } from "../../cluster/index.ts";
+import type { ManagerDeps, NodeRpc } from "../../cluster/index.ts";
 import { type LogRequest, logsRpc } from "../model/protocol.ts";
 import { type TaskRecord, taskKey, taskTable } from "../model/records.ts";
 
@@ -10,16 +10,16 @@ const waitForNodeMs = 10_000;
 export async function* serviceLogs(
   { store, clock }: Pick<ManagerDeps, "store" | "clock">,
   tasks: readonly TaskRecord[],
-  questions: Pick<Questions, "ask" | "hostnameOf">,
+  nodeRpc: Pick<NodeRpc, "stream" | "hostnameOf">,
   request: LogRequest,
   signal: AbortSignal,
 ): AsyncIterable<TaskOutput> {
   const known = new Map(tasks.map((task) => [taskKey(task), task]));
   const targets = request.follow
-    ? ({ nodes: "all", silenceMs: Number.POSITIVE_INFINITY } as const)
-    : { nodes: tasks.flatMap(({ node }) => node ?? []), silenceMs: waitForNodeMs };
-  for await (const { node, items, failure } of questions.ask(logsRpc, request, { ...targets, signal })) {
-    const Node = questions.hostnameOf(node);
+    ? ({ nodes: "all", idleMs: Number.POSITIVE_INFINITY } as const)
+    : { nodes: tasks.flatMap(({ node }) => node ?? []), idleMs: waitForNodeMs };
+  for await (const { node, items, failure } of nodeRpc.stream(logsRpc, request, { ...targets, signal })) {
+    const Node = nodeRpc.hostnameOf(node);
     for (const { Task: id, ...line } of items) {
       // Only accept logs for the node's own tasks.
       const task = known.get(taskKey({ id, node })) ?? taskTable.get(store, taskKey({ id, node }));

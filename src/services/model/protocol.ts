@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 import { AuthConfig, TaskOutput, TaskState } from "../../api/index.ts";
-import { listOf, question, StatusMessage } from "../../cluster/index.ts";
+import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
 
 /** Maximum number of closed ports (those with no listener) in one task report. */
@@ -88,7 +88,7 @@ const LogLine = z.object({
 export type LogLine = z.infer<typeof LogLine>;
 
 /** RPC that streams the logs of a service's tasks from a node. */
-export const logsRpc = question({ name: "logs", body: LogRequest, item: LogLine });
+export const logsRpc = nodeMethod({ name: "logs", body: LogRequest, item: LogLine });
 
 /** A volume as reported by its node. Options are omitted because they may contain a password. */
 const NodeVolume = z.object({
@@ -106,7 +106,7 @@ const NodeVolume = z.object({
 export type NodeVolume = z.infer<typeof NodeVolume>;
 
 /** RPC that lists a node's volumes, optionally by name. The total response size is limited. */
-export const volumesRpc = question({
+export const volumesRpc = nodeMethod({
   name: "volumes",
   body: z.object({ names: z.array(z.string()).optional() }),
   item: NodeVolume,

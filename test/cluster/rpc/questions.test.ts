@@ -1,26 +1,26 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type NodeAnswer, question } from "../../../src/cluster/index.ts";
+import { type NodeResponse, nodeMethod } from "../../../src/cluster/index.ts";
 import { postAnswer } from "../../../src/cluster/rpc/outbox.ts";
 import { broadcastTable, questionTable } from "../../../src/cluster/rpc/question.ts";
 import { systemClock } from "../../../src/core/index.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 
-const count = question({ name: "count", body: z.int(), item: z.int() });
-const toAll = { nodes: "all", silenceMs: 5000 } as const;
+const count = nodeMethod({ name: "count", body: z.int(), item: z.int() });
+const toAll = { nodes: "all", idleMs: 5000 } as const;
 const upTo = (end: number) => Array.from({ length: end }, (_, at) => at);
-const summary = (answers: readonly NodeAnswer<number>[]) =>
+const summary = (answers: readonly NodeResponse<number>[]) =>
   answers.map(({ hostname, items, failure }) => `${hostname}: ${failure ?? items.length}`);
 
 async function counting(managers = 1): Promise<ServiceFixture> {
   const fixture = await ServiceFixture.create(3, managers);
-  for (const { node } of fixture.cluster.hosts) node.questions.answer(count, upTo);
+  for (const { node } of fixture.cluster.hosts) node.nodeRpc.handle(count, upTo);
   return fixture;
 }
 
 const ask = (fixture: ServiceFixture, host: number, body = 2) =>
-  fixture.cluster.during(fixture.host(host).node.questions.collect(count, body, toAll));
+  fixture.cluster.during(fixture.host(host).node.nodeRpc.collect(count, body, toAll));
 
 for (const managers of [1, 3])
   test(`one of ${managers} managers gets the whole answers in order, and leaves no question behind`, async () => {
@@ -63,14 +63,14 @@ for (const [name, answerer, failure] of [
 ] as const)
   test(`a node that ${name} spoils only its own answer`, async () => {
     const fixture = await counting();
-    fixture.host(2).node.questions.answer(count, answerer);
+    fixture.host(2).node.nodeRpc.handle(count, answerer);
     assert.deepEqual(summary(await ask(fixture, 1)), ["host1: 2", `host2: ${failure}`, "host3: 2"]);
   });
 
 test("a node that answers drop by drop gets no more time, and stops when nobody reads", async () => {
   const fixture = await counting();
   let ended: AbortSignal | undefined;
-  fixture.host(2).node.questions.answer(count, async (_body, signal, send) => {
+  fixture.host(2).node.nodeRpc.handle(count, async (_body, signal, send) => {
     for (ended = signal; ; await fixture.manager.clock.sleep(1000, signal)) await send(1);
   });
   assert.equal(summary(await ask(fixture, 1))[1], "host2: no response within 5s");
@@ -81,7 +81,7 @@ test("a node that answers drop by drop gets no more time, and stops when nobody 
 test("nobody waits for a node that goes down during the question", async () => {
   const fixture = await counting();
   await fixture.host(3).powerOff();
-  const answers = fixture.host(1).node.questions.collect(count, 1, { ...toAll, silenceMs: 600_000 });
+  const answers = fixture.host(1).node.nodeRpc.collect(count, 1, { ...toAll, idleMs: 600_000 });
   assert.match(
     summary(await fixture.cluster.during(answers))[2] ?? "",
     /^host3: node is (down|disconnected) \(/,
@@ -91,14 +91,14 @@ test("nobody waits for a node that goes down during the question", async () => {
 test("a stream goes on after a cut, and has each item once", async () => {
   const fixture = await counting();
   const { clock } = fixture.manager;
-  fixture.host(2).node.questions.answer(count, async (end, signal, send) => {
+  fixture.host(2).node.nodeRpc.handle(count, async (end, signal, send) => {
     for (const item of upTo(end)) await clock.sleep(500, signal).then(() => send(item));
     return [];
   });
   const seen: (number | string)[] = [];
   const read = async () => {
-    const asking = { nodes: [fixture.host(2).node.questions.own], silenceMs: Number.POSITIVE_INFINITY };
-    for await (const { items, failure } of fixture.host(1).node.questions.ask(count, 200, asking))
+    const asking = { nodes: [fixture.host(2).node.nodeRpc.own], idleMs: Number.POSITIVE_INFINITY };
+    for await (const { items, failure } of fixture.host(1).node.nodeRpc.stream(count, 200, asking))
       seen.push(...items, ...(failure === undefined ? [] : [failure]));
   };
   const reading = read();
@@ -116,10 +116,10 @@ test("a stream goes on after a cut, and has each item once", async () => {
 
 test("a few large items are too much too", async () => {
   const fixture = await counting();
-  const texts = question({ name: "texts", body: z.null(), item: z.string() });
+  const texts = nodeMethod({ name: "texts", body: z.null(), item: z.string() });
   for (const { node, name } of fixture.cluster.hosts)
-    node.questions.answer(texts, () => upTo(name === "host2" ? 21 : 1).map(() => "x".repeat(400_000)));
-  const answers = await fixture.cluster.during(fixture.host(1).node.questions.collect(texts, null, toAll));
+    node.nodeRpc.handle(texts, () => upTo(name === "host2" ? 21 : 1).map(() => "x".repeat(400_000)));
+  const answers = await fixture.cluster.during(fixture.host(1).node.nodeRpc.collect(texts, null, toAll));
   assert.deepEqual(
     answers.map(({ failure }) => failure),
     [undefined, "response exceeds 8000000 bytes", undefined],
@@ -141,7 +141,7 @@ test("the reader hears of a batch that the manager has refused", async () => {
 
 test("a node that has taken another's name is told from it", async () => {
   const fixture = await counting();
-  const { own } = fixture.host(3).node.questions;
+  const { own } = fixture.host(3).node.nodeRpc;
   await fixture.cluster.during(fixture.manager.updateNode(own, { hostname: "host1" }));
   await fixture.pass(1);
   assert.deepEqual(summary(await ask(fixture, 1)), ["host1: 2", `host1.${own.slice(0, 12)}: 2`, "host2: 2"]);
@@ -149,13 +149,13 @@ test("a node that has taken another's name is told from it", async () => {
 
 test("an endless question to the others waits for the first node that joins", async () => {
   const fixture = await ServiceFixture.create(1);
-  const asking = { nodes: "others", silenceMs: Number.POSITIVE_INFINITY } as const;
+  const asking = { nodes: "others", idleMs: Number.POSITIVE_INFINITY } as const;
   const firstItems = async () => {
-    for await (const { items } of fixture.host(1).node.questions.ask(count, 2, asking)) return items;
+    for await (const { items } of fixture.host(1).node.nodeRpc.stream(count, 2, asking)) return items;
     return [];
   };
   const answer = firstItems();
   await fixture.pass(1);
-  (await fixture.cluster.add()).node.questions.answer(count, upTo);
+  (await fixture.cluster.add()).node.nodeRpc.handle(count, upTo);
   assert.deepEqual(await fixture.cluster.during(answer), [0, 1]);
 });

@@ -56,7 +56,7 @@ test("a node that refuses, lies or is silent gives one reason, and holds no plac
   await assert.rejects(open(fixture, 1, 2, "nobody"), {
     message: "cannot reach node host2: it greets nobody",
   });
-  fixture.host(2).node.questions.answer(greeting, () => []);
+  fixture.host(2).node.nodeRpc.handle(greeting, () => []);
   await assert.rejects(open(fixture, 1, 2), {
     message: "cannot reach node host2: it did not connect back to the manager",
   });

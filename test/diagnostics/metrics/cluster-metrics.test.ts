@@ -9,7 +9,7 @@ import { MemoryCluster, type MemoryHost } from "../../cluster/simulation/memory-
 test("every node exports its own metrics, and managers add node and service metrics", async () => {
   const cluster = new MemoryCluster("metrics");
   const [one, two, three] = [await cluster.add(), await cluster.add(), await cluster.add()];
-  const [from, to] = [one.node.questions.own, two.node.questions.own];
+  const [from, to] = [one.node.nodeRpc.own, two.node.nodeRpc.own];
   const spec = ServiceSpec.parse({
     Name: "web",
     Container: { Command: { Args: ["serve"] } },

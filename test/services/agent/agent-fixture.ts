@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { Mount, ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
-import { Questions } from "../../../src/cluster/rpc/questions.ts";
+import { NodeRpc } from "../../../src/cluster/rpc/questions.ts";
 import type { UnusedImage } from "../../../src/containers/images/index.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
@@ -149,7 +149,7 @@ export class AgentFixture {
   readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
   readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
   /** Lets tests send RPCs, such as log requests, to the agent. */
-  readonly questions = new Questions({
+  readonly nodeRpc = new NodeRpc({
     ...{ records: this.records, clock: this.clock, random: systemRandom, hostname: () => "" },
     ...{ manager: () => assert.fail(), managers: () => assert.fail() },
   });
@@ -177,7 +177,7 @@ export class AgentFixture {
     const manager = { call: (route: unknown, body: unknown) => this.#handleRpc(route, body) };
     const node = {
       records: this.records,
-      questions: this.questions,
+      nodeRpc: this.nodeRpc,
       managers: manager as unknown as ClusterNode["managers"], // the agent uses only `call`
       networks: { catchUp: async () => this.#throw(this.faults.catchUp) },
     };

@@ -14,8 +14,8 @@ async function withOutput(lines: readonly string[]) {
   const texts: string[] = [];
   const reader = new AbortController();
   const read = async (request: LogRequest) => {
-    const options = { nodes: [ids.node], silenceMs: Number.POSITIVE_INFINITY, signal: reader.signal };
-    for await (const { items, isLast } of fixture.questions.ask(logsRpc, request, options))
+    const options = { nodes: [ids.node], idleMs: Number.POSITIVE_INFINITY, signal: reader.signal };
+    for await (const { items, isLast } of fixture.nodeRpc.stream(logsRpc, request, options))
       texts.push(...items.map(({ Text }) => Text), ...(isLast ? ["(end)"] : []));
   };
   const ask = async (fields: Partial<LogRequest> = {}) => {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
-import type { Questions } from "../../../src/cluster/index.ts";
+import type { NodeRpc } from "../../../src/cluster/index.ts";
 import { serviceLogs } from "../../../src/services/manager/service-logs.ts";
 import type { TaskRecord } from "../../../src/services/model/records.ts";
 import { worldOf } from "./service-world.ts";
@@ -22,9 +22,9 @@ test("drops log lines that a node sends for another node's or service's tasks", 
     node,
     items: [{ Task: id, Time: "2026-01-01T00:00:00.000Z", Stream: "stdout", Text }],
   });
-  const questions = {
+  const nodeRpc = {
     hostnameOf: () => "",
-    async *ask(_question: unknown, _body: unknown, { nodes }: { readonly nodes: readonly string[] }) {
+    async *stream(_question: unknown, _body: unknown, { nodes }: { readonly nodes: readonly string[] }) {
       assert.deepEqual([...nodes].sort(), [first.node, second.node].sort());
       yield* [
         part(second, first, "forged"),
@@ -33,14 +33,14 @@ test("drops log lines that a node sends for another node's or service's tasks", 
       ];
       yield { node: second.node, items: [], failure: "it is down" };
     },
-  } as unknown as Questions; // only these members are used
+  } as unknown as NodeRpc; // only these members are used
 
   const lines: string[] = [];
   const manager = { store: world.store, clock: world.parts.clock };
   for await (const { Task, Text } of serviceLogs(
     manager,
     world.services.index.tasksOf(service),
-    questions,
+    nodeRpc,
     { service, follow: false },
     new AbortController().signal,
   ))

@@ -128,7 +128,7 @@ function sandboxesOnPath(deps: TraceDeps, round: ProbeRound): readonly Sandbox[]
   const isToHost = facts.hostAddresses().some(({ address }) => addresses.includes(address));
   const endpointsOf = (sandbox: Sandbox) => sandbox.endpoints().map((endpoint) => endpoint.record());
   const reasons: readonly ((sandbox: Sandbox) => boolean)[] = [
-    (sandbox) => round.node === node.questions.own && sandbox.containerId === round.container,
+    (sandbox) => round.node === node.nodeRpc.own && sandbox.containerId === round.container,
     (sandbox) =>
       endpointsOf(sandbox).some((one) =>
         one.addresses.some(({ address }) => addresses.includes(addressPart(address))),
@@ -182,7 +182,7 @@ function ownersOf(
     .flatMap(({ name, vips }) => vips.map((address): AddressOwner => ({ address, kind: "service", name })));
   const remoteOwners = controller.networks().flatMap(({ id, name: network }) =>
     controller.remotes(id).flatMap(({ names: [name], macAddress: mac, vtep, ...remote }) => {
-      const hostname = node.questions.hostnameOf(remote.node);
+      const hostname = node.nodeRpc.hostnameOf(remote.node);
       const kind = name === undefined ? "node" : "container";
       return remote.addresses.map(
         (address): AddressOwner => ({

@@ -14,7 +14,7 @@ const maxWatches = 16;
 /** Serves trace RPCs on this host until `signal` aborts. */
 export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
   const { node, controller, clock } = deps;
-  const { questions } = node;
+  const { nodeRpc } = node;
   const watches = new Map<Id, { readonly watch: NodeTracer; readonly ended: AbortController }>();
   const end = async (id: Id) => {
     const { watch, ended } = watches.get(id) ?? {};
@@ -24,7 +24,7 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
   };
   signal.addEventListener("abort", () => void Promise.all([...watches.keys()].map(end)));
 
-  questions.answer(locateRpc, ({ name }) =>
+  nodeRpc.handle(locateRpc, ({ name }) =>
     controller.sandboxes().flatMap((sandbox) => {
       const endpoints = sandbox.endpoints();
       const isAlias = sandbox.containerId !== name;
@@ -33,10 +33,10 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
       return { container: sandbox.containerId, isAlias, networks: networks.slice(0, limits.items) };
     }),
   );
-  questions.answer(resolveRpc, async ({ to, isIpv6, ...sender }) => [
+  nodeRpc.handle(resolveRpc, async ({ to, isIpv6, ...sender }) => [
     await resolveTarget(deps, sender, to, isIpv6),
   ]);
-  questions.answer(watchRpc, (round) => {
+  nodeRpc.handle(watchRpc, (round) => {
     if (watches.size >= maxWatches)
       throw new WeftError("QUOTA_EXCEEDED", `too many concurrent traces (limit ${maxWatches})`);
     const ended = new AbortController();
@@ -47,10 +47,10 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
     ); // canceled by the report
     return [];
   });
-  questions.answer(probeRpc, (round) =>
+  nodeRpc.handle(probeRpc, (round) =>
     Promise.all(round.probes.map((probe) => sendProbe(netnsOf(deps, round), round, probe, clock))),
   );
-  questions.answer(reportRpc, async (request) => {
+  nodeRpc.handle(reportRpc, async (request) => {
     const watch = watches.get(request.id)?.watch;
     if (watch === undefined)
       throw new WeftError("ABORTED", "the trace session expired before its results were collected");
