@@ -8,7 +8,9 @@ import { fabricTable, settingsKey } from "../../src/cluster/records/cluster-reco
 import { digestOf } from "../../src/cluster/records/known-records.ts";
 import type { Admission } from "../../src/cluster/records/member-record.ts";
 import { heartbeatsPerTimeout } from "../../src/cluster/records/node-status.ts";
+import { dialManager } from "../../src/cluster/rpc/dial.ts";
 import { joinCluster, ManagerClient } from "../../src/cluster/rpc/manager-client.ts";
+import { ReverseConnections } from "../../src/cluster/rpc/reverse-connections.ts";
 import { managerRoutes } from "../../src/cluster/rpc/routes.ts";
 import { ConcurrencyLimit, newId, systemClock, systemRandom } from "../../src/core/index.ts";
 import type { StoreEntry } from "../../src/core/store/index.ts";
@@ -17,6 +19,7 @@ import { reportTasks } from "../../src/services/manager/routes.ts";
 import { maxReports, type TaskReport } from "../../src/services/model/protocol.ts";
 import { addressOf, type FakeNodesCommand, heartbeatTimeout, managerAddressFor } from "./fake-nodes.ts";
 
+const clientDeps = { dial: dialManager, clock: systemClock };
 const never = new AbortController().signal;
 /** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
 const common = new Map<string, StoreEntry>();
@@ -33,6 +36,7 @@ class FakeNode {
   readonly #own = new Map<string, StoreEntry>();
   readonly #unsent = new Map<string, TaskReport>();
   readonly #clients = new Map<number, ManagerClient>();
+  readonly #reverse = new ReverseConnections(() => Promise.reject(new Error("this node is simulated")));
   #manager: number;
   #isReporting = false;
   /** Name of the most recent service this node received. */
@@ -47,14 +51,22 @@ class FakeNode {
   }
 
   get #client(): ManagerClient {
-    const address = managerAddressFor(this.#manager, this.#number);
+    return this.#clientFor(this.#manager);
+  }
+
+  #clientFor(manager: number): ManagerClient {
+    const address = managerAddressFor(manager, this.#number);
     const client =
-      this.#clients.get(this.#manager) ??
-      new ManagerClient(address, this.#admission.credentials, () => false, systemClock, {
+      this.#clients.get(manager) ??
+      new ManagerClient({
+        ...clientDeps,
+        address,
+        member: this.#admission,
+        isRemoved: () => false,
         daemon: this.#daemon,
         heartbeatTimeout,
       });
-    this.#clients.set(this.#manager, client);
+    this.#clients.set(manager, client);
     return client;
   }
 
@@ -127,6 +139,7 @@ class FakeNode {
         Released: [],
         NotReadyReason: "",
       };
+      this.#reverse.reconcile(Array.from({ length: managerCount }, (_, manager) => this.#clientFor(manager)));
       const pause = setTimeout(times.heartbeatTimeout / heartbeatsPerTimeout);
       await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...status }).catch(() => {}); // #follow() handles failover
       await pause;
@@ -149,7 +162,12 @@ async function join(number: number, token: string): Promise<void> {
   };
   for (let attempt = 1; ; attempt++) {
     try {
-      const admission = await joinCluster(managerAddressFor(number % managerCount, number), token, info);
+      const admission = await joinCluster(
+        clientDeps,
+        managerAddressFor(number % managerCount, number),
+        token,
+        info,
+      );
       return void nodes.push(new FakeNode(number, admission));
     } catch (error) {
       if (attempt === 20) throw error;

@@ -28,18 +28,10 @@ export interface NodeRequest {
   readonly manager: ManagerDeps;
   /** The calling node. */
   readonly node: Id;
-  /**
-   * Per-node rate limit that throws QUOTA_EXCEEDED. Call it before any transaction that fans out to all nodes
-   * or stores a lot of data.
-   */
-  limitBroadcasts(what: string): void;
 }
 
-/** A manager route that any node may call. Each node's requests are handled one at a time. */
-export type NodeRoute<Body = unknown, Result = unknown> = Omit<
-  ManagerRoute<NodeRequest, Body, Result>,
-  "authorize"
->;
+/** An RPC that a feature serves to nodes. */
+export type NodeRoute<Body = unknown, Result = unknown> = ManagerRoute<NodeRequest, Body, Result>;
 
 /** Identity function that type-checks `run` against the route's schemas. */
 export function nodeRoute<Body = undefined, Result = void>(

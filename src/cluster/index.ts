@@ -3,7 +3,6 @@
 // May import: cluster/gossip, api, network/cnm, network/drivers, network/ipam, network/load-balancer,
 // network/policy-rules, linux/facts, linux/kernel, linux/reconciler, core, core/store.
 
-export type { AwaitedNode } from "./ca/rotation.ts";
 export {
   type ClusterFeature,
   type EndpointClaims,
@@ -21,7 +20,7 @@ export { addNetwork, mtuProblemIn } from "./ipam/subnets.ts";
 export { createBackup } from "./manager/backup.ts";
 export { tablesWith } from "./manager/tables.ts";
 export { etcdPort } from "./membership/etcd-members.ts";
-export { isContested, type TwoAddresses } from "./membership/node-keys.ts";
+
 export { parseWireguardSubnet } from "./membership/validate-node-info.ts";
 export { ClusterNode } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
@@ -48,9 +47,7 @@ export {
   votersAmong,
   weightOf,
 } from "./records/records.ts";
-export { isManagerUnavailable } from "./rpc/managers.ts";
-export type { MethodHandler } from "./rpc/outbox.ts";
-export { type NodeMethod, nodeMethod } from "./rpc/question.ts";
-export type { NodeResponse, NodeRpc } from "./rpc/questions.ts";
-export { acceptStreams, openStream, streamQuestion } from "./rpc/streams.ts";
+export { isManagerUnavailable } from "./rpc/manager-route.ts";
+export { type MethodHandler, type NodeMethod, nodeMethod } from "./rpc/node-method.ts";
+export type { NodeResponse, NodeRpc } from "./rpc/node-rpc.ts";
 export { formatPeerPath, type PeerStatus } from "./wireguard/wireguard-peers.ts";

@@ -7,8 +7,11 @@ import { IdText } from "../core/store/index.ts";
 //
 // All lengths are bounded so that a malicious node cannot exhaust other nodes' memory.
 
-/** Idle timeout for connections. On a quiet stream, managers send three keep-alives per timeout. */
+/** A connection is closed when the peer's host has not responded for this long. */
 export const idleTimeoutMs = 15_000;
+
+/** Timeout for TLS handshakes. It is long because a busy manager queues them, and starting over adds work. */
+export const handshakeTimeoutMs = 60_000;
 
 /**
  * Schema for a list of up to `max` items. Checks the length first and stops at the first invalid item,
@@ -112,6 +115,9 @@ export const Heartbeat = z.object({
 });
 export type Heartbeat = z.infer<typeof Heartbeat>;
 
+/** `Renew` tells the node to renew its certificate. Managers decide this, so a worker's clock is irrelevant. */
+export const HeartbeatResponse = z.object({ Renew: z.boolean().optional() });
+
 /** Maximum size of an endpoint's gossip entry. */
 export const maxEntryBytes = 8192;
 /** Endpoints per node and network, limited by BR_MAX_PORTS in net/bridge/br_private.h. */
@@ -151,14 +157,16 @@ export const CopyProgress = z.object({ Revision: z.int().min(0) });
 /** A PKCS #10 signing request (PEM). createSigningRequest() produces about 400 characters. */
 const SigningRequest = z.string().max(600);
 
-/** A request to join. The token is sent in a header so it can be checked before reading the body. */
-export const JoinRequest = z.object({ SigningRequest, Node: NodeInfo });
+const Token = z.string().max(200);
+
+export const JoinRequest = z.object({ Token, SigningRequest, Node: NodeInfo });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
-export const JoinResponse = z.object({ Cluster: IdText, Node: IdText, Certificate });
+export const JoinResponse = z.object({ Cluster: IdText, Node: IdText, Certificate, Psk: z.string().max(64) });
 export type JoinResponse = z.infer<typeof JoinResponse>;
 
-export const RenewRequest = z.object({ SigningRequest });
+/** `Token` is a join token, which is required if the certificate expired while the node was down. */
+export const RenewRequest = z.object({ SigningRequest, Token: Token.optional() });
 export type RenewRequest = z.infer<typeof RenewRequest>;
 
 export const RenewResponse = z.object({ Certificate });

@@ -253,9 +253,10 @@ export const errorCatalog = {
     "Unavailable",
     "No cluster manager is reachable at this address, or the request timed out. See the message for details.",
   ),
-  CERTIFICATE_REJECTED: entry(
+  CERTIFICATE_REJECTED: entry("Forbidden", "The peer has no certificate from this cluster."),
+  CERTIFICATE_EXPIRED: entry(
     "Forbidden",
-    "The peer has no certificate from this cluster, or its certificate has expired. See the message for details.",
+    "The node's certificate expired while it was down. Run `weft cluster join` with a token to renew it.",
   ),
   CERTIFICATE_REPLACED: entry(
     "Forbidden",
@@ -282,7 +283,6 @@ export const errorCatalog = {
     "Unavailable",
     "A node is not responding, or can only be queried from a manager. See the message for details.",
   ),
-  UNEXPECTED_CONNECTION: entry("Forbidden", "A node opened a connection that the manager was not expecting."),
   KEY_ROTATION_IN_PROGRESS: entry("Conflict", "A key rotation is already in progress. Try again later."),
   TASK_NOT_FOUND: entry("NotFound", "No task has this name or ID."),
   TASK_NOT_RUNNING: entry("Conflict", "The task is not running, or the service has no running tasks."),

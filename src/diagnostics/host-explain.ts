@@ -129,7 +129,7 @@ export class HostExplain implements ExplainOperations {
     idleMs: number,
   ): Promise<readonly NodeList<Item>[]> {
     const { node } = this.#init;
-    if (node.member !== undefined) await node.manager.catchUp(); // throws on a worker or without quorum
+    if (node.member !== undefined) void node.manager; // throws on a worker
     const responses = await node.nodeRpc.collect(rpc, body, { nodes: "all", idleMs });
     return responses.map(({ hostname, items, failure }) => ({
       Node: hostname,

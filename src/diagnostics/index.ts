@@ -4,7 +4,6 @@
 // network/drivers, network/load-balancer, network/policy-rules, network/ports, linux/facts, linux/kernel,
 // core, core/store.
 
-export { twoAddressesFinding } from "./doctor/ca-findings.ts";
 export { diagnose } from "./doctor/doctor.ts";
 export { overlapWarnings } from "./doctor/overlap-findings.ts";
 export { quorumFinding } from "./doctor/quorum-finding.ts";

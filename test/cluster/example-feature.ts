@@ -15,12 +15,10 @@ export const noteTable = new ClusterTable({
 
 /** A node posts its note with `managers.call(postNote, { Text })`. */
 export const postNote = nodeRoute({
-  method: "POST",
-  path: "/v1/notes",
+  name: "notes",
   body: z.object({ Text: z.string().max(200) }),
   run: (request, { Text }) => {
     const { store, clock } = request.manager;
-    request.limitBroadcasts("posts notes");
     const note = { text: Text, expires: clock.now() + lifetimeMs };
     return store.transact((transaction) => noteTable.put(transaction, request.node, note));
   },

@@ -39,10 +39,6 @@ test("the example cluster extension replicates records to all nodes", async () =
   assert.deepEqual(notes(), ["hello", "hello", ""]);
   await cluster.time.run(71_000);
   assert.deepEqual([notes(), manager.failingJobs()], [["", "", ""], []]);
-
-  await assert.rejects(async () => {
-    for (let i = 0; i < 40; i++) await post(one, "again");
-  }, /posts notes too often/);
 });
 
 test("replicates each record only to the nodes that need it", async () => {
@@ -66,7 +62,7 @@ test("replicates each record only to the nodes that need it", async () => {
   const { cluster, manager, one } = await clusterWith([feature]);
   const sent = new Set<string>();
   cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-    if (operation !== "POST /v1/records") return;
+    if (operation !== "records") return;
     for (const key of Object.keys(RecordChanges.parse(answer).Records))
       if (/^(secret|own)\//.test(key)) sent.add(`${key.split("/")[0]} to ${caller.name}`);
   });

@@ -2,7 +2,6 @@ import http from "node:http";
 import net from "node:net";
 import type { Duplex } from "node:stream";
 import { setTimeout as delay } from "node:timers/promises";
-import type { ConnectionOptions } from "node:tls";
 import {
   type ErrorCode,
   errorCatalog,
@@ -13,7 +12,6 @@ import {
 } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
 import type { PlanRequest } from "../schema/index.ts";
-import { connectTls } from "./connect-tls.ts";
 
 /** Retry count and delay for when the listen backlog of the daemon's socket is full. */
 const backlogRetries = 40;
@@ -27,10 +25,6 @@ export interface ApiRequest {
   /** Includes the query string. */
   readonly Path: string;
   readonly Body?: unknown;
-  /** Sent as `Authorization: Bearer TOKEN`. */
-  readonly token?: string;
-  /** Marks the request as safe to retry, so it can use a pooled connection like a GET. */
-  readonly isIdempotent?: true;
   /** Set only by {@link ApiConnection.upgrade}. */
   readonly isUpgrade?: true;
 }
@@ -48,14 +42,9 @@ export type DaemonAddress =
       readonly connect: () => Promise<Duplex>;
     };
 
-/** Address of a daemon, or of a manager's TLS port. */
-export type ServerAddress =
-  | DaemonAddress
-  | { readonly host: string; readonly port: number; readonly tls: ConnectionOptions };
-
-/** Sends HTTP requests to a daemon or a manager. */
+/** Sends HTTP requests to a daemon. */
 export class ApiConnection {
-  readonly #server: ServerAddress;
+  readonly #server: DaemonAddress;
   readonly #agent: http.Agent | undefined;
 
   /**
@@ -63,13 +52,9 @@ export class ApiConnection {
    * always use a new connection: the daemon may close an idle one just as a request is sent, and retrying
    * could apply a change twice.
    */
-  constructor(server: ServerAddress, keepAlive: boolean) {
+  constructor(server: DaemonAddress, keepAlive: boolean) {
     this.#server = server;
     if (!keepAlive || "connect" in server) this.#agent = undefined;
-    else if ("tls" in server)
-      this.#agent = Object.assign(new (loadHttps().Agent)({ keepAlive: true }), {
-        createConnection: () => open(server),
-      });
     else this.#agent = new http.Agent({ keepAlive: true });
   }
 
@@ -79,9 +64,7 @@ export class ApiConnection {
 
   /**
    * Sends a request and resolves once the response headers arrive. Throws the server's error, RESPONSE_LOST
-   * or ABORTED. If the connection fails, throws:
-   * - for a daemon: DAEMON_UNREACHABLE or DAEMON_FORBIDDEN
-   * - for a manager: MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or an error from the custom TLS checks
+   * or ABORTED. If the connection fails, throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN.
    */
   async send(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
     const response = await this.#roundTrip(request, signal);
@@ -121,7 +104,7 @@ export class ApiConnection {
   }
 
   async #roundTrip(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
-    let agent = request.Method === "GET" || request.isIdempotent ? this.#agent : undefined;
+    let agent = request.Method === "GET" ? this.#agent : undefined;
     for (let attempt = 0; ; attempt++) {
       const outgoing = this.#request(request, agent, signal);
       try {
@@ -144,14 +127,12 @@ export class ApiConnection {
     signal: AbortSignal | undefined,
   ): http.ClientRequest {
     const body = request.Body === undefined ? undefined : Buffer.from(JSON.stringify(request.Body));
-    const send = "tls" in this.#server ? loadHttps().request : http.request;
-    const outgoing = send({
+    const outgoing = http.request({
       ...this.#connectionOptions(agent, signal),
       method: request.Method,
       path: request.Path,
       headers: {
         ...(body && { "Content-Type": "application/json", "Content-Length": body.length }),
-        ...(request.token !== undefined && { Authorization: `Bearer ${request.token}` }),
         ...(request.isUpgrade && upgradeHeaders),
       },
       ...(signal === undefined ? {} : { signal }),
@@ -162,12 +143,6 @@ export class ApiConnection {
   /** One-off connections bypass the HTTP agent, which adds 5 ms to a 100 ms CLI command. */
   #connectionOptions(agent: http.Agent | undefined, signal: AbortSignal | undefined): http.RequestOptions {
     const server = this.#server;
-    if ("tls" in server) {
-      const { host, port } = server;
-      return agent === undefined
-        ? { host, port, createConnection: () => open(server) }
-        : { host, port, agent };
-    }
     if ("connect" in server) return { createConnection: connectVia(server.connect, signal) };
     const { socketPath } = server;
     return agent === undefined ? { createConnection: () => net.connect(socketPath) } : { socketPath, agent };
@@ -177,8 +152,7 @@ export class ApiConnection {
     if (isWeftError(error)) return error;
     if (signal?.aborted)
       return new WeftError("ABORTED", `aborted: ${messageOf(signal.reason)}`, { cause: signal.reason });
-    const { subject, unreachable } =
-      "tls" in this.#server ? managerFailure(this.#server, error) : daemonFailure(this.#server, error);
+    const { subject, unreachable } = daemonFailure(this.#server, error);
     if (unreachable !== undefined) return unreachable;
     return new WeftError(
       "RESPONSE_LOST",
@@ -212,33 +186,6 @@ function daemonFailure(daemon: DaemonAddress, cause: unknown): Failure {
   return { subject, unreachable: new WeftError("DAEMON_UNREACHABLE", message, init) };
 }
 
-function certificateHint(code: string): string {
-  if (/EXPIRED|NOT_YET/.test(code)) return ". Check that the clocks on both hosts are correct";
-  if (!/SELF_SIGNED|UNABLE_TO_(VERIFY|GET)/.test(code)) return "";
-  return ". If it is a manager, this node missed a CA rotation and an attacker may be impersonating it. Remove this node from the cluster and rejoin";
-}
-
-function managerFailure(
-  { host, port }: { readonly host: string; readonly port: number },
-  cause: unknown,
-): Failure {
-  const subject = `the manager at ${host}, port ${port}`;
-  const init = { cause, details: { host, port } };
-  // Node uses OpenSSL's codes for TLS handshake errors, such as CERT_HAS_EXPIRED.
-  if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
-    const hint = certificateHint(String(codeOf(cause)));
-    const message = `cannot verify that ${host}, port ${port}, is a manager of this cluster: ${messageOf(cause)}${hint}`;
-    return { subject, unreachable: new WeftError("CERTIFICATE_REJECTED", message, init) };
-  }
-  if (!isConnectError(cause)) return { subject, unreachable: undefined };
-  const message = `cannot reach a manager at ${host}, port ${port}: ${messageOf(cause)}`;
-  return { subject, unreachable: new WeftError("MANAGER_UNREACHABLE", message, init) };
-}
-
-function open({ host, port, tls }: Extract<ServerAddress, { readonly tls: unknown }>): net.Socket {
-  return connectTls({ ...tls, host, port });
-}
-
 /** Builds a `createConnection` callback that honors `signal`, which Node ignores until connected. */
 function connectVia(
   connect: () => Promise<Duplex>,
@@ -260,11 +207,6 @@ function connectVia(
   };
 }
 
-/** Loads node:https lazily: it takes several ms, and most commands use a Unix socket. */
-function loadHttps() {
-  return process.getBuiltinModule("node:https");
-}
-
 /** Resolves once the response headers arrive. Later errors surface while reading the body. */
 function responseTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
@@ -280,8 +222,6 @@ function responseTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage>
 
 /** Whether the connection attempt failed, meaning that the request was never sent. */
 function isConnectError(error: unknown): boolean {
-  // Node throws an AggregateError when all of a host's addresses fail.
-  if (error instanceof AggregateError) return error.errors.every(isConnectError);
   return (
     error instanceof Error && "syscall" in error && /^(connect|getaddrinfo)$/.test(String(error.syscall))
   );

@@ -4,12 +4,15 @@ import { WeftError } from "../../core/index.ts";
 const maxBytes = 256 * 1024 * 1024;
 
 /** Throws INVALID_RESPONSE if a response or line exceeds the size limit. */
-export function checkLength(bytes: number): void {
-  if (bytes > maxBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's response is too large");
+export function checkLength(bytes: number, limit = maxBytes): void {
+  if (bytes > limit) throw new WeftError("INVALID_RESPONSE", "the daemon's response is too large");
 }
 
 /** Splits a UTF-8 stream into non-empty lines, without newlines. The final newline is optional. */
-export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
+export async function* linesOf(
+  chunks: AsyncIterable<Uint8Array>,
+  maxLength = maxBytes,
+): AsyncGenerator<string> {
   const decoder = new TextDecoder();
   let rest = "";
   for await (const chunk of chunks) {
@@ -17,7 +20,7 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
     const [first = "", ...others] = decoder.decode(chunk, { stream: true }).split("\n");
     const lines = [rest + first, ...others];
     rest = lines.pop() ?? "";
-    checkLength(rest.length);
+    checkLength(rest.length, maxLength);
     for (const line of lines) if (line !== "") yield line;
   }
   rest += decoder.decode();

@@ -1,5 +1,4 @@
 import type http from "node:http";
-import type { Socket } from "node:net";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { getRequestListener, RequestError } from "@hono/node-server";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
@@ -12,12 +11,10 @@ import type { HttpLimits, HttpLog, Observe } from "./http-options.ts";
 import { check, type HttpExchange, hasBody, readJson } from "./request-validation.ts";
 import { errorBody, jsonText, prefetch, sendBytes, sendLines, sendList, statusOf } from "./responses.ts";
 import type { AnyRoute, ResponseShape, RouteInput } from "./route.ts";
-import { expectBody } from "./tls-handshake.ts";
 import { checkUpgrade, responseToUpgrade, switchProtocols } from "./upgrade.ts";
 
 export interface ServeDeps<Service> {
-  /** Returns the service that handles a connection's requests. */
-  readonly sessionOf: (connection: Socket) => Service;
+  readonly service: Service;
   readonly limits: HttpLimits;
   readonly log: HttpLog;
   readonly observe: Observe | undefined;
@@ -42,7 +39,6 @@ export class Application<Service> {
     for (const route of routes)
       this.#app.on(route.method, route.path.replace(/\{(\w+)\}/, ":$1"), async (context) => {
         if (!isSupported(context, route)) throw noSuchRoute(context, methodsOf);
-        await admit(route, context.env);
         checkUpgrade(context.env.exchange, route.response);
         const input = await parseInput(context, route);
         const result = await run(route, input, context.env);
@@ -91,7 +87,7 @@ export class Application<Service> {
     return { Status: response.status, Response: text === "" ? null : JSON.parse(text) };
   }
 
-  #handle(exchange: HttpExchange, { sessionOf, log, observe, stop }: ServeDeps<Service>): void {
+  #handle(exchange: HttpExchange, { service, log, observe, stop }: ServeDeps<Service>): void {
     const { incoming, outgoing } = exchange;
     const start = performance.now();
     const controller = new AbortController();
@@ -103,7 +99,6 @@ export class Application<Service> {
       if (stop.aborted) incoming.socket.destroySoon();
       logRequest(log, exchange, performance.now() - start);
     });
-    const service = sessionOf(incoming.socket);
     const bindings: Bindings = { service, signal: controller.signal, log, observe, exchange };
     const listener = getRequestListener((request) => this.#app.fetch(request, bindings), {
       hostname: "localhost",
@@ -179,26 +174,6 @@ function isSupported(context: AppContext, { method, path, response, canDryRun }:
     );
   const isStream = response.kind === "lines" || response.kind === "bytes";
   return !isStream || context.req.method !== "HEAD";
-}
-
-/** Runs the route's admission check. A rejected client is disconnected after the response. */
-async function admit(route: RouteInfo, { service, exchange }: Bindings): Promise<void> {
-  if (exchange === undefined) return;
-  const { incoming, outgoing, limits } = exchange;
-  const { authorization = "", "content-length": length } = incoming.headers;
-  const maxBytes = route.bodyBytes ?? limits.bodyBytes;
-  const bodyBytes = hasBody(incoming) ? Math.min(Number(length ?? maxBytes), maxBytes) : 0;
-  try {
-    // Safe cast: the route and the service belong to the same application.
-    await route.admit?.(service as never, {
-      token: /^Bearer (\S+)$/.exec(authorization)?.[1] ?? "",
-      bodyBytes,
-    });
-  } catch (error) {
-    outgoing.shouldKeepAlive = false;
-    throw error;
-  }
-  expectBody(incoming.socket, bodyBytes);
 }
 
 /**
@@ -327,10 +302,6 @@ function sendError(context: AppContext, error: unknown, methodsOf: MethodFinder)
   const headers: Record<string, string> = { "Content-Type": "application/json" };
   if (status === 405) headers.Allow = methodsOf(context.req.path).join(", ");
   if (exchange !== undefined && lingerIfUnread(exchange.incoming, exchange.limits.lingerMs))
-    headers.Connection = "close";
-  // Unknown routes skip authentication, so don't let a TLS client keep the connection open.
-  const isUnmatched = isWeftError(error, "ROUTE_NOT_FOUND") || isWeftError(error, "METHOD_NOT_ALLOWED");
-  if (isUnmatched && exchange !== undefined && "encrypted" in exchange.incoming.socket)
     headers.Connection = "close";
   const wasAborted = isWeftError(error, "ABORTED") && signal.aborted;
   if (status >= 500 && !wasAborted)

@@ -18,19 +18,12 @@ export class ConnectionGuard {
   readonly #rejected = new WeakSet<Socket>();
   readonly #responses = new WeakMap<Socket, ServerResponse>();
   readonly #open = new Set<Socket>();
-  /** TLS servers get stricter checks, because unauthenticated clients can reach them. */
-  readonly #hasTls: boolean;
 
   constructor(server: Server, limits: HttpLimits, log: HttpLog) {
     this.#limits = limits;
     this.#log = log;
     server.maxConnections = limits.connections + maxPendingRejections;
-    this.#hasTls = "setSecureContext" in server;
-    // TLS requests arrive on the TLSSocket, not on the underlying TCP socket.
-    server.on(this.#hasTls ? "secureConnection" : "connection", (socket: Socket) => this.#accept(socket));
-    // Drop clients that send an unknown Expect header. Node.js would answer any number of these, and cluster
-    // nodes never send them.
-    if (this.#hasTls) server.on("checkExpectation", ({ socket }) => this.#drop(socket));
+    server.on("connection", (socket: Socket) => this.#accept(socket));
     // An http server always passes a Socket.
     server.on("clientError", (error: NodeJS.ErrnoException, socket) =>
       this.#onClientError(error, socket as Socket),
@@ -44,12 +37,6 @@ export class ConnectionGuard {
 
   /** Tracks the connection's pending response. Returns false if the connection was rejected. */
   admit(socket: Socket, response: ServerResponse): boolean {
-    // Reject pipelining, which cluster nodes never use: one packet could start thousands of concurrent
-    // requests.
-    if (this.#hasTls && this.#responses.get(socket)?.writableEnded === false) this.#drop(socket);
-    // Reject chunked bodies, since one-byte chunks are disproportionately expensive. Cluster nodes always
-    // send Content-Length.
-    if (this.#hasTls && "transfer-encoding" in response.req.headers) this.#drop(socket);
     if (this.#rejected.has(socket)) return false;
     this.#responses.set(socket, response);
     return true;
@@ -81,11 +68,6 @@ export class ConnectionGuard {
     if (error.code === "ECONNRESET" || (response?.headersSent === true && !response.writableFinished))
       return void socket.destroy();
     this.#reject(socket, toApiError(error, this.#limits));
-  }
-
-  #drop(socket: Socket): void {
-    this.#rejected.add(socket);
-    socket.destroy();
   }
 
   #reject(socket: Socket, error: WeftError): void {

@@ -1,7 +1,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
-import { isWeftError, KeyedLock, parseUntrustedJson, WeftError } from "../../core/index.ts";
+import { isWeftError, parseUntrustedJson, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
 export interface HttpExchange {
@@ -37,20 +36,7 @@ export async function readJson(
   if (Number(incoming.headers["content-length"] ?? 0) > bodyBytes) throw tooLarge(bodyBytes);
   if (awaitsContinue) outgoing.writeContinue();
   const bytes = await readBody(incoming, bodyBytes);
-  if (bytes.length > smallBodyBytes) await waitForParseSlot(incoming.socket.remoteAddress ?? "");
   return parseBody(bytes);
-}
-
-/** Bodies up to this size parse and validate within a millisecond. */
-const smallBodyBytes = 4096;
-const parseLock = new KeyedLock();
-
-/**
- * Allows one parse per event-loop iteration, round-robin across client addresses. Otherwise a client could
- * withhold the last bytes of many bodies, release them together, and block the event loop for seconds.
- */
-function waitForParseSlot(address: string): Promise<void> {
-  return parseLock.run(`from ${address}`, () => parseLock.run("all", () => setImmediate()));
 }
 
 /** Stops reading when more than `limit` bytes have arrived. */
@@ -78,7 +64,7 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
       reject(new WeftError("ABORTED", "the client disconnected before sending the full request"));
     };
     incoming.on("data", onData).on("end", onEnd).on("close", onClose).on("error", onClose);
-    if (incoming.destroyed) onClose(); // the client disconnected during admission
+    if (incoming.destroyed) onClose(); // the client has already disconnected
   });
 }
 

@@ -44,14 +44,6 @@ export interface RouteInput<Query, Body> {
   readonly signal: AbortSignal;
 }
 
-/** The request metadata that is available before the body is read. */
-export interface RequestHead {
-  /** Bearer token from the `Authorization` header, or empty. */
-  readonly token: string;
-  /** Upper bound on the body size. */
-  readonly bodyBytes: number;
-}
-
 /** Defines one HTTP endpoint. The OpenAPI document and the client are generated from these. */
 export interface HttpRoute<
   Service,
@@ -70,8 +62,6 @@ export interface HttpRoute<
   readonly body?: Body;
   /** Overrides the server's maximum body size. */
   readonly bodyBytes?: number;
-  /** Admission check that throws to reject the request. Runs before the query and body are read. */
-  admit?(service: Service, head: RequestHead): Promise<void> | void;
   readonly response: Shape;
   /** Excludes the route from latency metrics. Used for trivial and long-polling routes. */
   readonly notMeasured?: true;

@@ -1,18 +1,15 @@
 import { setMaxListeners } from "node:events";
 import http from "node:http";
-import type { AddressInfo, Server, Socket } from "node:net";
+import type { AddressInfo } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import type { TlsOptions } from "node:tls";
 import { WeftError } from "../../core/index.ts";
 import type { HostService } from "../host-service.ts";
-import type { Application } from "./app.ts";
 import { ConnectionGuard } from "./connection-guard.ts";
 import { defaultLimits, type HttpLimits, type HttpLog, type HttpOptions } from "./http-options.ts";
 import { errorBody, jsonText, statusOf } from "./responses.ts";
 import { metricsType } from "./routes/host-routes.ts";
 import { hostApplication } from "./routes/index.ts";
 import { claimSocketPath, listening, listenOnPath } from "./socket-file.ts";
-import { answerHandshake, type HandshakeLimits } from "./tls-handshake.ts";
 
 export interface HttpServer {
   /** The metrics TCP port, or undefined if disabled. */
@@ -48,7 +45,7 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
   setMaxListeners(0, stop.signal); // one listener per in-flight request
   const main = newServer(limits, log);
   hostApplication.serve(main.server, {
-    sessionOf: () => service,
+    service,
     limits,
     log,
     observe,
@@ -81,81 +78,12 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
   };
 }
 
-export interface TlsServerOptions<Service> {
-  readonly application: Application<Service>;
-  /** Returns the service that handles a connection's requests. `connection` is a TLSSocket. */
-  readonly sessionOf: (connection: Socket) => Service;
-  /** Binds the server to a TCP port. */
-  readonly listen: (server: Server) => void;
-  /** The server requests a client certificate but leaves verification to the service. */
-  readonly tls: TlsOptions;
-  readonly handshake: HandshakeLimits;
-  /** Filters new TCP connections before the TLS handshake. */
-  readonly accepts: (connection: Socket) => boolean;
-  readonly log: HttpLog;
-  readonly limits?: Partial<HttpLimits>;
-}
-
-export interface TlsServer extends Pick<HttpServer, "close"> {
-  readonly port: number;
-  /** Replaces the server certificate without affecting open connections. */
-  setTls(tls: TlsOptions): void;
-}
-
-/** Serves an application over HTTPS. Propagates errors from `listen`. */
-export async function serveTls<Service>(options: TlsServerOptions<Service>): Promise<TlsServer> {
-  const { application, sessionOf, listen, tls, log } = options;
-  const limits = { ...defaultLimits, ...options.limits };
-  const stop = new AbortController();
-  setMaxListeners(0, stop.signal); // one listener per in-flight request
-  const listener = newServer(limits, log, tls);
-  const { server, guard } = listener;
-  const { createSecureContext } = process.getBuiltinModule("node:tls");
-  let context = createSecureContext(tls);
-  const handshaking = new Set<Socket>();
-  server.removeAllListeners("connection").on("connection", (connection: Socket) => {
-    if (!options.accepts(connection)) return void connection.destroy();
-    const socket = answerHandshake(connection, context, options.handshake);
-    const timer = setTimeout(() => socket.destroy(), limits.headersMs);
-    const end = () => {
-      clearTimeout(timer);
-      handshaking.delete(socket);
-    };
-    handshaking.add(socket);
-    socket.once("close", end).once("secure", () => {
-      end();
-      server.emit("secureConnection", socket);
-      socket.on("data", () => {}); // without a listener, Node's HTTP parser bypasses the socket stream
-    });
-  });
-  application.serve(server, {
-    sessionOf,
-    limits,
-    log,
-    observe: undefined,
-    stop: stop.signal,
-    guard,
-  });
-  await listening(server, () => listen(server));
-  return {
-    port: (server.address() as AddressInfo).port, // a TCP address
-    setTls: (renewed) => {
-      context = createSecureContext(renewed);
-    },
-    async close(graceMs = 10_000, abortRequests) {
-      stop.abort();
-      for (const socket of handshaking) socket.destroy();
-      await closeAll([listener], graceMs, abortRequests);
-    },
-  };
-}
-
 interface Listener {
   readonly server: http.Server;
   readonly guard: ConnectionGuard;
 }
 
-function newServer(limits: HttpLimits, log: HttpLog, tls?: TlsOptions): Listener {
+function newServer(limits: HttpLimits, log: HttpLog): Listener {
   const options = {
     headersTimeout: limits.headersMs,
     requestTimeout: limits.headersMs + limits.bodyMs,
@@ -163,10 +91,7 @@ function newServer(limits: HttpLimits, log: HttpLog, tls?: TlsOptions): Listener
     connectionsCheckingInterval: limits.checkMs,
     requireHostHeader: false,
   };
-  const server =
-    tls === undefined
-      ? http.createServer(options)
-      : process.getBuiltinModule("node:https").createServer({ ...options, ...tls });
+  const server = http.createServer(options);
   return { server, guard: new ConnectionGuard(server, limits, log) };
 }
 

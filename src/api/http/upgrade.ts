@@ -1,11 +1,10 @@
-// HTTP upgrades (RFC 9110 §7.8), subject to the same limits, admission and validation as other requests.
+// HTTP upgrades (RFC 9110 §7.8), subject to the same limits and validation as other requests.
 import { type IncomingMessage, ServerResponse } from "node:http";
 import { WeftError } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
 import type { UpgradeHandler } from "../host-service.ts";
 import { type HttpExchange, hasBody } from "./request-validation.ts";
 import type { ResponseShape } from "./route.ts";
-import { expectStream } from "./tls-handshake.ts";
 
 /** Upgrade requests, whose sockets Node has detached from its HTTP parser. */
 const upgrading = new WeakSet<IncomingMessage>();
@@ -69,7 +68,6 @@ export function switchProtocols(
     [peerHeader]: encodeURIComponent(upgrade.peer),
   });
   outgoing.flushHeaders();
-  expectStream(socket);
   if (signal.aborted) socket.destroy();
   signal.addEventListener("abort", () => socket.destroy());
   upgrade.take(socket);

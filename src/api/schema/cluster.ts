@@ -284,10 +284,6 @@ export const NodeUpdate = z
       .meta({ description: "Stop relaying even if other nodes may depend on this relay." }),
     Labels: StringMap.optional().meta({ description: "Labels to add or update." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),
-    ConfirmedAddress: z.string().optional().meta({
-      description:
-        "Confirms that the certificate renewal from this address came from the node itself and not from an attacker.",
-    }),
   })
   .meta({ id: "NodeUpdate" });
 export type NodeUpdate = z.infer<typeof NodeUpdate>;

@@ -9,7 +9,6 @@ export const checkNames = {
   "cluster-gossip": () => "cluster: gossip",
   "cluster-job": (subject) => `cluster: ${subject}`,
   "cluster-network": (subject) => `cluster: network ${subject}`,
-  "cluster-node-identity": (subject) => `cluster: CA: node ${subject}`,
   "cluster-node-state": (subject) => `cluster: node ${subject}`,
   "cluster-node-warning": (subject) => `cluster: node ${subject}`,
   "cluster-probes": () => "cluster: probes",

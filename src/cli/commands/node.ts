@@ -134,11 +134,6 @@ const updateOptions = {
   Force: flag("-f, --force", forceHelp),
   Labels: keyValues("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
-  ConfirmedAddress: {
-    flags: "--confirm-address <address>",
-    help: "Confirm that the host at this address is the real node, not an impostor",
-    parse: (text) => text,
-  },
 } satisfies OptionsFor<NodeUpdate>;
 
 function updateCommand(command: Command, context: CliContext): void {

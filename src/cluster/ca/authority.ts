@@ -1,16 +1,20 @@
+import type { X509Certificate } from "node:crypto";
 import { type Clock, type Id, newId, type Random, WeftError } from "../../core/index.ts";
-import type { Store } from "../../core/store/index.ts";
+import type { Store, Transaction } from "../../core/store/index.ts";
 import {
-  caLifetime,
+  isRenewalDue,
   keyFingerprint,
   type NodeIdentity,
+  pskOf,
   type Role,
   signRequest,
-} from "../certificates/certificates.ts";
+  type Validity,
+  verifyPeer,
+} from "../certificates/index.ts";
 import { createSingleUseToken, parseJoinToken, roleOfToken } from "../certificates/join-token.ts";
 import type { TlsPeer } from "../certificates/tls.ts";
 import type { ManagerDeps } from "../feature.ts";
-import { contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "../membership/node-keys.ts";
+import { checkKey, nodeKeyTable, recordKey } from "../membership/node-keys.ts";
 import { addNode, nodeOf } from "../membership/nodes.ts";
 import type { JoinRequest, JoinResponse, RenewResponse } from "../protocol.ts";
 import {
@@ -20,9 +24,18 @@ import {
   fabricIn,
   settingsKey,
 } from "../records/cluster-records.ts";
+import { statusOf } from "../records/node-status.ts";
+import type { NodeRecord } from "../records/records.ts";
 import { votersAmong } from "../records/records.ts";
 import { certificatesOf, newTokens } from "./rotation.ts";
 import { findToken, singleUseTokenTable, tokenKey } from "./single-use-tokens.ts";
+
+/** A node that requests a renewal: its current certificate, its source address and an optional join token. */
+interface RenewalCaller {
+  readonly peer: Pick<TlsPeer, "key" | "expires">;
+  readonly source: string;
+  readonly token?: string | undefined;
+}
 
 /** The cluster's certificate authority. Validates join tokens and issues node certificates. */
 export class Authority {
@@ -85,55 +98,101 @@ export class Authority {
    * Adds a node to the cluster. `source` is the request's source address. Propagates errors from
    * {@link roleOfToken}, signRequest() and addNode().
    */
-  async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<JoinResponse> {
+  async join(
+    token: string,
+    { SigningRequest, Node }: Omit<JoinRequest, "Token">,
+    source = "",
+  ): Promise<JoinResponse> {
     const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
     const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
     await this.#store.transact((transaction) => {
-      if (parseJoinToken(token).isSingleUse)
-        singleUseTokenTable.delete(transaction, findToken(transaction, token, this.#clock.now()).key);
-      else roleOfToken(token, clusterIn(transaction).tokens); // the token may have been rotated
+      this.#redeem(transaction, token);
       addNode(transaction, identity, Node, source, this.#clock);
       recordKey(transaction, identity.id, certified);
     });
-    return { Cluster: this.#cluster.id, Node: identity.id, Certificate };
+    return { Cluster: this.#cluster.id, Node: identity.id, Certificate, Psk: this.psk(identity.id) };
+  }
+
+  /** Returns the pre-shared key of a node, or of joining hosts; see certificates/tls.ts. */
+  psk(node: Id | undefined): string {
+    const { pskSecret, tokens } = this.#cluster;
+    return node === undefined ? parseJoinToken(tokens.worker).caDigest : pskOf(pskSecret, node);
   }
 
   /**
-   * Issues a new certificate with the node's current role. `key` is the key that the node authenticated with.
-   * Omit it when this manager renews its own certificate. Throws INVALID_REQUEST, NODE_REMOVED,
-   * KEY_ROTATION_IN_PROGRESS, or any error from recordKey().
+   * Verifies that a certificate belongs to `node`. Throws NODE_REMOVED or CERTIFICATE_REJECTED. Except for a
+   * renewal, which has its own rules, also throws CERTIFICATE_REPLACED or CERTIFICATE_EXPIRED.
    */
-  async renew(
-    { id, key }: Pick<TlsPeer, "id"> & Partial<TlsPeer>,
-    signingRequest: string,
-    source = "",
-  ): Promise<RenewResponse> {
+  authenticate(
+    node: Id | undefined,
+    certificate: X509Certificate | undefined,
+    { isRenewal = false } = {},
+  ): TlsPeer {
+    const record = node && nodeOf(this.#store, node);
+    const peer = verifyPeer(certificate, this.ca);
+    if (peer.id !== record?.id)
+      throw new WeftError("CERTIFICATE_REJECTED", "the certificate belongs to a different node");
+    if (isRenewal) return peer;
+    const now = this.#clock.now();
+    checkKey(this.#store, peer, now);
+    // Managers hold the CA key, so expiry would restrict nothing, but would let one wrong clock split them.
+    if (now > peer.expires && record.role !== "manager") throw expired(peer);
+    return peer;
+  }
+
+  isRenewalDue(certificate: Validity): boolean {
+    return isRenewalDue(certificate, this.#clock.now(), this.#cluster.created);
+  }
+
+  /**
+   * Issues a new certificate with the node's current role. Omit `caller` when this manager renews its own.
+   * Throws INVALID_REQUEST, NODE_REMOVED, KEY_ROTATION_IN_PROGRESS, CERTIFICATE_REJECTED,
+   * CERTIFICATE_REPLACED, CERTIFICATE_EXPIRED, or any error from {@link roleOfToken}.
+   */
+  async renew(id: Id, signingRequest: string, caller?: RenewalCaller): Promise<RenewResponse> {
     const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
-    const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
+    const [issuer] = this.#cluster.cas.keys;
+    const { Certificate, certified } = await this.#certify(
+      { id, role },
+      signingRequest,
+      caller?.source ?? "",
+    );
     await this.#store.transact((transaction) => {
-      if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
-        throw new WeftError(
-          "CERTIFICATE_REJECTED",
-          "managers must renew their own certificates. Reconnect this node to a majority of the managers first",
-        );
+      const node = nodeOf(transaction, id);
+      if (caller !== undefined) this.#authorizeRenewal(transaction, node, caller);
       // The CA was rotated while signing. Abort, so as not to overwrite a certificate that another manager
       // has just issued from the new CA.
-      if (certified.issuer !== keyFingerprint(clusterIn(transaction).cas.keys[0].certificate))
+      if (issuer.certificate !== clusterIn(transaction).cas.keys[0].certificate)
         throw new WeftError(
           "KEY_ROTATION_IN_PROGRESS",
           "the CA was rotated during certificate renewal. The node must retry",
         );
-      recordKey(transaction, id, certified, key);
+      recordKey(transaction, id, certified, caller?.peer.key);
     });
     return { Certificate };
   }
 
-  /** Records the source address of a node's request, to help detect stolen keys. Only writes on a change. */
-  async recordKeyUse(peer: TlsPeer, source: string): Promise<void> {
-    if (isUsedElsewhere(this.#store, peer, source))
-      await this.#store.transact((transaction) => recordUse(transaction, peer, source));
-    if (isRival(this.#store, peer, source, this.#clock.now()))
-      await this.#store.transact((transaction) => contestKey(transaction, peer, source, this.#clock.now()));
+  /**
+   * A node that stays up renews in time, so its certificate can only expire through a clock jump, and it may
+   * still renew. A node whose certificate expired while it was down needs a join token.
+   */
+  #authorizeRenewal(transaction: Transaction, node: NodeRecord, { peer, token }: RenewalCaller): void {
+    if (votersAmong([node]).length > 0)
+      throw new WeftError(
+        "CERTIFICATE_REJECTED",
+        "managers must renew their own certificates. Reconnect this node to a majority of the managers first",
+      );
+    const deadline = Math.max(peer.expires, nodeKeyTable.get(transaction, node.id)?.renewableUntil ?? 0);
+    if (token !== undefined) this.#redeem(transaction, token);
+    else if (this.#clock.now() > deadline && statusOf(transaction, node.id).state === "down")
+      throw expired(peer);
+  }
+
+  /** Validates a join token, and consumes it if it is single-use. */
+  #redeem(transaction: Transaction, token: string): void {
+    if (parseJoinToken(token).isSingleUse)
+      singleUseTokenTable.delete(transaction, findToken(transaction, token, this.#clock.now()).key);
+    else roleOfToken(token, clusterIn(transaction).tokens);
   }
 
   async #certify(identity: NodeIdentity, signingRequest: string, source: string) {
@@ -145,22 +204,19 @@ export class Authority {
       this.#clock,
       certificateExpiry,
     );
-    const signed = this.#clock.now();
-    return {
-      Certificate,
-      certified: {
-        key: keyFingerprint(Certificate),
-        issuer: keyFingerprint(cas.keys[0].certificate),
-        source,
-        signed,
-        expires: signed + certificateExpiry,
-      },
+    const issued = this.#clock.now();
+    const certified = {
+      key: keyFingerprint(Certificate),
+      source,
+      issued,
+      renewableUntil: issued + certificateExpiry,
     };
+    return { Certificate, certified };
   }
 
   /**
-   * Issues a certificate for a manager's etcd member. It lasts as long as a CA, because renewal requires a
-   * working etcd and managers hold the CA key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST or NODE_REMOVED.
+   * Issues a certificate for a manager's etcd member. It never expires, because renewal requires a working
+   * etcd and managers hold the CA key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST or NODE_REMOVED.
    */
   async certifyEtcd(id: Id, signingRequest: string): Promise<RenewResponse> {
     const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));
@@ -175,7 +231,6 @@ export class Authority {
         signingRequest,
         { etcdAt: address },
         this.#clock,
-        caLifetime,
       ),
     };
   }
@@ -183,4 +238,11 @@ export class Authority {
   get #cluster(): ClusterRecord {
     return clusterIn(this.#store);
   }
+}
+
+function expired({ expires }: Pick<TlsPeer, "expires">): WeftError {
+  return new WeftError(
+    "CERTIFICATE_EXPIRED",
+    `the node's certificate expired on ${new Date(expires).toISOString().slice(0, 10)}. To renew it, run weft cluster join-token worker on a manager, then run the printed command on the node`,
+  );
 }

@@ -1,14 +1,17 @@
-import { type Clock, deepEqual, isWeftError, type Job } from "../../core/index.ts";
+import { X509Certificate } from "node:crypto";
+import { deepEqual } from "../../core/index.ts";
 import {
   createSigningRequest,
   isSignedBy,
-  type NodeCredentials,
-  renewalTime,
   roleIn,
+  type Validity,
+  validityOf,
 } from "../certificates/index.ts";
+import type { Heartbeats } from "../liveness/heartbeats.ts";
 import type { ManagerRole } from "../node/manager-role.ts";
 import { etcdOf } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
+import type { ManagerCaller } from "../rpc/manager-route.ts";
 import type { Managers } from "../rpc/managers.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 
@@ -16,11 +19,7 @@ export interface NodeCertificateInit {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly role: ManagerRole;
-  /**
-   * The heartbeat job. It fails with CERTIFICATE_REPLACED if another host renewed this node's certificate.
-   */
-  readonly heartbeats: Job;
-  readonly clock: Clock;
+  readonly heartbeats: Pick<Heartbeats, "certificateToRenew" | "sendNow">;
 }
 
 /** Keeps this node's certificate current. */
@@ -28,8 +27,7 @@ export class NodeCertificate {
   readonly #init: NodeCertificateInit;
   /** The latest CA revision for which this node has a certificate. */
   casRevision = 0;
-  /** When renewal is due, in Unix ms. */
-  #renewAt = 0;
+  #validity: Validity | undefined;
   /** The state seen by the last `reconcile()`, used to skip the check when nothing has changed. */
   #inputs: object | undefined;
 
@@ -38,12 +36,13 @@ export class NodeCertificate {
   }
 
   /**
-   * Updates the trusted CAs. Renews the certificate if renewal is due, if its CA or role is outdated, or if
-   * someone used a stolen key to replace it. Propagates store and manager errors.
+   * Updates the trusted CAs. Renews the certificate if renewal is due or if its CA or role is outdated.
+   * Propagates store and manager errors.
    */
   async reconcile(): Promise<void> {
-    const { clock, records, heartbeats, managers, role } = this.#init;
+    const { records, heartbeats, managers, role } = this.#init;
     const { own, fabric, joined: member } = records;
+    const { certificate } = member.credentials;
     const cas = fabric?.cas;
     const inputs = {
       cas: cas?.revision,
@@ -51,41 +50,34 @@ export class NodeCertificate {
       address: own?.address,
       etcd: etcdOf(member)?.member,
     };
-    const isReplaced =
-      member.renewal !== undefined || isWeftError(heartbeats.failure, "CERTIFICATE_REPLACED");
-    if (deepEqual(inputs, this.#inputs) && clock.now() < this.#renewAt && !isReplaced) return;
+    this.#validity ??= validityOf(new X509Certificate(certificate));
+    // The manager that would issue the certificate decides, since two clocks might disagree forever.
+    const isDue =
+      member.renewal !== undefined ||
+      (role.manager?.authority.isRenewalDue(this.#validity) ?? heartbeats.certificateToRenew === certificate);
+    if (deepEqual(inputs, this.#inputs) && !isDue) return;
     const ca = cas?.keys.join("\n") ?? member.credentials.ca;
-    const { certificate } = member.credentials;
-    const isCurrent =
-      !isReplaced &&
-      clock.now() < renewalTime(certificate) &&
-      (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
-    // Trust the new CAs before renewing. Managers may already be using the new CA if an attacker advanced the
-    // rotation with forged heartbeats.
     if (ca !== member.credentials.ca)
       await records.putMember({ ...records.joined, credentials: { ...member.credentials, ca } });
-    const credentials = { ...(isCurrent ? member.credentials : await this.#renew()), ca };
-    if (!isCurrent) await records.putMember({ ...records.joined, credentials, renewal: undefined });
+    const isOutdated =
+      own !== undefined && (!isSignedBy(certificate, ca) || roleIn(certificate) !== own.role);
+    if (isDue || isOutdated) await this.renew(managers);
     await role.renew();
-    if (!isCurrent) {
-      heartbeats.succeed();
-      managers.reconnect(); // the record stream still uses the old key
-    }
     this.#inputs = inputs;
     this.casRevision = cas?.revision ?? 0;
-    this.#renewAt = renewalTime(credentials.certificate);
   }
 
-  async #renew(): Promise<Omit<NodeCredentials, "ca">> {
-    const { records, role, managers } = this.#init;
+  /** Gets a new certificate from `manager`; see RenewRequest for `Token`. Throws like {@link reconcile}. */
+  async renew(manager: ManagerCaller, Token?: string): Promise<void> {
+    const { records, role, managers, heartbeats } = this.#init;
     const renewal = records.joined.renewal ?? (await createSigningRequest());
     if (records.joined.renewal === undefined) await records.putMember({ ...records.joined, renewal });
-    // A manager signs its own certificate, so that it can recover even if the old one expired while it was
-    // offline.
-    const { Certificate } = await (role.manager?.authority.renew(
-      { id: records.joined.node },
-      renewal.request,
-    ) ?? managers.call(managerRoutes.renew, { SigningRequest: renewal.request }));
-    return { certificate: Certificate, key: renewal.key };
+    const { Certificate } = await (role.manager?.authority.renew(records.joined.node, renewal.request) ??
+      manager.call(managerRoutes.renew, { SigningRequest: renewal.request, Token }));
+    const credentials = { ...records.joined.credentials, certificate: Certificate, key: renewal.key };
+    await records.putMember({ ...records.joined, credentials, renewal: undefined });
+    this.#validity = this.#inputs = undefined;
+    managers.reconnect(); // open connections still use the old key
+    heartbeats.sendNow();
   }
 }

@@ -1,19 +1,6 @@
 import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
 import type { Store, StoreReader } from "../../core/store/index.ts";
-import {
-  type CertificateAuthority,
-  createCa,
-  createJoinToken,
-  keyFingerprint,
-} from "../certificates/index.ts";
-import {
-  hasOtherIssuer,
-  homesOf,
-  issuerOfKey,
-  type TwoAddresses,
-  twoAddressesOf,
-} from "../membership/node-keys.ts";
-import type { Heartbeat } from "../protocol.ts";
+import { type CertificateAuthority, createCa, createJoinToken } from "../certificates/index.ts";
 import {
   type ClusterRecord,
   clusterIn,
@@ -24,7 +11,7 @@ import {
   newSecret,
   settingsKey,
 } from "../records/cluster-records.ts";
-import { dropsNext, isSettled, type Keyring, rotated } from "../records/keyring.ts";
+import { isSettled, type Keyring, rotated } from "../records/keyring.ts";
 import { reportedBy } from "../records/node-status.ts";
 import { type NodeRecord, nodeTable } from "../records/records.ts";
 
@@ -36,15 +23,6 @@ const minStepDelay = 3000;
 const keyTimeout = 3_600_000;
 /** Replaces `keyTimeout` when the keys may be compromised, in ms. */
 const urgentKeyTimeout = 20_000;
-
-/**
- * A node that blocks CA rotation. Either it has not applied the last step, or its key was used from two
- * `addresses` and an operator must confirm one.
- */
-export interface AwaitedNode {
-  readonly node: NodeRecord;
-  readonly addresses: TwoAddresses | undefined;
-}
 
 /** Rotates the cluster keys and CA one step at a time, so that nodes can always communicate. */
 export class Rotation {
@@ -107,45 +85,11 @@ export class Rotation {
     });
   }
 
-  /**
-   * During CA rotation, returns the nodes that don't trust the new CA yet or still need a certificate from
-   * it.
-   */
-  nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
-    const { cas } = clusterIn(reader);
-    if (isSettled(cas)) return [];
-    const issuer = keyFingerprint(cas.keys[0].certificate);
-    // Heartbeats can be forged with a stolen key, so also check the recorded certificate issuer.
-    return nodeTable
-      .list(reader)
-      .filter(
-        ({ id }) =>
-          reportedBy(reader, id).CasRevision !== cas.revision ||
-          (dropsNext(cas) && hasOtherIssuer(reader, id, issuer)),
-      );
-  }
-
-  /**
-   * If a node's key was used from two addresses, CA rotation may need an operator to confirm which one is
-   * real. Returns both addresses in that case.
-   */
-  addressesToConfirm(node: Id, reader: StoreReader = this.#store): TwoAddresses | undefined {
+  /** Returns the nodes that have not applied the last CA rotation step, or undefined if none is in progress. */
+  awaitedNodes(reader: StoreReader = this.#store): readonly NodeRecord[] | undefined {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return undefined;
-    // If an attacker renewed the certificate, block every step: the real node won't learn of the new CA, so
-    // it can only reconnect while managers use the old one. Otherwise, block only the last step, so that the
-    // node gets a new certificate to replace the stolen one right away.
-    return dropsNext(cas) || homesOf(reader, node).length > 1 ? twoAddressesOf(reader, node) : undefined;
-  }
-
-  /** Returns the nodes blocking the next CA rotation step, or undefined if none is in progress. */
-  awaitedNodes(reader: StoreReader = this.#store): readonly AwaitedNode[] | undefined {
-    if (isSettled(clusterIn(reader).cas)) return undefined;
-    const behind = new Set(this.nodesWithOldCa(reader).map(({ id }) => id));
-    return nodeTable
-      .list(reader)
-      .map((node) => ({ node, addresses: this.addressesToConfirm(node.id, reader) }))
-      .filter(({ node, addresses }) => behind.has(node.id) || addresses !== undefined);
+    return nodeTable.list(reader).filter(({ id }) => reportedBy(reader, id).CasRevision !== cas.revision);
   }
 
   /**
@@ -158,7 +102,7 @@ export class Rotation {
     const settled = isSettled(cas);
     if (isManual && !settled) {
       const names = this.awaitedNodes()
-        ?.map(({ node }) => node.hostname)
+        ?.map(({ hostname }) => hostname)
         .join(", ");
       throw new WeftError(
         "KEY_ROTATION_IN_PROGRESS",
@@ -166,11 +110,11 @@ export class Rotation {
       );
     }
     if (settled ? !isManual : this.awaitedNodes()?.length) return;
-    const added = settled ? await createCa(id, this.#clock) : cas.keys[0];
+    const added = settled ? await createCa(id) : cas.keys[0];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
       if (cluster.cas.revision !== cas.revision) return; // another manager won
-      if (this.awaitedNodes(transaction)?.length) return; // raced with a renewal
+      if (this.awaitedNodes(transaction)?.length) return; // raced with a join
       const next = rotated(cas, added, this.#clock.now());
       const isNew = next.keys[0] !== cas.keys[0];
       const fabric = fabricIn(transaction);
@@ -183,23 +127,6 @@ export class Rotation {
       fabricTable.put(transaction, settingsKey, { ...fabric, cas: certificatesOf(next) });
     });
   }
-}
-
-/**
- * Prevents an attacker with a stolen key from completing a CA rotation. A heartbeat can acknowledge the
- * removal of the old CA only if `key` has a certificate from the new CA. Nodes resend their addresses before
- * acknowledging, which overwrites anything the attacker wrote.
- */
-export function sanitizeHeartbeat(
-  reader: StoreReader,
-  node: Id,
-  heartbeat: Heartbeat,
-  key?: string,
-): Heartbeat {
-  const { cas } = clusterIn(reader);
-  if (key === undefined || !dropsNext(cas)) return heartbeat;
-  if (issuerOfKey(reader, node, key) === keyFingerprint(cas.keys[0].certificate)) return heartbeat;
-  return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
 }
 
 /** Creates a join token per role. A token pins the signing CA and carries the join settings. */

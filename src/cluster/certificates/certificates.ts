@@ -1,6 +1,5 @@
 import { createHash, createPrivateKey, KeyObject, webcrypto, X509Certificate } from "node:crypto";
 import { z } from "zod";
-import { keyOfP256 } from "../../api/index.ts";
 import { type Clock, type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 import { recordOf } from "../../core/store/index.ts";
 
@@ -39,19 +38,25 @@ const hour = 3_600_000;
 const day = 24 * hour;
 const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 
-/** CA certificate lifetime in ms. */
-export const caLifetime = 20 * 365 * day;
+/** Maximum node certificate lifetime in ms. */
+export const maxLifetime = 20 * 365 * day;
 /** Default node certificate lifetime in ms. */
 export const defaultLifetime = 90 * day;
 
+/**
+ * Validity of the CA and etcd certificates. They are replaced by CA rotation rather than by expiry, so that
+ * no clock can invalidate them. RFC 5280 §4.1.2.5 defines the end date as "no expiration".
+ */
+const alwaysValid = { notBefore: new Date(0), notAfter: new Date("9999-12-31T23:59:59Z") };
+
 /** Creates a self-signed CA for a cluster. */
-export async function createCa(cluster: Id, clock: Clock): Promise<CertificateAuthority> {
+export async function createCa(cluster: Id): Promise<CertificateAuthority> {
   const x509 = await loadX509();
   const keys = await newKeys();
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
     name: [{ O: [cluster] }, { CN: ["weft cluster CA"] }],
     keys,
-    ...validity(clock, caLifetime),
+    ...alwaysValid,
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true), // path length 0: no intermediate CAs
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
@@ -73,7 +78,8 @@ export async function createSigningRequest(): Promise<KeyRequest> {
 }
 
 /**
- * Signs a CSR and returns a PEM certificate valid for `lifetime` ms. The identity comes from `holder`; the
+ * Signs a CSR and returns a PEM certificate, valid for `lifetime` ms if it is for a node.
+ * The identity comes from `holder`; the
  * CSR's subject and extensions are ignored. Throws INVALID_REQUEST if the CSR is malformed, has a key other
  * than ECDSA P-256, or has an invalid signature.
  */
@@ -94,7 +100,9 @@ export async function signRequest(
     issuer: issuer.subjectName,
     publicKey,
     signingKey: await webcrypto.subtle.importKey("pkcs8", caKey, algorithm, false, ["sign"]),
-    ...validity(clock, lifetime),
+    ...("etcdAt" in holder
+      ? alwaysValid
+      : { notBefore: new Date(clock.now()), notAfter: new Date(clock.now() + lifetime) }),
     extensions: [
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       await x509.AuthorityKeyIdentifierExtension.create(issuer),
@@ -106,11 +114,23 @@ export async function signRequest(
   return certificate.toString("pem");
 }
 
-/** Returns when to renew a certificate, in Unix ms: two-thirds of the way through its lifetime. */
-export function renewalTime(certificate: string): number {
-  const { validFrom, validTo } = new X509Certificate(certificate);
-  const [signed, end] = [Date.parse(validFrom) + clockSkew, Date.parse(validTo)];
-  return signed + ((end - signed) * 2) / 3;
+/** When a certificate was issued and when it expires, in Unix ms. */
+export interface Validity {
+  readonly issued: number;
+  readonly expires: number;
+}
+
+export function validityOf({ validFrom, validTo }: X509Certificate): Validity {
+  return { issued: Date.parse(validFrom), expires: Date.parse(validTo) };
+}
+
+/**
+ * Whether a certificate has passed two-thirds of its lifetime, or was issued by a clock that was more than an
+ * hour ahead. If `now` predates the cluster, as after booting in 1970, the local clock is the likely culprit.
+ */
+export function isRenewalDue({ issued, expires }: Validity, now: number, clusterCreated: number): boolean {
+  const isFromFuture = issued > now + hour && now >= clusterCreated;
+  return isFromFuture || now >= issued + ((expires - issued) * 2) / 3;
 }
 
 /** Fingerprints a certificate's public key: the first 128 bits of its SHA-256, in hex. */
@@ -144,13 +164,11 @@ function pemOf(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: "pkcs8", format: "pem" }).toString();
 }
 
-/** Tolerated clock skew between nodes, in ms. Certificates are backdated by this much. */
-const clockSkew = hour;
-
-function validity(clock: Clock, lifetime: number) {
-  const now = clock.now();
-  return { notBefore: new Date(now - clockSkew), notAfter: new Date(now + lifetime) };
-}
+/**
+ * Matches a hex-encoded DER P-256 public key with an uncompressed point (RFC 5480 §2). Node must not parse
+ * other keys, because the point at infinity aborts the process.
+ */
+const keyOfP256 = /^3059301306072a8648ce3d020106082a8648ce3d03010703420004[0-9a-f]{128}$/;
 
 /** Matches a PEM-encoded CSR without headers (RFC 7468 §3, §7). */
 const csrPattern = /^-----BEGIN CERTIFICATE REQUEST-----([\w+/=\s]*)-----END CERTIFICATE REQUEST-----\s*$/;

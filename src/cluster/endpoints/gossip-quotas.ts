@@ -1,6 +1,6 @@
 import type { Clock, IpAddress } from "../../core/index.ts";
 import type { MembershipHooks } from "../gossip/index.ts";
-import { Quota } from "../rpc/quota.ts";
+import { RateLimiter } from "../rpc/rate-limiter.ts";
 
 /** Processing time budget for each node's messages, in ms. */
 const budget = { perSecond: 250, burst: 2000 };
@@ -16,10 +16,11 @@ export function gossipQuotas(
   clock: Pick<Clock, "monotonic">,
   nodeAt: (address: IpAddress) => string | undefined,
 ): Required<Pick<MembershipHooks, "hasTimeFor" | "spent">> {
-  const quota = new Quota(clock, budget);
+  const quota = new RateLimiter(clock, budget);
   const holderOf = (address: IpAddress) => nodeAt(address) ?? "others";
   return {
     hasTimeFor: (address) => quota.reserve(holderOf(address), 0, 0) !== undefined,
-    spent: (address, ms) => quota.charge(holderOf(address), Math.min(ms, maxChargeMs)),
+    spent: (address, ms) =>
+      void quota.reserve(holderOf(address), Math.min(ms, maxChargeMs), Number.POSITIVE_INFINITY),
   };
 }

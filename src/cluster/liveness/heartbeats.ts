@@ -29,6 +29,8 @@ export interface HeartbeatsInit {
   readonly stream: Job;
   readonly clock: Clock;
   readonly random: Random;
+  /** Called when a manager asks for {@link Heartbeats.certificateToRenew} to be renewed. */
+  readonly onRenewalDue: () => void;
   readonly payload: () => Omit<Heartbeat, "Run">;
 }
 
@@ -40,7 +42,11 @@ const retryMs = 1000;
 /** Sends periodic heartbeats to a manager, and a shutdown notice when the daemon stops. */
 export class Heartbeats {
   readonly #init: HeartbeatsInit;
+  /** Reports the outcome of the last completed heartbeat. */
   readonly job: Job;
+  /** The certificate (PEM) that a manager last reported as expired or due for renewal. */
+  certificateToRenew: string | undefined;
+  readonly #timer: Job;
   readonly #run: Id;
   #sent: Omit<Heartbeat, "Run"> | undefined;
   /** The interval used to schedule the next heartbeat, in ms. */
@@ -49,18 +55,23 @@ export class Heartbeats {
   constructor(init: HeartbeatsInit) {
     this.#init = init;
     this.job = init.jobs.add("heartbeats", { cause: init.stream });
+    this.#timer = init.jobs.add("heartbeat timer");
     this.#run = newId(init.random);
   }
 
   /** Starts sending heartbeats. There is no backoff, because a late node would lose its tasks. */
   run(): void {
-    void this.job.repeat({ delayMs: Number.POSITIVE_INFINITY }, () => this.#beat());
+    void this.#timer.repeat({ delayMs: Number.POSITIVE_INFINITY }, () => this.#beat());
   }
 
   /** Sends a heartbeat immediately if the payload or the heartbeat timeout has changed. */
   sendIfChanged(): void {
     if (this.#scheduledMs !== this.#intervalMs || !deepEqual(this.#sent, this.#init.payload()))
-      this.job.wake();
+      this.sendNow();
+  }
+
+  sendNow(): void {
+    this.#timer.wake();
   }
 
   /** Sends a shutdown notice. Returns false if not acknowledged in time. Throws manager errors. */
@@ -81,30 +92,38 @@ export class Heartbeats {
     return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
   }
 
-  async #send(heartbeat: Heartbeat): Promise<void> {
-    const { managers } = this.#init;
+  async #send(): Promise<void> {
+    const { managers, records, stream, payload, onRenewalDue } = this.#init;
+    const { certificate } = records.joined.credentials;
+    const requestRenewal = () => {
+      if (this.certificateToRenew === certificate) return;
+      this.certificateToRenew = certificate;
+      onRenewalDue();
+    };
+    this.#sent = payload();
+    const heartbeat = { Run: this.#run, ...this.#sent };
     try {
-      await managers.call(managerRoutes.heartbeat, heartbeat);
+      if ((await managers.call(managerRoutes.heartbeat, heartbeat)).Renew) requestRenewal();
     } catch (error) {
+      if (isWeftError(error, "CERTIFICATE_EXPIRED")) requestRenewal();
       if (!isWeftError(error, "DAEMON_REPLACED")) throw error;
       await managers.call(managerRoutes.heartbeat, { ...heartbeat, StillRuns: true }); // the newer daemon is a clone
     }
+    // A manager is reachable again, so cut the record stream's backoff short.
+    if (this.job.failure !== undefined && stream.failure !== undefined) stream.wake();
   }
 
+  /** Sends one heartbeat. A slow acknowledgment is not a failure, and delays the next one only briefly. */
   async #beat(): Promise<void> {
-    const { clock, stream } = this.#init;
+    const { clock } = this.#init;
     const started = clock.monotonic();
-    let isAcked = false;
-    try {
-      this.#sent = this.#init.payload();
-      await this.#send({ Run: this.#run, ...this.#sent });
-      isAcked = true;
-      // A manager is reachable again, so cut the record stream's backoff short.
-      if (this.job.failure !== undefined && stream.failure !== undefined) stream.wake();
-    } finally {
-      this.#scheduledMs = this.#intervalMs;
-      const pauseMs = isAcked ? this.#scheduledMs : Math.min(this.#scheduledMs, retryMs);
-      this.job.runAgainIn(started + pauseMs - clock.monotonic());
-    }
+    const isAcked = await within(
+      clock,
+      2 * this.#intervalMs,
+      this.job.attempt(() => this.#send()),
+    );
+    this.#scheduledMs = this.#intervalMs;
+    const pauseMs = isAcked ? this.#scheduledMs : Math.min(this.#scheduledMs, retryMs);
+    this.#timer.runAgainIn(started + pauseMs - clock.monotonic());
   }
 }

@@ -12,7 +12,7 @@ import {
   writeBatched,
 } from "../../core/store/index.ts";
 import { singleUseTokenTable } from "../ca/single-use-tokens.ts";
-import { openKeys } from "../membership/node-keys.ts";
+import { forgetKey } from "../membership/node-keys.ts";
 import { nodeOf, removeNode } from "../membership/nodes.ts";
 import { topologyIn, whyRelayIsNeeded, withRelayBlock } from "../membership/relays.ts";
 import { skipAhead } from "../records/addresses.ts";
@@ -143,7 +143,7 @@ export function takeOver(
     for (const node of nodes) {
       if (node.role === "manager") removedManagerTable.put(transaction, node.id, true);
       // Accept a node certificate that is newer than the backup, and clear the node's stale status.
-      openKeys(transaction, node);
+      forgetKey(transaction, node.id);
       const status = statusOf(transaction, node.id);
       for (const table of statusTables) table.deleteAll(transaction, node.id);
       if (node.id !== manager)

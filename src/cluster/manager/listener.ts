@@ -2,8 +2,8 @@ import type { Server } from "node:net";
 import { type IpAddress, isIpv4, minMtu, WeftError } from "../../core/index.ts";
 import { isKernelError, socketAddress, sys } from "../../linux/kernel/index.ts";
 
-/** Listen backlog. Matches the Node.js default, since clients would time out in a longer queue. */
-const backlog = 511;
+/** Listen backlog. Large enough for all nodes to reconnect after a failover. */
+const backlog = 4096;
 const ipv6HeaderBytes = 40;
 const tcpHeaderBytes = 20;
 
@@ -13,7 +13,7 @@ const tcpHeaderBytes = 20;
  */
 export function listenForNodes(server: Server, host: IpAddress, port: number, timeoutMs: number): void {
   try {
-    server.listen({ fd: listeningSocket(host, port, timeoutMs) });
+    server.listen({ fd: listeningSocket(host, port, timeoutMs) }, backlog);
   } catch (error) {
     if (!isKernelError(error, "EADDRINUSE")) throw error;
     const message = `port ${port} on ${host} is in use by another process. Stop it, or choose a different manager port`;

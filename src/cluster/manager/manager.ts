@@ -10,15 +10,16 @@ import {
 import type { Store } from "../../core/store/index.ts";
 import { type AddressPoolConfig, parseAddressPools } from "../../network/ipam/index.ts";
 import { Authority } from "../ca/authority.ts";
-import { certificatesOf, newTokens, Rotation, sanitizeHeartbeat } from "../ca/rotation.ts";
-import { caLifetime, createCa, defaultLifetime } from "../certificates/index.ts";
+import { certificatesOf, newTokens, Rotation } from "../ca/rotation.ts";
+import { createCa, defaultLifetime, maxLifetime } from "../certificates/index.ts";
 import type { ClusterFeature, ManagerDeps } from "../feature.ts";
 import { AddressReports } from "../ipam/address-reports.ts";
 import { allocateAddresses } from "../ipam/allocate-addresses.ts";
 import { untilAllocated } from "../ipam/orders.ts";
 import { addNetwork, type ClusterNetworkRequest } from "../ipam/subnets.ts";
 import { LivenessMonitor } from "../liveness/liveness-monitor.ts";
-import { checkLatestKey } from "../membership/node-keys.ts";
+import { type DaemonInstance, isNewInstance, recordInstance } from "../membership/clones.ts";
+import { markCaughtUp } from "../membership/etcd-members.ts";
 import { type NodeChange, nodeOf, removeNode, updateNode, updateNodeInfo } from "../membership/nodes.ts";
 import { releaseRetired, removeNetwork } from "../membership/remove-network.ts";
 import type {
@@ -57,12 +58,14 @@ import {
   networkTable,
   nodeTable,
 } from "../records/records.ts";
-import { DialBacks } from "../rpc/dial-backs.ts";
-import type { Inbox } from "../rpc/inbox.ts";
+import { NodeConnections } from "../rpc/node-connections.ts";
 import { RecordStreams } from "./record-stream.ts";
 import { tablesWith } from "./tables.ts";
 
 const hour = 3_600_000;
+
+/** How long a rejected request shows in a node's status. A node that is locked out retries sooner. */
+const flagMs = 10_000;
 
 export interface ClusterOptions {
   /** Lifetime of node certificates, in ms. */
@@ -103,9 +106,9 @@ export class Manager implements ManagerDeps {
    * on a multihomed host.
    */
   readonly sources = new Map<Id, string>();
-  /** Collects responses to this manager's pending RPCs, keyed by request ID. */
-  readonly inboxes = new Map<Id, Pick<Inbox<unknown>, "take">>();
-  readonly dialBacks: DialBacks;
+  readonly connections = new NodeConnections();
+  /** See {@link flagNode}. `time` is in monotonic ms. */
+  readonly #flags = new Map<Id, { readonly reason: string; readonly time: number }>();
 
   constructor(
     store: Store,
@@ -125,7 +128,6 @@ export class Manager implements ManagerDeps {
     this.rotation = new Rotation(store, clock, random);
     this.addressReports = new AddressReports(store, clock);
     this.streams = new RecordStreams(store, this.tables, clock);
-    this.dialBacks = new DialBacks(store, random);
   }
 
   /** Creates a cluster in an empty store. Throws INVALID_POOL, and IN_CLUSTER if the store has a cluster. */
@@ -139,14 +141,23 @@ export class Manager implements ManagerDeps {
     const settings = { pools, certificateExpiry };
     checkSettings(settings);
     const id = newId(this.random);
-    const cas = newKeyring(await createCa(id, this.clock), this.clock.now());
+    const cas = newKeyring(await createCa(id), this.clock.now());
     const tokens = newTokens(cas, { dataPort, wireguardSubnet }, this.random);
     const keyring = newKeyring(newSecret(this.random), this.clock.now());
     await this.store.transact((transaction) => {
       if (clusterTable.has(transaction, settingsKey))
         throw new WeftError("IN_CLUSTER", "this node is already a manager of a cluster");
       const created = this.clock.now();
-      const cluster: ClusterRecord = { id, created, cas, tokens, areKeysKnown: false, ...settings };
+      const pskSecret = newSecret(this.random);
+      const cluster: ClusterRecord = {
+        id,
+        created,
+        cas,
+        tokens,
+        pskSecret,
+        areKeysKnown: false,
+        ...settings,
+      };
       clusterTable.put(transaction, settingsKey, cluster);
       fabricTable.put(transaction, settingsKey, {
         dataPort,
@@ -194,28 +205,30 @@ export class Manager implements ManagerDeps {
     });
   }
 
-  /**
-   * Records updated node info, such as a new address; see `updateNodeInfo` for `source` and errors. `key` is
-   * the key the node authenticated with. A superseded key gets CERTIFICATE_REPLACED, so a stolen one cannot
-   * overwrite the record.
-   */
-  updateNodeInfo(id: Id, info: NodeInfo, source = "", key?: string): Promise<void> {
-    return this.store.transact((transaction) => {
-      if (key !== undefined) checkLatestKey(transaction, id, key);
-      updateNodeInfo(transaction, id, info, source);
-    });
+  /** Records updated node info, such as a new address; see `updateNodeInfo` for `source` and errors. */
+  updateNodeInfo(id: Id, info: NodeInfo, source = ""): Promise<void> {
+    return this.store.transact((transaction) => updateNodeInfo(transaction, id, info, source));
   }
 
-  /** Records a heartbeat. `key` is the key the node authenticated with. Throws NODE_REMOVED. */
-  async heartbeat(id: Id, heartbeat: Heartbeat, key?: string): Promise<void> {
+  /** Records the store revision that a new manager's etcd has replicated. */
+  recordCopyProgress(id: Id, revision: number): Promise<void> {
+    return markCaughtUp(this.store, id, revision);
+  }
+
+  /** Records a heartbeat and the daemon `instance` that sent it. Throws NODE_REMOVED or DAEMON_REPLACED. */
+  async heartbeat(id: Id, heartbeat: Heartbeat, instance?: DaemonInstance): Promise<void> {
+    if (instance !== undefined && isNewInstance(this.store, id, instance))
+      await this.store.transact((transaction) =>
+        recordInstance(transaction, id, instance, heartbeat.StillRuns === true),
+      );
     if (
-      !changesStatus(this.store, id, sanitizeHeartbeat(this.store, id, heartbeat, key)) &&
+      !changesStatus(this.store, id, heartbeat) &&
       !heartbeat.Released.some((network) => holdsAddresses(this.store, network, id))
     )
       return;
     await this.store.transact((transaction) => {
       nodeOf(transaction, id);
-      recordHeartbeat(transaction, id, sanitizeHeartbeat(transaction, id, heartbeat, key));
+      recordHeartbeat(transaction, id, heartbeat);
       releaseRetired(transaction, id, heartbeat.Released);
     });
     await this.rotation.advanceCa(); // rotation may be waiting only for this node
@@ -230,7 +243,17 @@ export class Manager implements ManagerDeps {
   }
 
   statusOf(id: Id): NodeStatus {
-    return statusOf(this.store, id);
+    const status = statusOf(this.store, id);
+    const flag = this.#flags.get(id);
+    return flag !== undefined && this.clock.monotonic() - flag.time < flagMs
+      ? { ...status, reason: flag.reason }
+      : status;
+  }
+
+  /** Briefly shows in a node's status why this manager is rejecting its requests. Undefined clears it. */
+  flagNode(id: Id, reason: string | undefined): void {
+    if (reason === undefined) this.#flags.delete(id);
+    else this.#flags.set(id, { reason, time: this.clock.monotonic() });
   }
 
   /** Applies a user's changes to a node; see updateNode() for errors. */
@@ -285,9 +308,9 @@ export class Manager implements ManagerDeps {
 
 function checkSettings({ pools, certificateExpiry }: Omit<ClusterSettings, keyof LivenessTimes>): void {
   parseAddressPools(pools);
-  if (!(certificateExpiry >= hour && certificateExpiry <= caLifetime))
+  if (!(certificateExpiry >= hour && certificateExpiry <= maxLifetime))
     throw new WeftError(
       "INVALID_REQUEST",
-      `invalid certificate expiry of ${certificateExpiry / hour} hours: must be between 1 and ${caLifetime / hour} hours`,
+      `invalid certificate expiry of ${certificateExpiry / hour} hours: must be between 1 and ${maxLifetime / hour} hours`,
     );
 }

@@ -1,404 +1,240 @@
-import type { RequestHead, UpgradeHandler } from "../../api/index.ts";
-import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
+import type { X509Certificate } from "node:crypto";
+import type { Duplex } from "node:stream";
+import type * as z from "zod";
+import { check } from "../../api/index.ts";
+import { type Id, isWeftError, WeftError } from "../../core/index.ts";
 import type { TlsPeer } from "../certificates/index.ts";
-import type { NodeRequest } from "../feature.ts";
-import { type DaemonInstance, isNewInstance, recordInstance, rejectClone } from "../membership/clones.ts";
-import { markCaughtUp } from "../membership/etcd-members.ts";
-import { checkKey, holderAt, homesOf, sourceOfKey } from "../membership/node-keys.ts";
+import { type DaemonInstance, instanceOf, rejectClone } from "../membership/clones.ts";
 import { nodeOf } from "../membership/nodes.ts";
-import type {
-  AddressesRequest,
-  AddressesResponse,
-  Heartbeat,
-  JoinRequest,
-  JoinResponse,
-  LastSeenNodes,
-  ManagerStatus,
-  NodeInfo,
-  RecordChanges,
-  RenewResponse,
-  ShutdownNotice,
-} from "../protocol.ts";
-import { fabricIn } from "../records/cluster-records.ts";
-import { nodeTable } from "../records/records.ts";
-import type { AnswerBatch, AnswerReceipt } from "../rpc/question.ts";
-import { heavyTokens, Quota } from "../rpc/quota.ts";
-import { Turns } from "../rpc/turns.ts";
+import type { NodeLog } from "../node-log.ts";
+import { JoinRequest, RecordsRequest } from "../protocol.ts";
+import { RpcConnection, type RpcReply, type RpcRequest } from "../rpc/connection.ts";
+import type { ManagerClient } from "../rpc/manager-client.ts";
+import { isManagerUnavailable, type ManagerRoute } from "../rpc/manager-route.ts";
+import { RateLimiter } from "../rpc/rate-limiter.ts";
+import { managerRoutes, type SessionRequest } from "../rpc/routes.ts";
+import { closeSignal, writeLine } from "../rpc/stream.ts";
 import type { Manager } from "./manager.ts";
-import { RejectionLog, type WarningLog } from "./rejection-log.ts";
+import { RejectionLog } from "./rejection-log.ts";
 
-/** The connection a request arrived on. */
-export interface NodeConnection {
-  /** The client's address. */
+/** What the TLS handshakes established about a client. */
+export interface Client {
+  /** The client's IP address. */
   readonly source: string;
-  /** Authenticates the node by its client certificate; see peerOf(). */
-  readonly peer: (ca: string) => TlsPeer;
-  /** Called once a node's request is admitted. `holder` identifies the quota to charge. */
-  readonly onAdmitted?: (holder: string) => void;
+  /** The node whose pre-shared key the client has. Undefined for a joining host. */
+  readonly node: Id | undefined;
+  readonly certificate?: X509Certificate | undefined;
+}
+
+export interface SessionOptions {
+  readonly manager: Manager;
+  readonly log: Pick<NodeLog, "warn" | "error">;
+  /** Returns a signal that aborts when the manager loses quorum. */
+  readonly quorum: () => AbortSignal;
+  /** Returns a client for the leader if this manager is a follower. */
+  readonly leader: () => Pick<ManagerClient, "call"> | undefined;
 }
 
 /** State shared by all sessions of a manager's server. */
-export interface SessionDeps {
-  readonly manager: Manager;
-  readonly clock: Clock;
+export interface SessionDeps extends SessionOptions {
+  readonly routes: ReadonlyMap<string, ManagerRoute<SessionRequest>>;
+  readonly rateLimiter: RateLimiter;
   readonly rejections: RejectionLog;
-  /** Returns a signal that aborts when the manager loses quorum. */
-  readonly quorum: () => AbortSignal;
-  readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
-  readonly turns: Turns;
-  /** Abort controllers for open record streams, by quota holder, oldest first. */
-  readonly streams: Map<string, Set<AbortController>>;
 }
 
-export function createSessionDeps(
-  manager: Manager,
-  clock: Clock,
-  log: WarningLog,
-  quorum: () => AbortSignal,
-): SessionDeps {
-  const quotas = {
-    /** One token represents about 1 ms of manager time. */
-    work: new Quota(clock, { perSecond: 200, burst: 2000 }),
-    /** Separate so that heartbeats never queue behind a node's other requests. */
-    heartbeats: new Quota(clock, { perSecond: 5, burst: 50 }),
-    /** Rate limit for requests that fan out to every node or store a lot of data. */
-    broadcasts: new Quota(clock, { perSecond: 0.2, burst: 30 }),
-  };
-  return {
-    manager,
-    clock,
-    quorum,
-    quotas,
-    turns: new Turns(),
-    streams: new Map(),
-    rejections: new RejectionLog(log, clock),
-  };
-}
-
-/** Request body bytes that cost one token. */
+/** Each node's rate limit. A request costs one token, plus one per {@link bytesPerToken}. */
+const requestRate = { perSecond: 200, burst: 2000 };
 const bytesPerToken = 4096;
-/** A shutdown notice costs one extra broadcast token per this many bytes, since every node parses it. */
-const bytesPerBroadcast = 32_768;
-/** Maximum record streams per node. A node needs only one, but its old streams may be half-open. */
-const maxStreams = 3;
-/** How long a request may wait for rate limit tokens. */
-const waitForTokensMs = 5000;
+
+/** The default size limit for a request. */
+export const maxRequestBytes = 131_072;
+
+/** How long a refused connection stays open, so that the client can read the reason. */
+const lingerMs = 1000;
+
+export function createSessionDeps(options: SessionOptions): SessionDeps {
+  const { features, clock } = options.manager;
+  const routes = [...Object.values(managerRoutes), ...features.flatMap((feature) => feature.routes ?? [])];
+  return {
+    ...options,
+    routes: new Map(routes.map((route) => [route.name, route])),
+    rateLimiter: new RateLimiter(clock, requestRate),
+    rejections: new RejectionLog(options.log, clock),
+  };
+}
+
+/** Charges a node's rate limit, or a joining host's. Throws QUOTA_EXCEEDED and flags the node. */
+export function limitRate(
+  { manager, rateLimiter }: SessionDeps,
+  { node, source }: Client,
+  tokens: number,
+): void {
+  if (rateLimiter.take(node ?? source, tokens)) return;
+  const error = new WeftError(
+    "QUOTA_EXCEEDED",
+    "the node is sending too many requests to the managers. If this continues, remove it with weft node rm --force",
+  );
+  if (node !== undefined) manager.flagNode(node, error.message);
+  throw error;
+}
 
 /**
- * Handles one request to a manager. One of the `admit` methods must authenticate the caller before the body
- * is read; otherwise the operations throw INTERNAL.
+ * Serves one connection to a manager. A connection can outlive a certificate, a CA or the node itself, so the
+ * client is authenticated again for every request and every record update.
  */
 export class NodeSession {
+  readonly connection: RpcConnection;
   readonly #deps: SessionDeps;
-  readonly #connection: NodeConnection;
-  #admitted: { readonly anyKey: boolean } | undefined;
-  /** A join token or a daemon instance ID. */
-  #token = "";
+  readonly #client: Client;
+  #daemon: Id | undefined;
+  #recordStream: Duplex | undefined;
 
-  constructor(deps: SessionDeps, connection: NodeConnection) {
+  constructor(deps: SessionDeps, socket: Duplex, client: Client) {
     this.#deps = deps;
-    this.#connection = connection;
-  }
-
-  get manager(): Manager {
-    return this.#deps.manager;
-  }
-
-  /** Admits a joining host. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED or QUOTA_EXCEEDED. */
-  admitJoiner({ token, bodyBytes }: RequestHead): Promise<void> {
-    return this.#logged(async () => {
-      this.manager.authority.roleOfToken(token);
-      const tokens = heavyTokens + bodyBytes / bytesPerToken;
-      const { work, broadcasts } = this.#deps.quotas;
-      // Rate-limit joins, because each one creates work on every node and gives the joiner fresh quotas.
-      if (work.reserve(this.#joiner, tokens, 0) === undefined || !broadcasts.take(this.#joiner))
-        throw new WeftError("QUOTA_EXCEEDED", "too many join attempts from this host. Try again later");
-      this.#token = token;
-    });
-  }
-
-  /**
-   * Authenticates a node and throttles it if it is over quota. `anyKey` accepts a superseded key, for
-   * renewals. Throws CERTIFICATE_REJECTED, CERTIFICATE_REPLACED, NODE_REMOVED, NODE_CLONED or QUOTA_EXCEEDED.
-   */
-  admitNode({ token, bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
-    this.#token = token;
-    return this.#logged(async () => {
-      const { quotas, clock } = this.#deps;
-      const peer = await this.#authenticate();
-      const waitMs = quotas.work.reserve(
-        this.#holder(peer),
-        tokens + bodyBytes / bytesPerToken,
-        waitForTokensMs,
-      );
-      if (waitMs === undefined) throw rateLimited(peer.id, "sends requests");
-      if (waitMs > 0) await clock.sleep(waitMs);
-      await this.#identify(anyKey);
-    });
-  }
-
-  /** Like {@link admitNode}, but charges the heartbeat quota. */
-  admitHeartbeat({ token }: RequestHead): Promise<void> {
-    this.#token = token;
-    return this.#logged(async () => {
-      const peer = await this.#authenticate();
-      if (!this.#deps.quotas.heartbeats.take(this.#holder(peer)))
-        throw rateLimited(peer.id, "sends heartbeats");
-      await this.#identify(false);
-    });
-  }
-
-  /**
-   * Like {@link admitNode}, but throws NOT_A_MANAGER unless the node is currently a manager, regardless of
-   * the role in its certificate.
-   */
-  async admitManager(head: RequestHead): Promise<void> {
-    await this.admitNode(head);
-    await this.#logged(async () => {
-      const { manager } = this.#deps;
-      if (nodeOf(manager.store, this.#node).role !== "manager") await manager.catchUp(); // it may have just been promoted
-      const { role, hostname } = nodeOf(manager.store, this.#node);
-      if (role !== "manager")
-        throw new WeftError(
-          "NOT_A_MANAGER",
-          `this operation requires a manager, but node ${hostname} is a worker`,
-        );
-    });
-  }
-
-  join(request: JoinRequest): Promise<JoinResponse> {
-    const { manager, turns } = this.#deps;
-    const { source } = this.#connection;
-    return this.#logged(() =>
-      turns.run(this.#joiner, () => manager.authority.join(this.#token, request, source)),
-    );
-  }
-
-  renew(signingRequest: string): Promise<RenewResponse> {
-    return this.#logged(() =>
-      this.#serialize(() => {
-        const peer = this.#peer;
-        return this.manager.authority.renew(peer, signingRequest, this.#sourceOf(peer));
+    this.#client = client;
+    this.connection = new RpcConnection(socket, "manager", (request, bytes) =>
+      this.handle(request, bytes).catch((error: unknown) => {
+        this.#onError(error);
+        throw error;
       }),
     );
   }
 
-  /**
-   * Issues an etcd certificate. Throws CERTIFICATE_REJECTED if the caller's certificate is from the outgoing
-   * CA, so that old credentials can't be exchanged for new ones.
-   */
-  async certifyEtcd(signingRequest: string): Promise<RenewResponse> {
-    const { manager } = this.#deps;
-    const certified = await manager.authority.certifyEtcd(this.#node, signingRequest);
-    this.#connection.peer(fabricIn(manager.store).cas.keys[0]);
-    return certified;
-  }
+  /** Rate limits, authenticates, validates and runs a request, in that order. */
+  async handle(request: RpcRequest, bytes: number): Promise<RpcReply> {
+    const { manager, routes, quorum } = this.#deps;
+    const { source } = this.#client;
+    const { name, reference = "" } = request;
+    const route = routes.get(name);
+    const isForwarded = request.node !== undefined && route?.prefersLeader === true;
+    this.#daemon ??= request.daemon;
+    // A follower has already charged the node whose request it forwards.
+    if (!isForwarded) limitRate(this.#deps, this.#client, 1 + bytes / bytesPerToken);
 
-  copyProgress(revision: number): Promise<void> {
-    return this.#serialize(() => markCaughtUp(this.manager.store, this.#node, revision));
-  }
+    if (name === "join") {
+      const { Token, ...join } = parseBody(JoinRequest, request);
+      return { kind: "result", value: await manager.authority.join(Token, join, source) };
+    }
+    const peer = await this.#admit(route, isForwarded || route?.isForManagers === true);
+    manager.sources.set(peer.id, source);
+    if (name === "records") {
+      const { Known } = parseBody(RecordsRequest, request);
+      await manager.catchUp(); // the node may have newer records from another manager
+      return { kind: "stream", serve: (stream) => void this.#streamRecords(peer.id, Known, stream) };
+    }
+    if (name === "reverse") {
+      manager.connections.add(peer.id, this.connection, () => this.#isAuthenticated());
+      return { kind: "result", value: undefined };
+    }
 
-  status(): ManagerStatus {
-    const { manager, quorum } = this.#deps;
-    return { HasQuorum: !quorum().aborted, Restored: manager.info().restored ?? 0 };
-  }
-
-  /** Throws NO_QUORUM if this manager's records may be stale, so that the node fails over. */
-  async heartbeat(heartbeat: Heartbeat): Promise<void> {
-    const { manager, quorum } = this.#deps;
-    const peer = this.#peer;
-    const { id, key } = peer;
-    manager.liveness.markSeen(id);
-    if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-    const instance = this.#instance(peer);
-    if (isNewInstance(manager.store, id, instance))
-      await manager.store.transact((transaction) =>
-        recordInstance(transaction, id, instance, heartbeat.StillRuns === true),
-      );
-    await manager.heartbeat(id, heartbeat, key);
-  }
-
-  lastSeen(): LastSeenNodes {
-    return this.manager.liveness.lastSeen();
-  }
-
-  async shutdownNotice(shutdownNotice: ShutdownNotice): Promise<void> {
-    const bytes = JSON.stringify(shutdownNotice.Endpoints).length;
-    this.#limitBroadcasts("sends shutdown notices", 1 + Math.floor(bytes / bytesPerBroadcast));
-    this.manager.liveness.markSeen(this.#node);
-    await this.#serialize(() => this.manager.shutdownNotice(this.#node, shutdownNotice));
-  }
-
-  async update(info: NodeInfo): Promise<void> {
-    this.#limitBroadcasts("changes its addresses or MTU");
-    await this.#serialize(() => {
-      const { id, key } = this.#peer;
-      return this.manager.updateNodeInfo(id, info, this.#connection.source, key);
-    });
-  }
-
-  respond(batch: AnswerBatch): Promise<AnswerReceipt> {
-    const inbox = this.manager.inboxes.get(batch.Question);
-    return this.#serialize(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // the caller has gone
-  }
-
-  /** Accepts a connection requested by the manager. Throws UNEXPECTED_CONNECTION on a bad ticket. */
-  dialBack(ticket: string): UpgradeHandler {
-    return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
-  }
-
-  leave(force: boolean): Promise<void> {
-    return this.#serialize(() => this.manager.removeNode(this.#node, { force }));
-  }
-
-  assignAddresses(network: string, request: AddressesRequest): Promise<AddressesResponse> {
-    return this.manager.assignAddresses(this.#node, network, request);
-  }
-
-  subscribe(network: string): Promise<void> {
-    return this.#serialize(() => this.manager.subscribe(this.#node, network));
-  }
-
-  addressesReported(): void {
-    this.manager.addressReports.markReported(this.#node);
-  }
-
-  /** Runs a feature's handler, serialized with the node's other requests. */
-  forFeature<T>(run: (request: NodeRequest) => Promise<T> | T): Promise<T> {
-    const limitBroadcasts = (what: string) => this.#limitBroadcasts(what);
-    return this.#serialize(async () => run({ manager: this.manager, node: this.#node, limitBroadcasts }));
-  }
-
-  /**
-   * Streams records until the node's certificate is no longer accepted or this manager loses quorum. The node
-   * then reconnects and gets the reason as an error. If a node has too many streams, the oldest is closed.
-   * See RecordsRequest for `known`.
-   */
-  async *records(signal: AbortSignal, known = ""): AsyncIterable<RecordChanges> {
-    const { manager, quorum, streams } = this.#deps;
-    await this.#serialize(() => manager.catchUp()); // the node may have newer records from another manager
-    const holder = this.#holder(this.#peer);
-    const controller = new AbortController();
-    const open = streams.get(holder) ?? new Set<AbortController>();
-    streams.set(holder, open.add(controller));
-    for (const oldest of [...open].slice(0, -maxStreams)) oldest.abort();
+    if (route === undefined)
+      throw new WeftError("ROUTE_NOT_FOUND", `unknown RPC ${name}. Upgrade the managers first`);
+    const maxBytes = route.bodyBytes ?? maxRequestBytes;
+    if (bytes > maxBytes)
+      throw new WeftError("BODY_TOO_LARGE", `request body is too large: the limit is ${maxBytes} bytes`);
+    const body = route.body && parseBody(route.body, request);
+    const leader = route.prefersLeader && !isForwarded ? this.#deps.leader() : undefined;
     try {
-      for await (const changes of manager.streams.open(
-        this.#node,
-        known,
-        AbortSignal.any([signal, quorum(), controller.signal]),
-      )) {
-        if (this.#authError(false) !== undefined) return;
-        yield changes;
-      }
-    } finally {
-      open.delete(controller);
-      if (open.size === 0) streams.delete(holder);
+      if (leader !== undefined)
+        return { kind: "result", value: await leader.call(route, request.body, reference, peer.id) };
+    } catch (error) {
+      if (!isManagerUnavailable(error)) throw error; // committing here is slower, but just as safe
+    }
+    const node = (isForwarded && request.node) || peer.id;
+    const context = {
+      manager,
+      node,
+      peer,
+      source,
+      instance: this.#instance(peer),
+      hasQuorum: !quorum().aborted,
+    };
+    const result = await route.run(context, body, reference);
+    return { kind: "result", value: route.response && result };
+  }
+
+  /** Authenticates the client, and disconnects it on failure unless renewing its certificate could help. */
+  async #admit(route: ManagerRoute<never> | undefined, needsManager: boolean): Promise<TlsPeer> {
+    const { manager } = this.#deps;
+    const access = { isRenewal: route === managerRoutes.renew, needsManager };
+    try {
+      return this.#authenticate(access);
+    } catch {
+      // The node may have just joined, renewed or been promoted through another manager.
+      if (this.#client.node !== undefined) await manager.catchUp();
+    }
+    try {
+      return this.#authenticate(access);
+    } catch (error) {
+      if (!isWeftError(error, "CERTIFICATE_EXPIRED") && !isWeftError(error, "CERTIFICATE_REPLACED"))
+        this.#refuse(error);
+      throw error;
     }
   }
 
-  /** Serializes a node's requests that write, sign or read all records. Heartbeats are exempt. */
-  #serialize<T>(work: () => Promise<T>): Promise<T> {
-    return this.#deps.turns.run(this.#holder(this.#peer), work);
-  }
-
-  /** Revalidates the certificate, since the request body may have taken a long time to arrive. */
-  get #peer(): TlsPeer {
-    if (this.#admitted === undefined) throw new WeftError("INTERNAL", "request has not been authenticated");
-    const rejection = this.#authError(this.#admitted.anyKey);
-    if (rejection !== undefined) throw rejection;
-    return this.#connection.peer(this.manager.authority.ca);
-  }
-
-  /**
-   * Returns the rate limit key. It depends on the source IP, so that an attacker with stolen credentials
-   * can't drain the real node's quota.
-   */
-  #holder(peer: TlsPeer): string {
-    const { manager } = this.#deps;
-    const source = this.#sourceOf(peer);
-    const homes = sourceOfKey(manager.store, peer) === source ? homesOf(manager.store, peer.id) : [];
-    return holderAt(peer.id, source, homes);
-  }
-
-  /** The quota key for join requests. */
-  get #joiner(): string {
-    return `joiner at ${this.#connection.source}`;
-  }
-
-  #instance(peer: TlsPeer): DaemonInstance {
-    return { id: isId(this.#token) ? this.#token : "", source: this.#sourceOf(peer) };
-  }
-
-  /**
-   * Returns the request's effective source address. WireGuard authenticates the host that joined, so its
-   * tunnel address counts as the address the key was issued to.
-   */
-  #sourceOf(peer: TlsPeer): string {
-    const { store } = this.manager;
-    const { source } = this.#connection;
-    const node = nodeTable.get(store, peer.id);
-    return (node?.wireguard !== undefined && source === node.address && sourceOfKey(store, peer)) || source;
-  }
-
-  get #node(): Id {
-    return this.#peer.id;
-  }
-
-  /**
-   * Verifies the client certificate and records its source address. Runs before rate limiting, so that an
-   * attacker with a stolen key can't hide the real node's requests.
-   */
-  async #authenticate(): Promise<TlsPeer> {
-    const { manager } = this.#deps;
-    const peer = this.#connection.peer(manager.authority.ca);
-    await manager.authority.recordKeyUse(peer, this.#sourceOf(peer));
+  /** Throws NODE_CLONED, NOT_A_MANAGER, or any error from Authority.authenticate(). */
+  #authenticate({ isRenewal = false, needsManager = false } = {}): TlsPeer {
+    const { authority, liveness, store } = this.#deps.manager;
+    const peer = authority.authenticate(this.#client.node, this.#client.certificate, { isRenewal });
+    if (liveness.isAlive(peer.id)) rejectClone(store, peer, this.#instance(peer));
+    const { role, hostname } = nodeOf(store, peer.id);
+    if (needsManager && role !== "manager")
+      throw new WeftError(
+        "NOT_A_MANAGER",
+        `this operation requires a manager, but node ${hostname} is a worker`,
+      );
     return peer;
   }
 
-  async #identify(anyKey: boolean): Promise<void> {
-    const { manager } = this.#deps;
-    // The node may have just joined or renewed its certificate through another manager.
-    if (this.#authError(anyKey) !== undefined) await manager.catchUp();
-    this.#admitted = { anyKey };
-    const peer = this.#peer;
-    if (!anyKey) manager.sources.set(peer.id, this.#connection.source);
-    this.#connection.onAdmitted?.(this.#holder(peer));
-  }
-
-  /** Returns the reason the client certificate is currently rejected, if any. */
-  #authError(anyKey: boolean): WeftError | undefined {
-    const { manager, clock } = this.#deps;
+  #isAuthenticated(): boolean {
     try {
-      const peer = this.#connection.peer(manager.authority.ca);
-      nodeOf(manager.store, peer.id);
-      if (!anyKey) checkKey(manager.store, peer, clock.now());
-      if (manager.liveness.isAlive(peer.id)) rejectClone(manager.store, peer, this.#instance(peer));
-      return undefined;
-    } catch (error) {
-      if (isWeftError(error)) return error;
-      throw error;
+      this.#authenticate();
+      return true;
+    } catch {
+      return false; // the node gets the reason with its next request
     }
   }
 
-  #limitBroadcasts(what: string, tokens = 1): void {
-    if (this.#deps.quotas.broadcasts.reserve(`${this.#holder(this.#peer)} ${what}`, tokens, 0) === undefined)
-      throw rateLimited(this.#node, what);
+  #instance(peer: TlsPeer): DaemonInstance {
+    return instanceOf(this.#deps.manager.store, peer, this.#daemon, this.#client.source);
   }
 
-  async #logged<T>(work: () => Promise<T>): Promise<T> {
+  /** Streams records until the node is no longer authenticated or this manager loses quorum. */
+  async #streamRecords(node: Id, known: string, stream: Duplex): Promise<void> {
+    const { manager, quorum } = this.#deps;
+    this.#recordStream?.destroy();
+    this.#recordStream = stream;
     try {
-      return await work();
+      const signal = AbortSignal.any([closeSignal(stream), quorum()]);
+      for await (const changes of manager.streams.open(node, known, signal)) {
+        if (!this.#isAuthenticated()) break;
+        await writeLine(stream, changes);
+      }
+      stream.end();
     } catch (error) {
-      this.#deps.rejections.add(this.#connection.source, error);
-      throw error;
+      this.#onError(error);
+      stream.destroy();
     }
+  }
+
+  #onError(error: unknown): void {
+    const { manager, log, rejections } = this.#deps;
+    const { node, source, certificate } = this.#client;
+    if (certificate === undefined) this.#refuse(error); // an anonymous client gets one attempt
+    if (!isWeftError(error) || error.kind === "Internal") log.error({ err: error, node }, "request failed");
+    else if (error.kind === "Forbidden" || error.code === "QUOTA_EXCEEDED") rejections.add(source, error);
+    const isLockedOut =
+      isWeftError(error, "CERTIFICATE_EXPIRED") || isWeftError(error, "CERTIFICATE_REPLACED");
+    if (isLockedOut && node !== undefined) manager.flagNode(node, error.message);
+  }
+
+  #refuse(error: unknown): void {
+    if (this.connection.closed.aborted) return;
+    this.connection.refuse(error);
+    void this.#deps.manager.clock.sleep(lingerMs).then(() => this.connection.destroy());
   }
 }
 
-function rateLimited(node: Id, what: string): WeftError {
-  return new WeftError(
-    "QUOTA_EXCEEDED",
-    `node ${shortId(node)} is rate limited because it ${what} too often`,
-  );
+function parseBody<T>(schema: z.ZodType<T>, { body }: RpcRequest): T {
+  return check(schema, body, "body");
 }

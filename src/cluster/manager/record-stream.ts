@@ -3,7 +3,7 @@ import type { Store, StoreKey } from "../../core/store/index.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { AnyTable } from "../records/cluster-table.ts";
 import { firstMessage } from "../records/known-records.ts";
-import { Quota } from "../rpc/quota.ts";
+import { RateLimiter } from "../rpc/rate-limiter.ts";
 import { NodeView, type RecordScope, scopeOf } from "./node-view.ts";
 
 /** Work budget per event-loop iteration (about 20 ms) and the fixed cost of a message, both in records. */
@@ -37,7 +37,7 @@ export class RecordStreams {
   readonly #store: Store;
   readonly #tables: readonly AnyTable[];
   readonly #clock: Clock;
-  readonly #messages: Quota;
+  readonly #messages: RateLimiter;
   /** One change can wake thousands of streams, which must not delay heartbeats. */
   readonly #budget = new TickBudget(recordsPerTick);
   readonly #listeners = new Map<RecordScope, Set<Stream>>();
@@ -46,7 +46,7 @@ export class RecordStreams {
 
   constructor(store: Store, tables: readonly AnyTable[], clock: Clock) {
     this.#clock = clock;
-    this.#messages = new Quota(clock, messageRate);
+    this.#messages = new RateLimiter(clock, messageRate);
     this.#store = store;
     this.#tables = tables;
   }

@@ -1,7 +1,7 @@
 import { WeftError } from "../../core/index.ts";
 import { singleUseTokenTable } from "../ca/single-use-tokens.ts";
 import { instanceTable } from "../membership/clones.ts";
-import { nodeKeysTable } from "../membership/node-keys.ts";
+import { nodeKeyTable } from "../membership/node-keys.ts";
 import { addressTables } from "../records/addresses.ts";
 import { clusterTable, fabricTable, leaderTable } from "../records/cluster-records.ts";
 import type { AnyTable } from "../records/cluster-table.ts";
@@ -9,13 +9,11 @@ import { statusTables } from "../records/node-status.ts";
 import { pluginTables } from "../records/plugin-records.ts";
 import { networkTable, nodeTable, removedManagerTable, retiredTable } from "../records/records.ts";
 import { seenTable } from "../records/seen-table.ts";
-import { broadcastTable, questionTable } from "../rpc/question.ts";
 
 const builtinTables: readonly AnyTable[] = [
   ...[clusterTable, fabricTable, leaderTable, singleUseTokenTable],
-  ...[nodeTable, removedManagerTable, nodeKeysTable, instanceTable, seenTable, ...statusTables],
+  ...[nodeTable, removedManagerTable, nodeKeyTable, instanceTable, seenTable, ...statusTables],
   ...[networkTable, retiredTable, ...addressTables, ...pluginTables],
-  ...[broadcastTable, questionTable],
 ];
 
 /** Returns the built-in tables plus those of `features`. Throws INTERNAL on a duplicate name. */

@@ -1,6 +1,6 @@
 // Clone detection. A copy of a node's disk carries the node's identity, so each daemon sends a random
 // instance ID with its requests and managers record which instance is sending heartbeats. This only guards
-// against accidents: an attacker can omit the ID. See node-keys.ts for stolen keys.
+// against accidents: an attacker can omit the ID.
 
 import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
@@ -8,7 +8,7 @@ import { recordOf, type StoreReader, type Transaction } from "../../core/store/i
 import type { TlsPeer } from "../certificates/index.ts";
 import { ClusterTable } from "../records/cluster-table.ts";
 import { shutdownNoticeTable } from "../records/node-status.ts";
-import { loopback, sourceOfKey } from "./node-keys.ts";
+import { nodeKeyTable } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 
 /** A running daemon that uses a node's identity. */
@@ -34,6 +34,24 @@ export const instanceTable = new ClusterTable({
   audience: "managers",
   deleteWithNode: true,
 });
+
+/** The source addresses of a manager's connections to its own server. */
+const loopback = ["127.0.0.1", "::1"];
+
+/**
+ * Identifies the daemon behind a request. WireGuard authenticates the host that joined, so its tunnel address
+ * counts as the address that the key was issued to.
+ */
+export function instanceOf(
+  reader: StoreReader,
+  peer: TlsPeer,
+  daemon: Id | undefined,
+  source: string,
+): DaemonInstance {
+  const node = nodeOf(reader, peer.id);
+  const isTunneled = node.wireguard !== undefined && source === node.address;
+  return { id: daemon ?? "", source: (isTunneled && nodeKeyTable.get(reader, peer.id)?.source) || source };
+}
 
 /** Whether the daemon's ID or source address differs from the recorded one. */
 export function isNewInstance(reader: StoreReader, node: Id, instance: DaemonInstance): boolean {
@@ -77,7 +95,7 @@ export function rejectClone(reader: StoreReader, peer: TlsPeer, { id, source }: 
   if (id === "" || known === undefined || known.id === id || shutdownNoticeTable.has(reader, peer.id)) return;
   const { hostname, address } = nodeOf(reader, peer.id);
   const original = loopback.includes(known.source) ? address : known.source;
-  const isElsewhere = ![original, sourceOfKey(reader, peer), ...loopback].includes(source);
+  const isElsewhere = ![original, nodeKeyTable.get(reader, peer.id)?.source, ...loopback].includes(source);
   if (isElsewhere || id === known.copy) throw clonedError(hostname, original);
 }
 

@@ -26,7 +26,6 @@ import {
   votersAmong,
   weightOf,
 } from "../records/records.ts";
-import { confirmAddress, homesOf } from "./node-keys.ts";
 import { mayRelay, topologyIn, whyRelayIsNeeded, withRelayBlock } from "./relays.ts";
 import { releaseRetired } from "./remove-network.ts";
 import { invalidNodeInfo, validateNodeInfo } from "./validate-node-info.ts";
@@ -43,16 +42,9 @@ export interface NodeChange {
   /** Labels to add or replace. */
   readonly labels?: Readonly<Record<string, string>>;
   readonly removedLabels?: readonly string[];
-  /** The node's real address, as confirmed by an operator; see confirmAddress(). */
-  readonly confirmedAddress?: IpAddress;
 }
 
 const maxNodes = 65_535;
-/**
- * How many nodes can join from one IP address. Keeps a host from multiplying its quotas by joining
- * repeatedly.
- */
-const maxNodesPerAddress = 16;
 
 /** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateNodeInfo}. */
 export function addNode(
@@ -63,11 +55,6 @@ export function addNode(
   clock: Clock,
 ): void {
   const others = nodeTable.list(transaction);
-  if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= maxNodesPerAddress)
-    throw new WeftError(
-      "CLUSTER_FULL",
-      `reached the limit of ${maxNodesPerAddress} nodes joined from ${source}. Remove stale nodes with weft node rm`,
-    );
   const numbers = new Set(others.map((node) => node.number));
   let number = 1;
   while (numbers.has(number)) number++;
@@ -153,7 +140,6 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   for (const key of removedLabels)
     if (!labels.delete(key))
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // matches Docker
-  if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
   const changed = {
     ...withRelayFlag(withRole(transaction, node, change.role), change.isRelay),
     ...(change.hostname !== undefined &&

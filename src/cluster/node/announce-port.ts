@@ -2,7 +2,7 @@ import { type Id, isWeftError, messageOf, WeftError } from "../../core/index.ts"
 import { mayRelay, whyRelayIsNeeded } from "../membership/relays.ts";
 import type { NodeInfo } from "../protocol.ts";
 import { seenTable } from "../records/seen-table.ts";
-import { isManagerUnavailable } from "../rpc/managers.ts";
+import { isManagerUnavailable } from "../rpc/manager-route.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import type { QuorumDeps } from "./quorum.ts";
 

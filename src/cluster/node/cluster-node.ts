@@ -29,8 +29,9 @@ import type { ShutdownNotice } from "../protocol.ts";
 import type { MemberRecord } from "../records/member-record.ts";
 import { inCluster, NodeRecords, notInCluster } from "../records/node-records.ts";
 import { votersAmong } from "../records/records.ts";
+import { joinCluster } from "../rpc/manager-client.ts";
 import { Managers } from "../rpc/managers.ts";
-import { NodeRpc } from "../rpc/questions.ts";
+import { NodeRpc } from "../rpc/node-rpc.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
@@ -91,11 +92,10 @@ export class ClusterNode {
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
     this.nodeRpc = new NodeRpc({
-      ...init,
+      clock,
       records: this.#records,
       hostname: () => this.#network.hostname(),
-      manager: () => this.manager,
-      managers: () => this.managers,
+      node: this,
     });
     this.wireguard = new WireguardPeers({ facts, clock, records: this.#records, network: this.#network });
     this.overlay = new NodeOverlay({
@@ -144,6 +144,7 @@ export class ClusterNode {
       controller,
       localStores: localStores(this.#init.store, this.member),
       etcd: this.#etcd,
+      nodeRpc: this.nodeRpc,
     });
     this.#session.run();
   }
@@ -214,7 +215,12 @@ export class ClusterNode {
       );
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
     const info = await collectNodeInfo(this.#host, { advertise, dataPath, manager, wireguard });
-    const admission = await this.#network.join(manager, token, info);
+    const admission = await joinCluster(
+      { dial: this.#network.dial, clock: this.#init.clock },
+      manager,
+      token,
+      info,
+    );
     return this.#activate({
       ...admission,
       manager,
@@ -253,7 +259,7 @@ export class ClusterNode {
       records: this.#records,
       gossip: () => undefined,
     });
-    await managers.call(managerRoutes.leave, { Force: true });
+    await managers.call(managerRoutes.leave, { Force: true }).finally(() => managers.reconnect());
   }
 
   /** Whether this host is currently running a {@link manager}. */

@@ -46,6 +46,7 @@ export async function firstManager(
   return {
     cluster: joined.Cluster,
     node: joined.Node,
+    psk: joined.Psk,
     credentials: { certificate: joined.Certificate, key, ca: manager.authority.ca },
     ...servedAt(listen ?? anyAddress(Node.Wireguard?.Addresses[0] ?? Node.Address, managerPort)),
     advertise,
@@ -86,7 +87,7 @@ export async function prepareRestore(
   const node = previous ?? (await firstManager(host, manager, addresses, "worker"));
   await takeOver(store, node.node, clock, random, records.fabric?.restored);
   const { key, request } = await createSigningRequest();
-  const { Certificate: certificate } = await manager.authority.renew({ id: node.node }, request);
+  const { Certificate: certificate } = await manager.authority.renew(node.node, request);
   const listen =
     node.management?.listen ?? anyAddress(local ? advertisedAddressOf(local) : "0.0.0.0", node.manager.port);
   return {

@@ -1,7 +1,6 @@
 import { type Clock, type Jobs, type Random, WeftError } from "../../core/index.ts";
 import { CachedStore, deleteBatched, EtcdStore, MovableStore, type Store } from "../../core/store/index.ts";
 import type { NodeCredentials } from "../certificates/certificates.ts";
-import { serverTls } from "../certificates/tls.ts";
 import { campaign, type Leadership } from "../etcd/election.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import { SpaceReclaimer } from "../etcd/space-reclaimer.ts";
@@ -9,6 +8,7 @@ import type { ClusterFeature } from "../feature.ts";
 import type { HostProbes } from "../liveness/host-probes.ts";
 import { livenessIntervalMs } from "../liveness/liveness-monitor.ts";
 import { Manager } from "../manager/manager.ts";
+import { leaderOf } from "../records/cluster-records.ts";
 import { etcdOf } from "../records/member-record.ts";
 import type { Managers } from "../rpc/managers.ts";
 import { managerRoutes } from "../rpc/routes.ts";
@@ -75,17 +75,21 @@ export class ManagerTerm {
 
   /** Starts the manager server if the store is open. Propagates errors from serveManager(). */
   async serve(): Promise<void> {
-    const { records, network, log } = this.#init;
-    const { management, credentials } = records.joined;
+    const { records, network, managers, log } = this.#init;
+    const { node, management, credentials } = records.joined;
     const { manager } = this;
     if (manager === undefined || management === undefined) return;
     const quorum = () => this.#quorum.signal;
-    this.#server ??= await network.serve({ manager, credentials, ...management.listen, log, quorum });
+    const leader = () => {
+      const id = this.leadership === "follower" ? leaderOf(manager.store) : undefined;
+      return id === undefined || id === node || records.node(id) === undefined ? undefined : managers.at(id);
+    };
+    this.#server ??= await network.serve({ manager, credentials, ...management.listen, log, quorum, leader });
   }
 
   /** Reloads the server's certificate and trusted CAs. */
   useCredentials(credentials: NodeCredentials): void {
-    this.#server?.setTls(serverTls(credentials));
+    this.#server?.useCredentials(credentials);
   }
 
   /** Copies the records to etcd, then calls `commit` to switch over. On error, nothing changes. */
@@ -103,7 +107,7 @@ export class ManagerTerm {
   async close(): Promise<void> {
     this.#abort.abort();
     this.#setLeadership("no quorum");
-    await this.#server?.close(0);
+    this.#server?.close();
     await this.#campaign;
     await this.#open?.store.close();
   }

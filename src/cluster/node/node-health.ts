@@ -1,6 +1,5 @@
 import { type Id, overlaps, type Prefix } from "../../core/index.ts";
 import type { UsedPrefixes } from "../../linux/facts/index.ts";
-import type { AwaitedNode } from "../ca/rotation.ts";
 import { usedBy } from "../ipam/node-prefixes.ts";
 import type { AbsentNetwork, ClusterNetworks } from "../overlay/cluster-networks.ts";
 import type { NodeRecords } from "../records/node-records.ts";
@@ -17,8 +16,8 @@ export interface NodeHealth {
   readonly silent: readonly string[];
   /** Nodes that are not ready or have a warning. A worker only knows about itself. */
   readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
-  /** Nodes blocking CA rotation. Undefined on a worker or if no rotation is in progress. */
-  readonly awaitedByCa: readonly AwaitedNode[] | undefined;
+  /** Hostnames of the nodes blocking CA rotation. Undefined on a worker or if no rotation is in progress. */
+  readonly awaitedByCa: readonly string[] | undefined;
   /** Number of gossip entries rejected since the daemon started. */
   readonly droppedEntries: number;
   /** Networks that need manual setup on this host. Other setup errors are reported as failed jobs. */
@@ -55,7 +54,7 @@ export async function healthOf(
     nodes: records.nodes.length,
     silent: records.nodes.filter(({ id }) => !host.isAlive(id)).map(({ hostname }) => hostname),
     unready: session.unready(),
-    awaitedByCa: session.role.manager?.rotation.awaitedNodes(),
+    awaitedByCa: session.role.manager?.rotation.awaitedNodes()?.map(({ hostname }) => hostname),
     isManager: records.own?.role === "manager",
     wireguard: host.wireguard.statuses(),
     hiddenSubnets: hiddenSubnetsOf(records),

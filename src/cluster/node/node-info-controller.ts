@@ -1,8 +1,6 @@
 import { type Clock, deepEqual, isWeftError, WeftError } from "../../core/index.ts";
-import type { NodeCertificate } from "../ca/node-certificate.ts";
 import { clonedError } from "../membership/clones.ts";
 import type { NodeInfo } from "../protocol.ts";
-import { dropsNext } from "../records/keyring.ts";
 import type { MemberRecord } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { hostAddressOf, type NodeRecord } from "../records/records.ts";
@@ -15,7 +13,6 @@ export interface NodeInfoControllerInit extends NodeInfoSources {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly paths: Pick<Paths, "mtu">;
-  readonly certificate: Pick<NodeCertificate, "casRevision">;
   readonly clock: Clock;
   /** Called if this host is a clone of the sole manager. */
   readonly onCloned: (error: WeftError) => void;
@@ -27,31 +24,22 @@ const cacheTtlMs = 1000;
 /** Keeps this node's info up to date on the managers. */
 export class NodeInfoController {
   readonly #init: NodeInfoControllerInit;
-  /** The latest CA revision for which this node has both a certificate and up-to-date node info. */
-  casRevision = 0;
   #cached: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeInfo } | undefined;
 
   constructor(init: NodeInfoControllerInit) {
     this.#init = init;
   }
 
-  /**
-   * Sends node info to the managers when it changes. Also resends it before the old CA is dropped, in case
-   * the record was just altered with a stolen key. Propagates manager errors.
-   */
+  /** Sends node info to the managers when it changes. Propagates manager errors. */
   async reconcile(): Promise<void> {
-    const { records, managers, paths, certificate } = this.#init;
+    const { records, managers, paths } = this.#init;
     const { own, fabric } = records;
     if (own === undefined || fabric === undefined) return;
-    const { casRevision } = certificate;
-    const mustResend = casRevision !== this.casRevision && dropsNext(fabric.cas);
     if (await this.#isClonedManager(own))
       return this.#init.onCloned(clonedError(own.hostname, hostAddressOf(own)));
     const found = await this.#collect();
     const current = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
-    if (mustResend || !deepEqual(current, recordedInfo(own)))
-      await managers.call(managerRoutes.update, current);
-    this.casRevision = casRevision;
+    if (!deepEqual(current, recordedInfo(own))) await managers.call(managerRoutes.update, current);
     // Reconnect after an address change, because existing connections use the old address.
     if (current.Address !== hostAddressOf(own)) managers.reconnect();
     const chosen = withChoice(records.joined.chosen ?? [], current);

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { hostname } from "node:os";
-import { type Clock, type Id, type Jobs, systemClock, systemRandom } from "../../core/index.ts";
+import { type Clock, type Jobs, systemClock, systemRandom } from "../../core/index.ts";
 import { findPathMtu, type ProbePath } from "../../linux/kernel/index.ts";
 import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
 import {
@@ -15,13 +15,9 @@ import {
 import { type ProbeResult, probeHost } from "../liveness/host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
-import { idleTimeoutMs, type NodeInfo } from "../protocol.ts";
-import type { Admission, ManagerAddress, MemberRecord } from "../records/member-record.ts";
-import { type ClientSettings, joinCluster, ManagerClient } from "../rpc/manager-client.ts";
+import { idleTimeoutMs } from "../protocol.ts";
+import { dialManager } from "../rpc/dial.ts";
 import { type WireguardNetwork, wireguardNetwork } from "../wireguard/wireguard-network.ts";
-
-/** The public interface of {@link ManagerClient}. */
-export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;
 
 /** A node's network I/O. Tests substitute an in-memory implementation. */
 export interface NodeNetwork extends WireguardNetwork {
@@ -31,10 +27,7 @@ export interface NodeNetwork extends WireguardNetwork {
   pathMtu(path: ProbePath, signal: AbortSignal): Promise<number | undefined>;
   /** See {@link probeHost}. */
   probe(to: SocketAddress): Promise<ProbeResult>;
-  /** See {@link joinCluster}. */
-  join(manager: ManagerAddress, token: string, facts: NodeInfo): Promise<Admission>;
-  /** See {@link ManagerClient}. */
-  connect(member: MemberRecord, isRemoved: (id: Id) => boolean, settings: ClientSettings): ManagerConnection;
+  readonly dial: typeof dialManager;
   /** See {@link serveManager}. */
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
   /** Returns the hostname reported to the cluster. */
@@ -53,9 +46,7 @@ export const socketNetwork: NodeNetwork = {
     openSocketTransport({ bind, sockets: { ...processSockets, tcp: listenForGossip } }),
   pathMtu: (path, signal) => findPathMtu(path, { clock: systemClock, random: systemRandom }, signal),
   probe: probeHost,
-  join: joinCluster,
-  connect: ({ manager, credentials }, isRemoved, settings) =>
-    new ManagerClient(manager, credentials, isRemoved, systemClock, settings),
+  dial: dialManager,
   serve: serveManager,
   hostname,
   hasEtcd,

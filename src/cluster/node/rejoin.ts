@@ -3,7 +3,7 @@ import { validateNodeInfo } from "../membership/validate-node-info.ts";
 import type { ManagerAddress, MemberRecord } from "../records/member-record.ts";
 import { inCluster } from "../records/node-records.ts";
 import { votersAmong } from "../records/records.ts";
-import { isManagerUnavailable } from "../rpc/managers.ts";
+import { isManagerUnavailable } from "../rpc/manager-route.ts";
 import { checkWireguardPort } from "../tunnel-ports.ts";
 import { announcePort } from "./announce-port.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
@@ -24,7 +24,8 @@ const syncTimeoutMs = 5000;
 /**
  * Handles `weft cluster join` on an existing node by updating the manager's address or the node's own. The
  * node keeps its identity, and containers stay connected. A token suggests that the user mistook this for a
- * new host, so a token is accepted only if one of those addresses no longer works.
+ * new host, so a token is accepted only if one of those addresses no longer works or the node's
+ * certificate has expired.
  *
  * Throws IN_CLUSTER if there is nothing to do or the address belongs to another cluster. Also throws
  * NO_QUORUM, INVALID_OPTION, or any error from Managers.moveTo() or {@link announcePort}. Nothing changes on
@@ -69,7 +70,7 @@ export async function rejoin(
     fabric: records.fabric,
   });
   try {
-    if (needsManager) await session.managers.moveTo(manager);
+    if (needsManager) await reconnect(deps, manager, token);
   } catch (error) {
     if (isWeftError(error, "CERTIFICATE_REJECTED")) throw inCluster();
     if (!hasNewPort || !isManagerUnavailable(error)) throw error; // the old port may be why managers are unreachable
@@ -81,6 +82,24 @@ export async function rejoin(
   await session.follower.followNow(syncTimeoutMs);
   await session.update();
   return records.joined;
+}
+
+/** Switches to the manager at `address`, first renewing an expired certificate if there is a token. */
+async function reconnect(
+  { session }: QuorumDeps,
+  address: ManagerAddress,
+  token: string | undefined,
+): Promise<void> {
+  const { managers, certificate } = session;
+  try {
+    await managers.moveTo(address);
+  } catch (error) {
+    if (!isWeftError(error, "CERTIFICATE_EXPIRED") || token === undefined) throw error;
+    await session.withUpdateLock(() =>
+      managers.withManagerAt(address, (manager) => certificate.renew(manager, token)),
+    );
+    await managers.moveTo(address);
+  }
 }
 
 /** Builds the error for a rejoin that can't change anything. etcd needs quorum to update peer addresses. */

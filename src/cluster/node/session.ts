@@ -24,7 +24,8 @@ import { TunnelController } from "../overlay/tunnel-controller.ts";
 import { type Heartbeat, maxMessageLength, type ShutdownNotice } from "../protocol.ts";
 import { defaultTimes, type NodeStatus, nodeStatus } from "../records/node-status.ts";
 import { Managers } from "../rpc/managers.ts";
-import { forgetQuestions } from "../rpc/questions.ts";
+import type { NodeRpc } from "../rpc/node-rpc.ts";
+import { ReverseConnections } from "../rpc/reverse-connections.ts";
 import { WireguardController } from "../wireguard/wireguard-controller.ts";
 import { ManagerRole } from "./manager-role.ts";
 import type { ManagerTermInit } from "./manager-term.ts";
@@ -45,6 +46,7 @@ export interface SessionInit
   readonly facts: HostFacts;
   /** The name servers in the daemon's configuration, which new subnets must avoid. */
   readonly nameservers?: readonly IpAddress[];
+  readonly nodeRpc: Pick<NodeRpc, "serve">;
 }
 
 /**
@@ -71,7 +73,8 @@ export class Session {
   readonly follower: RecordFollower;
   readonly addresses: AddressController;
   readonly #heartbeats: Heartbeats;
-  readonly #certificate: NodeCertificate;
+  readonly #reverse = new ReverseConnections((request) => this.#init.nodeRpc.serve(request));
+  readonly certificate: NodeCertificate;
   readonly #nodeInfo: NodeInfoController;
   readonly #gossip: GossipController;
   readonly #group: Jobs;
@@ -130,12 +133,16 @@ export class Session {
       isFollowing: () => this.follower.isFollowing,
       sendNodeInfo: () => this.#nodeInfo.reconcileNow(),
     });
-    this.#heartbeats = new Heartbeats({ ...deps, stream: this.follower.job, payload: () => this.#payload() });
-    this.#certificate = new NodeCertificate({ ...deps, role: this.role, heartbeats: this.#heartbeats.job });
+    this.#heartbeats = new Heartbeats({
+      ...deps,
+      stream: this.follower.job,
+      payload: () => this.#payload(),
+      onRenewalDue: () => void this.update(),
+    });
+    this.certificate = new NodeCertificate({ ...deps, role: this.role, heartbeats: this.#heartbeats });
     this.#nodeInfo = new NodeInfoController({
       ...deps,
       paths: this.paths,
-      certificate: this.#certificate,
       onCloned: (error) => void this.#onRemoved(error),
     });
     this.#gossip = new GossipController({ ...deps, remotes: this.remotes });
@@ -177,10 +184,7 @@ export class Session {
       resyncIntervalMs,
       () => this.#init.records.joined.management && managers.followRestore(),
     );
-    repeat("stale RPC cleanup", resyncIntervalMs, () => {
-      const { manager, leadership } = this.role;
-      return manager && leadership !== "no quorum" && forgetQuestions(manager, this.#init.records);
-    });
+    repeat("reverse connections", managerCheckMs, () => this.#reverse.reconcile(managers.callers()));
     repeat("unreachable host probes", probeIntervalMs, () => this.remotes.probe());
     this.#wireguard.run();
     this.follower.run();
@@ -204,7 +208,7 @@ export class Session {
       await this.#wireguard.reconcile();
       await this.tunnels.syncPorts();
       await jobs.role.attempt(() => this.role.reconcile());
-      await jobs.certificate.attempt(() => this.#certificate.reconcile());
+      await jobs.certificate.attempt(() => this.certificate.reconcile());
       await jobs.gossip.attempt(() => this.#gossip.reconcile());
       await jobs.facts.attempt(() => this.#nodeInfo.reconcile());
       await this.networks.reconcile();
@@ -281,6 +285,8 @@ export class Session {
       await this.#gossip.close({ leaves });
       await this.role.close();
     });
+    this.#reverse.reconcile([]);
+    this.managers.reconnect();
   }
 
   async #onRecords(update: RecordUpdate): Promise<void> {
@@ -324,7 +330,7 @@ export class Session {
     const { failure } = this.addresses.job;
     return {
       KeysRevision: this.#gossip.keysRevision,
-      CasRevision: this.#nodeInfo.casRevision,
+      CasRevision: this.certificate.casRevision,
       Released: this.networks.released(),
       NotReadyReason: this.#notReadyReason(isConnected ? this.follower.streamDownMs : 0),
       ...(isWeftError(failure, "ADDRESS_IN_USE") && { Warning: failure.message.slice(0, maxMessageLength) }),

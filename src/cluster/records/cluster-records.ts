@@ -14,6 +14,8 @@ const ClusterRecord = recordOf({
   /** The CAs that sign node certificates. */
   cas: keyringOf(CertificateAuthority),
   tokens: recordOf({ manager: z.string(), worker: z.string() }),
+  /** The secret from which each node's pre-shared key is derived; see certificates/tls.ts. */
+  pskSecret: z.string(),
   /** Address pools for new overlay subnets. Empty to use the defaults. */
   pools: arrayOf(recordOf({ base: z.string(), size: z.number() })),
   /** Lifetime of node certificates, in ms. */

@@ -33,6 +33,8 @@ export const MemberRecord = recordOf({
   cluster: IdText,
   node: IdText,
   credentials: NodeCredentials,
+  /** The pre-shared key for connecting to managers; see certificates/tls.ts. */
+  psk: z.string(),
   /** The address of a known manager. */
   manager: ManagerAddress,
   /** The `--advertise-addr` value: an address or interface. */
@@ -54,7 +56,7 @@ export const MemberRecord = recordOf({
 export type MemberRecord = z.infer<typeof MemberRecord>;
 
 /** The identity and credentials a node receives on joining. */
-export type Admission = Pick<MemberRecord, "cluster" | "node" | "credentials">;
+export type Admission = Pick<MemberRecord, "cluster" | "node" | "credentials" | "psk">;
 
 /** Returns this host's etcd identity, or undefined on a worker or sole manager. */
 export function etcdOf({ management }: Pick<MemberRecord, "management">): EtcdRecord | undefined {

@@ -1,165 +1,269 @@
-import type { Duplex } from "node:stream";
-import type { z } from "zod";
-import { ApiConnection, type ApiRequest, linesOf } from "../../api/index.ts";
+import type * as z from "zod";
+import { linesOf } from "../../api/index.ts";
 import {
   type Clock,
   compact,
   type Id,
   isWeftError,
-  parseUntrustedJson,
-  systemClock,
+  shortId,
+  unlessAborted,
   WeftError,
+  within,
 } from "../../core/index.ts";
-import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../certificates/index.ts";
-import { idleTimeoutMs, JoinResponse, type NodeInfo, RecordChanges } from "../protocol.ts";
+import {
+  createSigningRequest,
+  digestOf,
+  joinIdentity,
+  parseJoinToken,
+  verifyPeer,
+} from "../certificates/index.ts";
+import {
+  handshakeTimeoutMs,
+  idleTimeoutMs,
+  JoinResponse,
+  type NodeInfo,
+  RecordChanges,
+} from "../protocol.ts";
 import type { Admission, ManagerAddress } from "../records/member-record.ts";
+import { AdaptiveTimeout } from "./adaptive-timeout.ts";
+import { RpcConnection, type RpcHandler, type RpcRequest } from "./connection.ts";
+import { type DialOptions, type dialManager, wrongCluster } from "./dial.ts";
 import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
-import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
 
-/** Timeout for fetching the CA certificate and for each RPC. */
-const timeoutMs = 10_000;
+/** Bounds for the timeout of a call, which grows while the manager is slow. */
+const minTimeoutMs = 10_000;
+const maxTimeoutMs = 60_000;
 
-export interface ClientSettings {
+export interface ClientDeps {
+  readonly dial: typeof dialManager;
+  readonly clock: Clock;
+}
+
+export interface ManagerClientInit extends ClientDeps {
+  readonly address: ManagerAddress;
+  readonly member: Admission;
+  /** Whether a manager was demoted or removed. */
+  readonly isRemoved: (id: Id) => boolean;
   /** The daemon instance ID, which managers use to detect clones. */
-  readonly daemon: string;
+  readonly daemon?: Id;
   /** The cluster's heartbeat timeout, in ms. */
   readonly heartbeatTimeout: number;
 }
 
-/**
- * Returns the request timeout for the keep-alive connection, in ms. It is short because, after a partition,
- * reconnecting is faster than waiting for TCP to retransmit. It grows with the heartbeat timeout so that
- * reconnects don't overload the managers of a large cluster.
- */
-function timeoutFor(heartbeatTimeout: number): number {
-  return Math.min(Math.max(3000, (heartbeatTimeout * 3) / 8), 30_000);
+/** A connection to a verified manager. */
+interface Link {
+  readonly connection: RpcConnection;
+  readonly manager: Id;
+  isUsed: boolean;
 }
 
 /**
- * Joins a cluster. The token is sent only after the server has authenticated as one of that cluster's
- * managers. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED, MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or
- * NOT_A_MANAGER.
+ * Joins a cluster. The token's secret is sent only after the server has authenticated as one of that
+ * cluster's managers. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED, MANAGER_UNREACHABLE, RESPONSE_LOST,
+ * CERTIFICATE_REJECTED or NOT_A_MANAGER.
  */
 export async function joinCluster(
-  { host, port }: ManagerAddress,
-  token: string,
-  facts: NodeInfo,
+  { dial, clock }: ClientDeps,
+  address: ManagerAddress,
+  Token: string,
+  Node: NodeInfo,
 ): Promise<Admission> {
-  const ca = await fetchCa(token, host, port, AbortSignal.timeout(timeoutMs));
-  const { key, request } = await createSigningRequest();
-  const isRemoved = () => false; // this node knows no other nodes yet
-  const connection = new ApiConnection({ host, port, tls: clientTls({ ca }, isRemoved) }, false);
-  const joining = { ...requestOf(managerRoutes.join, { SigningRequest: request, Node: facts }), token };
-  const { Cluster, Node, Certificate } = await roundTrip(connection, joining, JoinResponse);
-  return { cluster: Cluster, node: Node, credentials: { certificate: Certificate, key, ca } };
+  const { caDigest } = parseJoinToken(Token);
+  const { key, request: SigningRequest } = await createSigningRequest();
+  const options = { ...address, identity: joinIdentity, psk: caDigest, ackTimeoutMs: minTimeoutMs };
+  return withTimeout(clock, handshakeTimeoutMs, async (signal) => {
+    const { socket, certificate } = await dial(options);
+    const connection = new RpcConnection(socket, "node", rejectRequests);
+    try {
+      const ca = certificate?.issuerCertificate?.toString();
+      if (ca === undefined || digestOf(ca) !== caDigest) throw wrongCluster(options);
+      const { id, role } = verifyPeer(certificate, ca);
+      if (role !== "manager") throw notAManager(id);
+      const response = await connection.call({ name: "join", body: { Token, SigningRequest, Node } }, signal);
+      const joined = parseResponse(JoinResponse, () => response);
+      const credentials = { certificate: joined.Certificate, key, ca };
+      return { cluster: joined.Cluster, node: joined.Node, psk: joined.Psk, credentials };
+    } finally {
+      connection.destroy();
+    }
+  });
 }
 
-/** RPC client for one manager. Methods propagate manager and `ApiConnection.send()` errors. */
+/**
+ * RPC client for one manager. All calls share one connection, which is opened on demand and outlives their
+ * timeouts. Methods throw the errors listed for {@link ManagerCaller}.
+ */
 export class ManagerClient implements ManagerCaller {
-  readonly #connection: ApiConnection;
-  /** Keep-alive connection for frequent RPCs. Saves the manager one TLS handshake per call. */
-  readonly #keepAlive: ApiConnection;
-  readonly #clock: Clock;
-  readonly #daemon: string;
-  readonly #timeoutMs: number;
+  readonly #init: ManagerClientInit;
+  readonly #timeout = new AdaptiveTimeout(minTimeoutMs, maxTimeoutMs);
+  #link: Link | undefined;
+  #connecting: Promise<Link> | undefined;
+  #isClosed = false;
+  #pendingCalls = 0;
 
-  /** `isRemoved` identifies managers that were removed from the cluster. */
-  constructor(
-    { host, port }: ManagerAddress,
-    credentials: NodeCredentials,
-    isRemoved: (id: Id) => boolean,
-    clock = systemClock,
-    { daemon, heartbeatTimeout }: ClientSettings = { daemon: "", heartbeatTimeout: 0 },
-  ) {
-    const server = { host, port, tls: clientTls(credentials, isRemoved) };
-    this.#connection = new ApiConnection(server, false);
-    this.#keepAlive = new ApiConnection(server, true);
-    this.#clock = clock;
-    this.#daemon = daemon;
-    this.#timeoutMs = timeoutFor(heartbeatTimeout);
+  constructor(init: ManagerClientInit) {
+    this.#init = init;
   }
 
-  call<Body, Result>(route: ManagerRoute<never, Body, Result>, body?: Body, reference = ""): Promise<Result> {
-    const request = { ...requestOf(route, body, reference), token: this.#daemon };
-    if (!route.isFrequent) return roundTrip(this.#connection, request, route.response);
-    return roundTrip(this.#keepAlive, { ...request, isIdempotent: true }, route.response, this.#timeoutMs);
+  /** Calls a route. A manager that forwards a request passes the `node` that it came from. */
+  async call<Body, Result>(
+    { name, response }: ManagerRoute<never, Body, Result>,
+    body?: Body,
+    reference?: string,
+    node?: Id,
+  ): Promise<Result> {
+    const result = await this.#send({ name, body, reference, node }, (connection, request, signal) =>
+      connection.call(request, signal),
+    );
+    return response === undefined ? (undefined as Result) : parseResponse(response, () => result); // routes without a schema return void
   }
 
   /**
-   * Yields the records missing from `Known` (see RecordsRequest), then each change. Ends if the node is
-   * removed or its certificate expires; the next call throws the reason. Throws MANAGER_UNREACHABLE after
-   * {@link idleTimeoutMs} without data.
+   * Yields the records missing from `Known` (see RecordsRequest), then each change. Ends if the manager loses
+   * quorum or no longer accepts the node's certificate; the next call throws the reason.
    */
   async *records(signal: AbortSignal, Known = ""): AsyncIterable<RecordChanges> {
-    const end = new AbortController();
-    const either = AbortSignal.any([signal, end.signal]);
+    const opening = this.#send({ name: "records", body: { Known } }, (connection, request, timeout) =>
+      connection.open(request, timeout),
+    );
+    const close = () => void opening.then((stream) => stream.destroy()).catch(() => {}); // thrown below
+    signal.addEventListener("abort", close);
     try {
-      const request = { Method: "POST", Path: recordsPath, Body: { Known }, token: this.#daemon } as const;
-      const response = await this.#withTimeout(this.#connection.send(request, either));
-      const chunks = this.#withIdleTimeout(this.#connection.chunks(response, either));
-      for await (const line of linesOf(chunks)) yield parseResponse(line, RecordChanges);
+      for await (const line of linesOf(await unlessAborted(signal, opening)))
+        yield parseResponse(RecordChanges, () => JSON.parse(line));
     } finally {
-      end.abort();
+      signal.removeEventListener("abort", close);
+      close();
     }
   }
 
-  /** Opens a reverse connection that the manager requested. `ticket` identifies the request. */
-  async dialBack(ticket: string, signal: AbortSignal): Promise<Duplex> {
-    const Path = dialBackPath.replace("{reference}", ticket);
-    return (await this.#connection.upgrade({ Method: "POST", Path, token: this.#daemon }, signal)).connection;
-  }
-
-  /** Applies an idle timeout to a response. Empty keep-alive lines reset it too. */
-  async *#withIdleTimeout(chunks: AsyncGenerator<Buffer>): AsyncGenerator<Buffer> {
-    for (;;) {
-      const next = await this.#withTimeout(chunks.next());
-      if (next.done === true) return;
-      yield next.value;
+  /**
+   * Opens a reverse connection, over which the manager calls this node. It is a separate TCP connection, so
+   * that logs and exec streams never delay heartbeats.
+   */
+  async openReverse(handle: RpcHandler): Promise<RpcConnection> {
+    const { clock, daemon } = this.#init;
+    const timeouts = { ackTimeoutMs: idleTimeoutMs, keepAliveMs: idleTimeoutMs / 3 };
+    const { connection } = await this.#dial(timeouts, handle);
+    try {
+      await withTimeout(clock, maxTimeoutMs, (signal) =>
+        connection.call({ name: "reverse", daemon }, signal),
+      );
+      return connection;
+    } catch (error) {
+      connection.destroy();
+      throw error;
     }
   }
 
-  async #withTimeout<T>(pending: Promise<T>): Promise<T> {
-    const settled = new AbortController();
-    const silence = this.#clock.sleep(idleTimeoutMs, settled.signal).then(() => {
-      throw new WeftError("MANAGER_UNREACHABLE", `no response from the manager for ${idleTimeoutMs / 1000}s`);
-    });
+  /** Closes the connection once pending calls and the record stream have finished. */
+  close(): void {
+    this.#isClosed = true;
+    if (this.#pendingCalls === 0) this.#link?.connection.drain();
+  }
+
+  async #send<T>(
+    request: RpcRequest,
+    send: (connection: RpcConnection, request: RpcRequest, signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const { clock, daemon, isRemoved } = this.#init;
+    const attempt = async (link: Link, signal: AbortSignal) => {
+      signal.throwIfAborted();
+      if (isRemoved(link.manager)) throw notAManager(link.manager);
+      const sent = link.isUsed ? request : { ...request, ...compact({ daemon }) };
+      link.isUsed = true;
+      return send(link.connection, sent, signal);
+    };
+    const started = clock.monotonic();
+    this.#pendingCalls++;
     try {
-      return await Promise.race([pending, silence]);
+      return await withTimeout(clock, this.#timeout.ms, async (signal) => {
+        try {
+          if (this.#link?.connection.closed.aborted === false) return await attempt(this.#link, signal);
+        } catch (error) {
+          if (!isWeftError(error, "RESPONSE_LOST")) throw error; // the connection may have died while idle
+        }
+        return attempt(await this.#connect(), signal);
+      });
     } finally {
-      settled.abort();
+      const elapsedMs = clock.monotonic() - started;
+      this.#timeout.observe(elapsedMs);
+      if (elapsedMs >= maxTimeoutMs) this.#link?.connection.destroy(); // a proxy may be discarding the data
+      this.#pendingCalls--;
+      if (this.#isClosed) this.close();
+    }
+  }
+
+  /** Opens the shared connection. The handshake continues even if every waiting call times out. */
+  async #connect(): Promise<Link> {
+    if (this.#link?.connection.closed.aborted === false) return this.#link;
+    // After a partition, reconnecting is faster than waiting for TCP to retransmit.
+    const ackTimeoutMs = Math.max(3000, (this.#init.heartbeatTimeout * 3) / 8);
+    this.#connecting ??= this.#dial({ ackTimeoutMs }, rejectRequests);
+    try {
+      this.#link = await this.#connecting;
+      return this.#link;
+    } finally {
+      this.#connecting = undefined;
+      if (this.#isClosed) this.close();
+    }
+  }
+
+  async #dial(
+    timeouts: Pick<DialOptions, "ackTimeoutMs" | "keepAliveMs">,
+    handle: RpcHandler,
+  ): Promise<Link> {
+    const { dial, address, member, isRemoved } = this.#init;
+    const { node: identity, psk, credentials } = member;
+    const { socket, certificate } = await dial({ ...address, ...timeouts, identity, psk, credentials });
+    try {
+      const { id, role } = verifyPeer(certificate, credentials.ca);
+      if (role !== "manager" || isRemoved(id)) throw notAManager(id);
+      const connection = new RpcConnection(socket, "node", (request, bytes) =>
+        isRemoved(id) ? Promise.reject(notAManager(id)) : handle(request, bytes),
+      );
+      return { connection, manager: id, isUsed: false };
+    } catch (error) {
+      socket.destroy();
+      throw error;
     }
   }
 }
 
-function requestOf({ method, path }: ManagerRoute<never>, Body: unknown, reference = ""): ApiRequest {
-  return { Method: method, Path: path.replace("{reference}", reference), ...compact({ Body }) };
-}
-
-/**
- * Sends a request and parses the response. Throws MANAGER_UNREACHABLE after `rpcTimeoutMs`, or any error from
- * `ApiConnection.send()` or {@link parseResponse}.
- */
-async function roundTrip<T>(
-  connection: ApiConnection,
-  request: ApiRequest,
-  schema: z.ZodType<T> | undefined,
-  rpcTimeoutMs = timeoutMs,
+/** Runs `work`. After `ms`, aborts its signal and throws MANAGER_UNREACHABLE. */
+async function withTimeout<T>(
+  clock: Clock,
+  ms: number,
+  work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const signal = AbortSignal.timeout(rpcTimeoutMs);
-  try {
-    const text = await connection.text(await connection.send(request, signal), signal);
-    return schema === undefined ? (undefined as T) : parseResponse(text, schema); // routes without a schema return void
-  } catch (cause) {
-    if (!isWeftError(cause, "ABORTED")) throw cause;
-    const message = `the manager did not respond within ${rpcTimeoutMs / 1000}s. The request may still have been applied`;
-    throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
-  }
+  const timeout = new AbortController();
+  const done = await within(
+    clock,
+    ms,
+    work(timeout.signal).then((result) => ({ result })),
+  );
+  if (done !== undefined) return done.result;
+  timeout.abort();
+  throw new WeftError(
+    "MANAGER_UNREACHABLE",
+    `the manager did not respond within ${Math.round(ms / 1000)}s. The request may still have been applied`,
+  );
 }
 
-/** Parses a response. Throws INVALID_RESPONSE without the cause, which could contain secrets. */
-function parseResponse<T>(text: string, schema: z.ZodType<T>): T {
+const rejectRequests: RpcHandler = () =>
+  Promise.reject(new WeftError("ROUTE_NOT_FOUND", "only reverse connections accept requests"));
+
+function notAManager(node: Id): WeftError {
+  return new WeftError(
+    "NOT_A_MANAGER",
+    `this operation requires a manager, but node ${shortId(node)} is a worker`,
+  );
+}
+
+/** Reads and validates a response. Throws INVALID_RESPONSE without the cause, which could contain secrets. */
+function parseResponse<T>(schema: z.ZodType<T>, read: () => unknown): T {
   try {
-    return schema.parse(parseUntrustedJson(text));
+    return schema.parse(read());
   } catch {
     throw new WeftError(
       "INVALID_RESPONSE",

@@ -1,22 +1,23 @@
 import type { z } from "zod";
-import type { RequestHead } from "../../api/index.ts";
+import { isWeftError } from "../../core/index.ts";
 
-/** Defines a node-to-manager RPC. Both the server and the client are derived from it. */
-export interface ManagerRoute<Session, Body = unknown, Result = unknown> {
-  readonly method: "GET" | "POST" | "DELETE";
-  /** The path, with at most one `{reference}`. */
-  readonly path: string;
+/** Defines a node-to-manager RPC. It must be idempotent, because nodes retry. */
+export interface ManagerRoute<Request, Body = unknown, Result = unknown> {
+  /** Must be unique across all features. */
+  readonly name: string;
   /** Request schema. It must set size limits, because nodes are untrusted. */
   readonly body?: z.ZodType<Body>;
   /** Overrides the server's default maximum body size. */
   readonly bodyBytes?: number;
   /** Response schema. Omitted if the RPC returns nothing. */
   readonly response?: z.ZodType<Result>;
-  /** Marks RPCs sent every second. They share a keep-alive connection and must be idempotent. */
-  readonly isFrequent?: true;
-  /** Authorizes the caller before the body is read, or throws. By default any node is allowed. */
-  authorize?(session: Session, head: RequestHead): Promise<void>;
-  run(session: Session, body: Body, reference: string): Promise<Result> | Result;
+  /** If the manager is slow to respond, the node also tries the next one. Only for cheap, urgent calls. */
+  readonly isHedged?: true;
+  /** Followers forward the call to the leader. Set it on frequent writes, since concurrent commits conflict. */
+  readonly prefersLeader?: true;
+  /** Restricts the route to managers. By default any node may call it. */
+  readonly isForManagers?: true;
+  run(request: Request, body: Body, reference: string): Promise<Result> | Result;
 }
 
 export interface ManagerCaller {
@@ -26,4 +27,12 @@ export interface ManagerCaller {
     body?: NoInfer<Body>,
     reference?: string,
   ): Promise<Result>;
+}
+
+/** Whether an error means the manager is unavailable, so a retry or another manager may succeed. */
+export function isManagerUnavailable(error: unknown): boolean {
+  return (
+    isWeftError(error) &&
+    ["MANAGER_UNREACHABLE", "RESPONSE_LOST", "NO_QUORUM", "NOT_A_MANAGER"].includes(error.code)
+  );
 }

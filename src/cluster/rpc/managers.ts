@@ -1,13 +1,24 @@
-import { type Clock, type Id, isWeftError, newId, type Random, WeftError, within } from "../../core/index.ts";
+import {
+  type Clock,
+  deepEqual,
+  type Id,
+  isWeftError,
+  newId,
+  type Random,
+  WeftError,
+  within,
+} from "../../core/index.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
-import type { ManagerConnection, NodeNetwork } from "../node/node-network.ts";
+import type { NodeNetwork } from "../node/node-network.ts";
 import { maxKnown, type RecordChanges } from "../protocol.ts";
 import { digestOf, withKnown } from "../records/known-records.ts";
 import type { ManagerAddress } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { defaultTimes } from "../records/node-status.ts";
 import { advertisedAddressOf, type NodeRecord } from "../records/records.ts";
-import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
+import { AdaptiveTimeout } from "./adaptive-timeout.ts";
+import { ManagerClient } from "./manager-client.ts";
+import { isManagerUnavailable, type ManagerCaller, type ManagerRoute } from "./manager-route.ts";
 import { managerRoutes } from "./routes.ts";
 
 export interface ManagersInit {
@@ -18,19 +29,11 @@ export interface ManagersInit {
   readonly gossip: () => EndpointGossip | undefined;
 }
 
-/** How long to wait for a manager before also sending the request to the next one. */
-const hedgeDelayMs = 1500;
+/** Bounds on how long a hedged request waits for one manager before also trying the next. */
+const minHedgeMs = 1500;
+const maxHedgeMs = 4000;
 const statusTimeoutMs = 3000;
 const workerBatchSize = 8;
-const maxConnections = 64;
-
-/** Whether an error means the manager is unavailable, so a retry or another manager may succeed. */
-export function isManagerUnavailable(error: unknown): boolean {
-  return (
-    isWeftError(error) &&
-    ["MANAGER_UNREACHABLE", "RESPONSE_LOST", "NO_QUORUM", "NOT_A_MANAGER"].includes(error.code)
-  );
-}
 
 /**
  * A node's RPC client for the managers. It fails over when the current manager is slow or down.
@@ -48,11 +51,12 @@ export class Managers implements ManagerCaller {
   /** Round-robin cursor over workers. */
   #cursor = 0;
   /** Cached connections by host, and the settings they were created with. */
-  readonly #connections = new Map<string, ManagerConnection>();
-  #cacheKey = "";
+  readonly #connections = new Map<string, ManagerClient>();
+  #settings: readonly unknown[] = [];
   /** Instance ID that distinguishes this daemon from one on a cloned host. */
   readonly #daemon: Id;
   #cloned: WeftError | undefined;
+  readonly #hedgeDelay = new AdaptiveTimeout(minHedgeMs, maxHedgeMs);
 
   constructor(init: ManagersInit) {
     this.#init = init;
@@ -66,7 +70,7 @@ export class Managers implements ManagerCaller {
     reference?: string,
   ): Promise<Result> {
     if (this.#cloned !== undefined) return Promise.reject(this.#cloned);
-    return this.#request((manager) => manager.call(route, body, reference));
+    return this.#request((manager) => manager.call(route, body, reference), route.isHedged === true);
   }
 
   /** Fails all later calls with `error`, so that a cloned host cannot impersonate the original node. */
@@ -75,7 +79,7 @@ export class Managers implements ManagerCaller {
   }
 
   /** Returns the connection to one manager. Throws NOT_A_MANAGER for an unknown node. */
-  at(node: Id): ManagerConnection {
+  at(node: Id): ManagerClient {
     const record = this.#init.records.node(node);
     if (record === undefined) throw new WeftError("NOT_A_MANAGER", `node ${node} has left the cluster`);
     return this.#connect(this.#hostOf(record));
@@ -86,13 +90,14 @@ export class Managers implements ManagerCaller {
     if (this.#current !== undefined || this.#nodes("manager").length > 1) await this.#search();
     const fetched = await this.#fetchUnrecorded(signal);
     if (fetched !== undefined) yield fetched;
+    const [host = ""] = this.#hosts();
+    const manager = this.#connect(host);
     const stream = new AbortController();
     this.#stream = stream;
-    const [host = ""] = this.#hosts();
     this.#current = host;
     try {
       const known = this.#init.records.entries().slice(0, maxKnown);
-      const messages = this.#connect(host).records(
+      const messages = manager.records(
         AbortSignal.any([signal, stream.signal]),
         known.map(digestOf).join(""),
       );
@@ -107,9 +112,28 @@ export class Managers implements ManagerCaller {
     return this.#stream.signal.aborted;
   }
 
-  /** Closes the record stream to force a reconnect. */
+  /** Closes all connections once their calls have finished. Later calls open new ones. */
   reconnect(): void {
     this.#stream.abort();
+    for (const connection of this.#connections.values()) connection.close();
+    this.#connections.clear();
+  }
+
+  /**
+   * Returns the other managers that may call this node. Includes the current manager's address, which may be
+   * the only one that works from behind NAT.
+   */
+  callers(): readonly ManagerClient[] {
+    const { node, management } = this.#init.records.joined;
+    const others = this.#nodes("manager").filter(({ id }) => id !== node);
+    const current = management === undefined ? this.#hosts().slice(0, 1) : [];
+    return [...others.map(({ address }) => address), ...current].map((host) => this.#connect(host));
+  }
+
+  /** Runs `work` with a temporary connection to a user-specified manager address. */
+  async withManagerAt<T>(address: ManagerAddress, work: (manager: ManagerCaller) => Promise<T>): Promise<T> {
+    const manager = this.#open(address);
+    return work(manager).finally(() => manager.close());
   }
 
   /**
@@ -160,16 +184,16 @@ export class Managers implements ManagerCaller {
    */
   async moveTo(manager: ManagerAddress): Promise<void> {
     const { records } = this.#init;
-    await this.#open(manager).call(managerRoutes.status);
+    await this.withManagerAt(manager, (client) => client.call(managerRoutes.status));
     await records.putMember({ ...records.joined, manager });
     this.#switchTo(manager.host);
     this.reconnect();
   }
 
-  async #request<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
+  async #request<T>(request: (manager: ManagerClient) => Promise<T>, isHedged: boolean): Promise<T> {
     const [host = "", ...others] = this.#hosts();
     if (others.length === 0) return request(this.#connect(host));
-    const { at, response } = await this.#firstResponse(request, host, others);
+    const { at, response } = await this.#firstResponse(request, isHedged, host, others);
     if (at !== host) this.#switchTo(at);
     return response;
   }
@@ -180,7 +204,7 @@ export class Managers implements ManagerCaller {
       await this.#request(async (manager) => {
         const { HasQuorum } = await manager.call(managerRoutes.status);
         if (!HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-      });
+      }, true);
       return true;
     } catch {
       return false; // the next request reports the reason
@@ -189,7 +213,8 @@ export class Managers implements ManagerCaller {
 
   /** Finds a manager with quorum, trying other hosts in case the managers moved or were replaced. */
   async #search(): Promise<void> {
-    if (await within(this.#init.clock, hedgeDelayMs * this.#hosts().length, this.#findQuorum())) return;
+    if (await within(this.#init.clock, this.#hedgeDelay.ms * this.#hosts().length, this.#findQuorum()))
+      return;
     const silent = this.#sampleSilent().filter(({ role }) => role === "worker");
     // A live worker may have been promoted since, so each search tries a different one.
     const workers = this.#nodes("worker");
@@ -258,28 +283,34 @@ export class Managers implements ManagerCaller {
   }
 
   /**
-   * Sends a hedged request to the managers and returns the first response, which may be an error response. If
-   * no manager is available, throws the most informative error.
+   * Returns the first response from any manager, which may be an error response. If no manager is available,
+   * throws the most informative error. Unless the request is hedged, the next manager only gets it after a
+   * failure or a failover, since duplicating writes would add to an overload.
    */
   async #firstResponse<T>(
-    request: (manager: ManagerConnection) => Promise<T>,
+    request: (manager: ManagerClient) => Promise<T>,
+    isHedged: boolean,
     host: string,
     [next, ...rest]: readonly string[],
   ): Promise<{ readonly at: string; readonly response: Promise<T> }> {
+    const { clock } = this.#init;
+    const started = clock.monotonic();
     const response = request(this.#connect(host));
     const own = response
       .catch((error: unknown) => {
         if (isManagerUnavailable(error) || isWeftError(error, "CERTIFICATE_REJECTED")) throw error;
       })
-      .then(() => ({ at: host, response }));
+      .then(() => {
+        if (isHedged) this.#hedgeDelay.observe(clock.monotonic() - started);
+        return { at: host, response };
+      });
     if (next === undefined) return own;
-    const early = await within(
-      this.#init.clock,
-      hedgeDelayMs,
-      own.catch(() => undefined), // Promise.any() below gets the error
-    );
-    if (early !== undefined) return early;
-    return Promise.any([own, this.#firstResponse(request, next, rest)]).catch(
+    const outcome = own.catch(() => "failed" as const); // Promise.any() below gets the error
+    let early: Awaited<typeof outcome> | undefined;
+    do early = await within(clock, this.#hedgeDelay.ms, outcome);
+    while (early === undefined && !isHedged && this.#current === host);
+    if (early !== undefined && early !== "failed") return early;
+    return Promise.any([own, this.#firstResponse(request, isHedged, next, rest)]).catch(
       ({ errors }: AggregateError) => {
         throw errors.find((error) => isWeftError(error, "NO_QUORUM")) ?? errors[0];
       },
@@ -287,7 +318,7 @@ export class Managers implements ManagerCaller {
   }
 
   #switchTo(host: string): void {
-    if (host !== this.#current) this.reconnect();
+    if (host !== this.#current) this.#stream.abort();
     if (this.#hosts().includes(host)) this.#current = host;
     else this.#unrecorded = host;
   }
@@ -296,7 +327,10 @@ export class Managers implements ManagerCaller {
   #hosts(): readonly string[] {
     const { manager, node: own } = this.#init.records.joined;
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
-    const managers = this.#nodes("manager").sort((a, b) => rank(a) - rank(b));
+    // Each node prefers managers in a different order, which spreads the load after a failover.
+    const managers = this.#nodes("manager").sort(
+      (a, b) => rank(a) - rank(b) || shuffled(own, a.id) - shuffled(own, b.id),
+    );
     const known = managers.map((node) => this.#outerHostOf(node));
     // Keep the join address unless it belongs to a demoted manager. It may be the only route to a manager, so
     // a worker must not be able to disable it by advertising the same address.
@@ -338,26 +372,25 @@ export class Managers implements ManagerCaller {
     return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout;
   }
 
-  #connect(host: string): ManagerConnection {
+  #connect(host: string): ManagerClient {
     const member = this.#init.records.joined;
-    // Drop cached connections when the certificate, the CAs or the set of managers changes.
-    const cacheKey = JSON.stringify([
-      member.credentials.certificate,
-      member.credentials.ca,
-      member.manager.port,
-      this.#heartbeatTimeout,
-      this.#nodes("manager").map(({ id }) => id),
-    ]);
-    if (cacheKey !== this.#cacheKey || this.#connections.size > maxConnections) this.#connections.clear(); // the manager closes idle ones
-    this.#cacheKey = cacheKey;
+    const { certificate, ca } = member.credentials;
+    const settings = [certificate, ca, member.manager.port, this.#heartbeatTimeout];
+    if (!deepEqual(settings, this.#settings)) this.reconnect();
+    this.#settings = settings;
     const connection = this.#connections.get(host) ?? this.#open({ ...member.manager, host });
     this.#connections.set(host, connection);
     return connection;
   }
 
-  #open(manager: ManagerAddress): ManagerConnection {
-    const { records, network } = this.#init;
-    return network.connect({ ...records.joined, manager }, (id) => records.isRemoved(id), {
+  #open(address: ManagerAddress): ManagerClient {
+    const { records, network, clock } = this.#init;
+    return new ManagerClient({
+      address,
+      clock,
+      dial: network.dial,
+      member: records.joined,
+      isRemoved: (id) => records.isRemoved(id),
       daemon: this.#daemon,
       heartbeatTimeout: this.#heartbeatTimeout,
     });
@@ -367,4 +400,9 @@ export class Managers implements ManagerCaller {
 /** Returns the address for connecting locally to a server that listens on `host`. */
 export function localAddressFor(host: string): string {
   return host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host;
+}
+
+/** Returns a stable, pseudorandom sort key for a pair of node IDs. */
+function shuffled(one: Id, other: Id): number {
+  return Math.imul(Number.parseInt(one.slice(0, 8), 16), Number.parseInt(other.slice(0, 8), 16));
 }

@@ -1,11 +1,13 @@
-import type { NodeSession } from "../manager/node-session.ts";
+import { type Id, WeftError } from "../../core/index.ts";
+import type { TlsPeer } from "../certificates/index.ts";
+import type { Manager } from "../manager/manager.ts";
+import type { DaemonInstance } from "../membership/clones.ts";
 import {
   AddressesRequest,
   AddressesResponse,
   CopyProgress,
   Heartbeat,
-  JoinRequest,
-  JoinResponse,
+  HeartbeatResponse,
   LastSeenNodes,
   LeaveRequest,
   ManagerStatus,
@@ -16,133 +18,119 @@ import {
   shutdownNoticeBytes,
 } from "../protocol.ts";
 import type { ManagerRoute } from "./manager-route.ts";
-import { AnswerBatch, AnswerReceipt, batchLimits } from "./question.ts";
-import { heavyTokens } from "./quota.ts";
 
-function route<Body = undefined, Result = void>(definition: ManagerRoute<NodeSession, Body, Result>) {
+/** Context for an authenticated request. */
+export interface SessionRequest {
+  readonly manager: Manager;
+  /** The node that made the request. If it was forwarded, the remaining fields describe the follower. */
+  readonly node: Id;
+  readonly peer: TlsPeer;
+  readonly source: string;
+  readonly instance: DaemonInstance;
+  readonly hasQuorum: boolean;
+}
+
+function route<Body = undefined, Result = void>(definition: ManagerRoute<SessionRequest, Body, Result>) {
   return definition;
 }
 
-export const recordsPath = "/v1/records";
-
-/** URL path a node connects to when a manager asks it to dial back. */
-export const dialBackPath = "/v1/dial-backs/{reference}";
-
-/** The RPCs that managers serve to nodes. Features add their own. */
+/**
+ * The RPCs that managers serve to nodes. Features add their own. NodeSession handles the three that change a
+ * connection's state: `join`, `records` and `reverse`.
+ */
 export const managerRoutes = {
-  /** Joins a node to the cluster. The join token is passed in a header. */
-  join: route({
-    method: "POST",
-    path: "/v1/join",
-    authorize: (session, head) => session.admitJoiner(head),
-    body: JoinRequest,
-    response: JoinResponse,
-    run: (session, request) => session.join(request),
-  }),
-  /** Returns a new certificate for the node. */
+  /** Returns a new certificate for the node. The only route that accepts an expired or replaced one. */
   renew: route({
-    method: "POST",
-    path: "/v1/certificate",
-    authorize: (session, head) => session.admitNode(head, { tokens: heavyTokens, anyKey: true }),
+    name: "renew",
     body: RenewRequest,
     response: RenewResponse,
-    run: (session, { SigningRequest }) => session.renew(SigningRequest),
+    run: async ({ manager, node, peer, instance: { source } }, { SigningRequest, Token: token }) => {
+      const renewed = await manager.authority.renew(node, SigningRequest, { peer, source, token });
+      manager.flagNode(node, undefined);
+      return renewed;
+    },
   }),
   /** Issues a certificate for a manager's etcd member. */
   certifyEtcd: route({
-    method: "POST",
-    path: "/v1/etcd/certificate",
-    authorize: (session, head) => session.admitManager(head),
+    name: "etcd-certificate",
+    isForManagers: true,
     body: RenewRequest,
     response: RenewResponse,
-    run: (session, { SigningRequest }) => session.certifyEtcd(SigningRequest),
+    run: ({ manager, node }, { SigningRequest }) => manager.authority.certifyEtcd(node, SigningRequest),
   }),
   /** Records a new manager's etcd replication progress. */
   copyProgress: route({
-    method: "POST",
-    path: "/v1/etcd/progress",
-    isFrequent: true,
-    authorize: (session, head) => session.admitManager(head),
+    name: "etcd-progress",
+    isForManagers: true,
     body: CopyProgress,
-    run: (session, { Revision }) => session.copyProgress(Revision),
+    run: ({ manager, node }, { Revision }) => manager.recordCopyProgress(node, Revision),
   }),
   /** Reports whether this manager has quorum and when the cluster was last restored. */
   status: route({
-    method: "GET",
-    path: "/v1/status",
+    name: "status",
     response: ManagerStatus,
-    run: (session) => session.status(),
+    run: ({ manager, hasQuorum }) => ({ HasQuorum: hasQuorum, Restored: manager.info().restored ?? 0 }),
   }),
+  /** Updates the node's info. */
   update: route({
-    method: "POST",
-    path: "/v1/node",
+    name: "node-info",
     body: NodeInfo,
-    run: (session, info) => session.update(info),
+    run: ({ manager, node, source }, info) => manager.updateNodeInfo(node, info, source),
   }),
-  /** Records a heartbeat, including the node's applied revisions and not-ready reason. */
+  /** Records a heartbeat. Throws NO_QUORUM if this manager may be stale, so that the node fails over. */
   heartbeat: route({
-    method: "POST",
-    path: "/v1/heartbeat",
-    isFrequent: true,
-    authorize: (session, head) => session.admitHeartbeat(head),
+    name: "heartbeat",
+    isHedged: true,
     body: Heartbeat,
-    bodyBytes: 8192,
-    run: (session, heartbeat) => session.heartbeat(heartbeat),
+    response: HeartbeatResponse,
+    run: async ({ manager, node, peer, instance, hasQuorum }, heartbeat) => {
+      manager.liveness.markSeen(node);
+      if (!hasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
+      await manager.heartbeat(node, heartbeat, instance);
+      return manager.authority.isRenewalDue(peer) ? { Renew: true } : {};
+    },
   }),
-  /** Records a graceful daemon shutdown. Reuses the open heartbeat connection. */
+  /** Records a graceful daemon shutdown. */
   shutdownNotice: route({
-    method: "POST",
-    path: "/v1/shutdown-notice",
-    isFrequent: true,
+    name: "shutdown-notice",
+    isHedged: true,
     body: ShutdownNotice,
     bodyBytes: 2 * shutdownNoticeBytes,
-    run: (session, shutdownNotice) => session.shutdownNotice(shutdownNotice),
+    run: ({ manager, node }, notice) => {
+      manager.liveness.markSeen(node);
+      return manager.shutdownNotice(node, notice);
+    },
   }),
   /** Tells another manager when each node was last seen. */
   lastSeen: route({
-    method: "GET",
-    path: "/v1/heard",
-    isFrequent: true,
-    authorize: (session, head) => session.admitManager(head),
+    name: "last-seen",
+    isForManagers: true,
     response: LastSeenNodes,
-    run: (session) => session.lastSeen(),
-  }),
-  /** Receives one batch of a node's response to an RPC from this manager. */
-  respond: route({
-    method: "POST",
-    path: "/v1/answers",
-    body: AnswerBatch,
-    bodyBytes: batchLimits.bytes,
-    response: AnswerReceipt,
-    run: (session, batch) => session.respond(batch),
+    run: ({ manager }) => manager.liveness.lastSeen(),
   }),
   /** Removes the node from the cluster. */
   leave: route({
-    method: "POST",
-    path: "/v1/node/leave",
+    name: "leave",
     body: LeaveRequest,
-    run: (session, { Force }) => session.leave(Force),
+    run: ({ manager, node }, { Force }) => manager.removeNode(node, { force: Force }),
   }),
   /** Allocates addresses in a network to the node. */
   assignAddresses: route({
-    method: "POST",
-    path: "/v1/networks/{reference}/addresses",
-    authorize: (session, head) => session.admitNode(head, { tokens: 2 }),
+    name: "assign-addresses",
+    prefersLeader: true,
     body: AddressesRequest,
     response: AddressesResponse,
-    run: (session, request, network) => session.assignAddresses(network, request),
+    run: ({ manager, node }, request, network) => manager.assignAddresses(node, network, request),
   }),
   /** Subscribes the node to a network in which it holds no address. */
   subscribe: route({
-    method: "POST",
-    path: "/v1/networks/{reference}/subscription",
-    authorize: (session, head) => session.admitNode(head, { tokens: 2 }),
-    run: (session, _, network) => session.subscribe(network),
+    name: "subscribe",
+    prefersLeader: true,
+    run: ({ manager, node }, _, network) => manager.subscribe(node, network),
   }),
   /** Signals that the node has finished reporting its addresses to this manager. */
   addressesReported: route({
-    method: "POST",
-    path: "/v1/addresses",
-    run: (session) => session.addressesReported(),
+    name: "addresses-reported",
+    run: ({ manager, node }) => manager.addressReports.markReported(node),
   }),
 };

@@ -22,7 +22,6 @@ import {
   createBackup,
   findNode,
   formatPeerPath,
-  isContested,
   type ManagerAddress,
   managerPort,
   type NodeRecord,
@@ -31,14 +30,13 @@ import {
   tablesWith,
   uniqueNameOf,
 } from "../../cluster/index.ts";
-import { compact, KeyedLock, type Prefix, parseAddress, timeText, WeftError } from "../../core/index.ts";
+import { compact, KeyedLock, type Prefix, timeText, WeftError } from "../../core/index.ts";
 import {
   type Loss,
   lossFindings,
   lossText,
   type NodeProber,
   quorumFinding,
-  twoAddressesFinding,
   wireguardFindings,
 } from "../../diagnostics/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
@@ -242,16 +240,7 @@ export class HostCluster implements ClusterOperations {
 
   async updateNode(
     reference: string,
-    {
-      Role,
-      Hostname,
-      Availability,
-      Relay,
-      Labels,
-      RemovedLabels,
-      ConfirmedAddress,
-      Force = false,
-    }: NodeUpdate,
+    { Role, Hostname, Availability, Relay, Labels, RemovedLabels, Force = false }: NodeUpdate,
   ): Promise<void> {
     const change = {
       hostname: Hostname,
@@ -260,7 +249,6 @@ export class HostCluster implements ClusterOperations {
       force: Force,
       labels: Labels,
       removedLabels: RemovedLabels,
-      confirmedAddress: ConfirmedAddress === undefined ? undefined : parseAddress(ConfirmedAddress),
     };
     const { id } = this.#find(reference);
     await this.#node.manager.updateNode(id, compact(change));
@@ -306,14 +294,6 @@ export class HostCluster implements ClusterOperations {
     const { manager } = this.#node;
     if (!this.#node.hasQuorum)
       return "status may be stale because this manager has no quorum. Run weft doctor";
-    // Check for stolen keys first, because an attacker holding them controls the reported status.
-    if (isContested(manager.store, id))
-      return "two machines are using this node's keys, which may have been stolen. Remove the node and rejoin it";
-    const addresses = manager.rotation.addressesToConfirm(id);
-    if (addresses !== undefined) {
-      const { Found, Advice } = twoAddressesFinding(id, addresses);
-      return `${Found}: ${Advice}`;
-    }
     const { state, reason } = manager.statusOf(id);
     const tunnel = this.#node.wireguard.statusOf(id);
     if (state === "ready" && tunnel?.isUp === false)

@@ -1,40 +1,33 @@
 import { z } from "zod";
 import { Event, type EventQuery, Filters } from "../../api/index.ts";
 import { type ClusterNode, isResponsive, nodeMethod } from "../../cluster/index.ts";
-import { type Clock, newId, parseTime, type Random, timeText, waitUntil } from "../../core/index.ts";
+import { type Clock, parseTime, timeText, waitUntil } from "../../core/index.ts";
 import { type EventLog, eventFilter, isClusterEvent, withNode } from "./event-log.ts";
 
 /** RPC that streams a node's local events. A `null` item marks the end of the backlog. */
 const eventsRpc = nodeMethod({
   name: "events",
-  body: z.object({ reader: z.string(), since: z.string(), filters: Filters }),
+  body: z.object({ since: z.string(), filters: Filters }),
   item: Event.extend({ Time: z.iso.datetime() })
     .refine((event) => !isClusterEvent(event))
     .nullable(),
+  resume: (body, event) => (event === null ? body : { ...body, since: event.Id }),
 });
 
 /** How long to wait for other nodes to send their event backlog. */
 const backlogTimeoutMs = 3000;
 /** While the event buffer exceeds `bytes`, producers pause and recheck every `intervalMs`. */
 const maxBuffer = { bytes: 16_000_000, intervalMs: 50 } as const;
-/** Maximum number of event subscribers whose stream position this host remembers. */
-const maxReaders = 64;
 
 export interface EventDeps {
   readonly node: Pick<ClusterNode, "nodeRpc" | "records" | "manager">;
   readonly events: EventLog;
   readonly clock: Clock;
-  readonly random: Random;
 }
 
 /** Registers the RPC handler that streams this host's events to a manager. */
 export function serveEvents({ node, events }: EventDeps): void {
-  // Remember the last event sent to each reader, so a redelivered request causes no duplicates.
-  const lastSent = new Map<string, string>();
-  node.nodeRpc.handle(eventsRpc, async ({ reader, since: first, filters }, signal, send) => {
-    const since = lastSent.get(reader) ?? first;
-    lastSent.set(reader, since);
-    for (const old of [...lastSent.keys()].slice(0, -maxReaders)) lastSent.delete(old);
+  node.nodeRpc.handle(eventsRpc, async ({ since, filters }, signal, send) => {
     const hostname = node.nodeRpc.hostnameOf(node.nodeRpc.own);
     // Errors from `send(null)` can be ignored, because a failed send aborts `signal` and ends this loop.
     for await (const event of events.follow(
@@ -42,7 +35,6 @@ export function serveEvents({ node, events }: EventDeps): void {
       { hostname, onCaughtUp: () => void send(null).catch(() => {}) },
     )) {
       if (!isClusterEvent(event)) await send(event);
-      lastSent.set(reader, event.Id);
     }
     return [];
   });
@@ -64,7 +56,7 @@ export function clusterEvents(deps: EventDeps, query: EventQuery): AsyncIterable
 }
 
 async function* merged(
-  { node, clock, random }: EventDeps,
+  { node, clock }: EventDeps,
   local: AsyncIterable<Event>,
   { since, until, filters, signal }: { since: string; until: number; filters: Filters; signal: AbortSignal },
   end: () => void,
@@ -85,7 +77,7 @@ async function* merged(
   };
   const readRemote = async () => {
     const options = { nodes: "others", idleMs: Number.POSITIVE_INFINITY, signal } as const;
-    const body = { reader: newId(random), since, filters };
+    const body = { since, filters };
     for await (const { node: id, items, failure } of nodeRpc.stream(eventsRpc, body, options)) {
       const hostname = nodeRpc.hostnameOf(id);
       for (const event of filterRemote(items, hostname, { until, filters })) await add(event);

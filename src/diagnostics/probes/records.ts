@@ -44,11 +44,10 @@ export const probeReportTable = new ClusterTable({
 
 /** RPC that replaces a node's probe failure report. Reports are unverified and only for diagnostics. */
 export const reportProbeFailures = nodeRoute({
-  method: "POST",
-  path: "/v1/troubles",
+  name: "probe-failures",
+  prefersLeader: true,
   body: listOf(ProbeFailure, maxProbeFailures),
-  run: ({ manager, node: reporter, limitBroadcasts }, failures) => {
-    if (failures.length > 0) limitBroadcasts("reports lost probes");
+  run: ({ manager, node: reporter }, failures) => {
     return manager.store.transact((transaction) => {
       const previous = probeReportTable
         .find(transaction, "reporter", reporter)

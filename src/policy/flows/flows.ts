@@ -130,7 +130,7 @@ async function* readFlows(
     const Node = nodeRpc.hostnameOf(id); // don't trust the remote node's hostname or filter
     for (const item of items)
       if (item.Type === "complete" && complete.has(id))
-        yield* id === nodeRpc.own ? newlyDown() : [missing(Node, "the daemon restarted")];
+        yield* id === nodeRpc.own ? newlyDown() : [missing(Node, "the daemon restarted or reconnected")];
       else if (item.Type !== "flow" || isWanted(item)) {
         if (item.Type === "complete") complete.add(id);
         yield { ...item, Node };

@@ -20,7 +20,13 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogLine>
     setMaxListeners(0, signal);
     const sending = new Map<string, Promise<void>>();
     const sendOutput = async (task: FilledTask) => {
-      for await (const line of linesOf(deps, request, task, signal)) await send(line);
+      const cursor = request.cursors?.[task.id];
+      const range = cursor === undefined ? request : { ...request, since: cursor.since, tail: undefined };
+      let skip = cursor?.skip ?? 0;
+      for await (const line of linesOf(deps, range, task, signal)) {
+        if (skip > 0 && Date.parse(line.Time) === cursor?.since) skip--;
+        else await send(line);
+      }
     };
     const streamNewTasks = () => {
       for (const task of localTasks(records)) {

@@ -1,7 +1,7 @@
 import type { Duplex } from "node:stream";
 import { z } from "zod";
 import type { ChannelOperations, UpgradeHandler } from "../../api/index.ts";
-import { acceptStreams, type ClusterNode, openStream, streamQuestion } from "../../cluster/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
 import { splice, withErrorContext } from "../../core/index.ts";
 import { runningTask } from "../index.ts";
 import { type ContainerTargetDeps, containerTarget } from "./container-target.ts";
@@ -10,8 +10,8 @@ import { type TaskTargetDeps, taskTarget } from "./task-target.ts";
 
 export type HostChannelsInit = ContainerTargetDeps & TaskTargetDeps & { readonly node: ClusterNode };
 
-/** RPC that opens an exec or port-forward stream to a task on another node. It bypasses the store. */
-const channelRpc = streamQuestion("channel", z.object({ task: z.string() }));
+/** RPC that opens an exec or port-forward stream to a task on another node. Its body is the task ID. */
+const channelRpc = "channel";
 
 /** Serves exec, attach and port-forward connections from local clients and from managers. */
 export class HostChannels implements ChannelOperations {
@@ -21,7 +21,9 @@ export class HostChannels implements ChannelOperations {
 
   constructor(init: HostChannelsInit) {
     this.#init = init;
-    acceptStreams(init.node, channelRpc, async ({ task }) => this.#serverOf(await taskTarget(init, task)));
+    init.node.nodeRpc.handleStream(channelRpc, async (task) =>
+      this.#serverOf(await taskTarget(init, z.string().parse(task))),
+    );
   }
 
   containerStream(reference: string): UpgradeHandler {
@@ -34,11 +36,7 @@ export class HostChannels implements ChannelOperations {
     const { id, name, node } = runningTask(manager, reference);
     const peer = `task ${name} on ${nodeRpc.hostnameOf(node)}`;
     if (node === nodeRpc.own) return { peer, take: this.#serverOf(await taskTarget(this.#init, id)) };
-    const toNode = await openStream({ manager, nodeRpc }, channelRpc, {
-      node,
-      body: { task: id },
-      signal,
-    }).catch((error: unknown) =>
+    const toNode = await nodeRpc.openStream(node, channelRpc, id, signal).catch((error: unknown) =>
       withErrorContext("task", name, () => {
         throw error;
       }),

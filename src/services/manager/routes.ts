@@ -14,21 +14,15 @@ import { Services } from "./services.ts";
 
 /** Records a node's task status reports. */
 export const reportTasks = nodeRoute({
-  method: "POST",
-  path: "/v1/tasks",
-  isFrequent: true,
+  name: "tasks",
+  prefersLeader: true,
   body: TaskReports,
-  run: (request, reports) => {
-    // Rate limited because the list can be long and etcd keeps every version for minutes.
-    if (reports.ClosedPorts !== undefined) request.limitBroadcasts("reports closed ports");
-    return Services.of(request.manager).report(request.node, reports);
-  },
+  run: ({ manager, node }, reports) => Services.of(manager).report(node, reports),
 });
 
 /** Serves a task's secret or config. Reads in a transaction so that a just-drained node is denied. */
 export const fetchSecret = nodeRoute({
-  method: "POST",
-  path: "/v1/task-secrets",
+  name: "task-secrets",
   body: SecretRequest,
   response: SecretResponse,
   run: ({ manager, node }, { Task, Secret }) =>
@@ -37,8 +31,7 @@ export const fetchSecret = nodeRoute({
 
 /** Serves the registry credentials for one of the calling node's tasks. */
 export const fetchLogin = nodeRoute({
-  method: "POST",
-  path: "/v1/task-logins",
+  name: "task-logins",
   body: LoginRequest,
   response: LoginResponse,
   run: ({ manager, node }, { Task }) =>
@@ -47,8 +40,7 @@ export const fetchLogin = nodeRoute({
 
 /** Reports whether any service's current or previous spec uses an image, given its canonical name. */
 export const isImageRetained = nodeRoute({
-  method: "POST",
-  path: "/v1/task-images",
+  name: "task-images",
   body: z.object({ Name: z.string().max(512) }),
   response: z.object({ Retained: z.boolean() }),
   run: ({ manager }, { Name }) =>

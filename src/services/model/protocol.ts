@@ -72,6 +72,8 @@ const LogRequest = z.object({
   /** In Unix ms. */
   since: z.number().optional(),
   follow: z.boolean(),
+  /** Where to resume each task's log: after the first `skip` lines that were written at `since` (Unix ms). */
+  cursors: z.record(z.string(), z.object({ since: z.number(), skip: z.number() })).optional(),
 });
 export type LogRequest = z.infer<typeof LogRequest>;
 
@@ -88,7 +90,18 @@ const LogLine = z.object({
 export type LogLine = z.infer<typeof LogLine>;
 
 /** RPC that streams the logs of a service's tasks from a node. */
-export const logsRpc = nodeMethod({ name: "logs", body: LogRequest, item: LogLine });
+export const logsRpc = nodeMethod({
+  name: "logs",
+  body: LogRequest,
+  item: LogLine,
+  resume(request, { Task, Time }) {
+    const since = Date.parse(Time);
+    const cursor = request.cursors?.[Task];
+    if (!request.follow || Number.isNaN(since)) return request;
+    const skip = since === cursor?.since ? cursor.skip + 1 : 1;
+    return { ...request, cursors: { ...request.cursors, [Task]: { since, skip } } };
+  },
+});
 
 /** A volume as reported by its node. Options are omitted because they may contain a password. */
 const NodeVolume = z.object({

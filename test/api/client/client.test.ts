@@ -6,7 +6,6 @@ import net from "node:net";
 import path from "node:path";
 import { describe, it } from "node:test";
 import { requestOf } from "../../../src/api/client/build-request.ts";
-import { ApiConnection } from "../../../src/api/client/connection.ts";
 import { PlanningClient, WeftClient } from "../../../src/api/client/index.ts";
 import { linesOf } from "../../../src/api/client/lines.ts";
 import { WeftError } from "../../../src/core/index.ts";
@@ -45,21 +44,6 @@ describe("WeftClient when the daemon is unreachable", () => {
         `DAEMON_FORBIDDEN permission denied while connecting to the daemon at ${socketPath}. Run as root, or join the group that owns the socket\n`,
       );
     }));
-});
-
-it("throws MANAGER_UNREACHABLE when none of the manager's addresses accepts a connection", async () => {
-  const both = [
-    { address: "127.0.0.1", family: 4 },
-    { address: "::1", family: 6 },
-  ];
-  for (const found of [both, both.slice(1)]) {
-    const lookup: net.LookupFunction = (_host, _options, done) => done(null, found);
-    const connection = new ApiConnection({ host: "node1", port: 1, tls: { lookup } }, false);
-    await assert.rejects(connection.send({ Method: "GET", Path: "/" }, undefined), {
-      code: "MANAGER_UNREACHABLE",
-      message: /^cannot reach a manager at node1, port 1: connect /,
-    });
-  }
 });
 
 describe("WeftClient with keep-alive", () => {

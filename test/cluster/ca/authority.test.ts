@@ -39,9 +39,11 @@ test("rotating one role's join token leaves the other valid", async () => {
 
 test("a manager's certificate can be renewed only locally", async () => {
   const { authority, first } = await newCluster();
-  const holder = { id: first.Node, key: keyFingerprint(first.Certificate) };
-  await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REJECTED" });
-  await authority.renew({ id: first.Node }, await newRequest());
+  const caller = { peer: { key: keyFingerprint(first.Certificate), expires: 0 }, source: "192.0.2.1" };
+  await assert.rejects(authority.renew(first.Node, await newRequest(), caller), {
+    code: "CERTIFICATE_REJECTED",
+  });
+  await authority.renew(first.Node, await newRequest());
 });
 
 test("issues etcd certificates only to managers, with the manager's IP as a SAN", async () => {

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createSigningRequest, keyFingerprint } from "../../../src/cluster/certificates/index.ts";
+import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import { recordKey } from "../../../src/cluster/membership/node-keys.ts";
+import { nodeKeyTable } from "../../../src/cluster/membership/node-keys.ts";
 import { clusterIn, fabricIn } from "../../../src/cluster/records/cluster-records.ts";
 import { dropsNext } from "../../../src/cluster/records/keyring.ts";
 import { recordHeartbeat } from "../../../src/cluster/records/node-status.ts";
-import { type Id, parseAddress, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { heartbeat, nodeInfo } from "../manager/manager-fixture.ts";
@@ -26,8 +26,7 @@ async function newCluster() {
     ).Node;
   };
   const [one, two] = [await join(1), await join(2)];
-  const renew = async (id: Id, source = "") =>
-    manager.authority.renew({ id }, (await createSigningRequest()).request, source);
+  const renew = async (id: Id) => manager.authority.renew(id, (await createSigningRequest()).request);
   /** Records heartbeats that acknowledge the latest key and CA revisions. */
   const report = (...nodes: readonly Id[]) =>
     store.transact((transaction) => {
@@ -40,7 +39,7 @@ async function newCluster() {
     await report(...nodes);
   };
   await sync(one, two);
-  return { time, store, manager, rotation: manager.rotation, one, two, renew, report, sync };
+  return { time, store, manager, rotation: manager.rotation, one, two, renew, sync };
 }
 
 type Cluster = Awaited<ReturnType<typeof newCluster>>;
@@ -121,7 +120,7 @@ test("CA rotation advances only after every node has acknowledged the current st
       cas.keys.map(({ certificate }) => certificate),
     );
     tokens.add(manager.authority.joinToken("worker"));
-    return [cas.revision, tokens.size, areKeysKnown, rotation.nodesWithOldCa().length];
+    return [cas.revision, tokens.size, areKeysKnown, rotation.awaitedNodes()?.length ?? 0];
   };
   await rotation.advanceCa();
   const states = [state()];
@@ -151,60 +150,18 @@ test("starting a CA rotation doesn't cancel a pending encryption key rotation", 
   assert.equal(clusterIn(cluster.store).areKeysKnown, true);
 });
 
-for (const [step, revision] of [
-  ["activates the new CA", 1],
-  ["drops the old CA", 2],
-] as const)
-  test(`CA rotation ${step} only after an operator confirms a node's changed address`, async () => {
-    const { time, store, manager, rotation, one, two, renew, report, sync } = await newCluster();
-    const advance = async () => {
-      await Promise.all([report(one), sync(two)]);
-      await rotation.advanceCa();
-      return clusterIn(store).cas.revision;
-    };
-    await rotation.advanceCa(true);
-    if (revision === 2) await advance();
-    await renew(one, "198.51.100.1");
-    time.now += 24 * hour;
-    assert.equal(await advance(), revision);
-    await manager.updateNode(one, { confirmedAddress: parseAddress("198.51.100.1") });
-    assert.equal(await advance(), revision + 1);
-  });
-
-test("keeps the old CA until every node has a certificate from the new CA", async () => {
-  const { store, rotation, one, two, renew, report } = await newCluster();
+test("a node that renews from a new address does not stall CA rotation", async () => {
+  const { store, manager, rotation, one, two } = await newCluster();
+  const acknowledge = (CasRevision: number) =>
+    Promise.all([one, two].map((node) => manager.heartbeat(node, { ...heartbeat, CasRevision })));
   await rotation.advanceCa(true);
-  const step = async () => {
-    await report(one, two);
-    await rotation.advanceCa();
-    return clusterIn(store).cas.revision;
-  };
-  assert.deepEqual([await step(), await step()], [2, 2]);
-  await renew(one);
-  assert.deepEqual([await step(), rotation.nodesWithOldCa().map(({ id }) => id)], [2, [two]]);
-  await renew(two);
-  assert.equal(await step(), 3);
-});
-
-test("CA rotation does not finish if a node's certificate is renewed from an unexpected IP address", async () => {
-  const cluster = await newCluster();
-  const { time, store, rotation, one } = cluster;
-  await rotation.advanceCa(true);
-  await sequence(syncAll, () => rotation.advanceCa(), syncAll)(cluster);
-  const transact = store.transact.bind(store);
-  store.transact = async (work) => {
-    const stolen = {
-      key: "its key",
-      issuer: keyFingerprint(clusterIn(store).cas.keys[0].certificate),
-      source: "198.51.100.1",
-      signed: time.now,
-      expires: time.now + hour,
-    };
-    await transact((transaction) => recordKey(transaction, one, stolen));
-    return transact(work);
-  };
-  await rotation.advanceCa();
-  assert.equal(clusterIn(store).cas.revision, 2);
+  await acknowledge(1);
+  const source = nodeInfo(9).Address;
+  const peer = { key: nodeKeyTable.get(store, one)?.key ?? "", expires: 0 };
+  await manager.updateNodeInfo(one, nodeInfo(9), source);
+  await manager.authority.renew(one, (await createSigningRequest()).request, { peer, source });
+  await acknowledge(2);
+  assert.equal(rotation.awaitedNodes(), undefined);
 });
 
 test("rejects a certificate renewal that races with the switch to a new CA", async () => {

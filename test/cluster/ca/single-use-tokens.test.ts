@@ -4,7 +4,7 @@ import { singleUseTokenTable } from "../../../src/cluster/ca/single-use-tokens.t
 import { parseJoinToken } from "../../../src/cluster/certificates/index.ts";
 import { createBackup } from "../../../src/cluster/index.ts";
 import { joinCluster } from "../../../src/cluster/rpc/manager-client.ts";
-import { nodeInfo, withManager } from "../manager/manager-fixture.ts";
+import { clientDeps, nodeInfo, withManager } from "../manager/manager-fixture.ts";
 import { MemoryCluster, MemoryHost } from "../simulation/memory-cluster.ts";
 
 const hour = 3_600_000;
@@ -32,8 +32,8 @@ async function setUp(t: TestContext, options = {}) {
 test("a single-use token admits only one node", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
-    await joinCluster(address, token, nodeInfo(1));
-    await assert.rejects(joinCluster(address, token, nodeInfo(1)), rejected);
+    await joinCluster(clientDeps, address, token, nodeInfo(1));
+    await assert.rejects(joinCluster(clientDeps, address, token, nodeInfo(1)), rejected);
 
     assert.deepEqual(
       manager.nodes().map(({ role }) => role),
@@ -44,11 +44,11 @@ test("a single-use token admits only one node", () =>
 test("a rejected join does not consume a single-use token", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
-    await assert.rejects(joinCluster(address, token, { ...nodeInfo(1), Address: "127.0.0.1" }), {
+    await assert.rejects(joinCluster(clientDeps, address, token, { ...nodeInfo(1), Address: "127.0.0.1" }), {
       code: "INVALID_REQUEST",
     });
-    await assert.rejects(joinCluster(address, token.replace("-once", ""), nodeInfo(1)), rejected);
-    await joinCluster(address, token, nodeInfo(1));
+    await assert.rejects(joinCluster(clientDeps, address, token.replace("-once", ""), nodeInfo(1)), rejected);
+    await joinCluster(clientDeps, address, token, nodeInfo(1));
   }));
 
 test("rotating the worker token revokes single-use worker tokens but not manager tokens", () =>

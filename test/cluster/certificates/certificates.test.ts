@@ -10,8 +10,9 @@ import {
 import {
   createCa,
   createSigningRequest,
-  renewalTime,
+  isRenewalDue,
   signRequest,
+  validityOf,
 } from "../../../src/cluster/certificates/index.ts";
 import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { newNode } from "./cluster-fixture.ts";
@@ -19,7 +20,7 @@ import { newNode } from "./cluster-fixture.ts";
 const hour = 3_600_000;
 const day = 24 * hour;
 const cluster = newId(systemRandom);
-const ca = await createCa(cluster, systemClock);
+const ca = await createCa(cluster);
 
 test("issues a CA-signed certificate containing the node ID, role and cluster ID", async () => {
   const { id, certificate, key } = await newNode(JSON.parse(JSON.stringify(ca)), "worker");
@@ -42,7 +43,9 @@ test("a certificate is due for renewal after two thirds of its lifetime", async 
   ] as const) {
     const certificate = await signRequest(ca, request, node, clock, lifetime);
     assert.equal(Date.parse(new X509Certificate(certificate).validTo), now + length);
-    assert.equal(renewalTime(certificate), now + (length * 2) / 3);
+    const validity = validityOf(new X509Certificate(certificate));
+    const due = now + (length * 2) / 3;
+    assert.deepEqual([isRenewalDue(validity, due - 1, 0), isRenewalDue(validity, due, 0)], [false, true]);
   }
 });
 

@@ -6,10 +6,10 @@ import {
   parseJoinToken,
   roleOfToken,
 } from "../../../src/cluster/certificates/index.ts";
-import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
 import { seededRandom } from "../../network/cnm/deterministic.ts";
 
-const { certificate } = await createCa(newId(systemRandom), systemClock);
+const { certificate } = await createCa(newId(systemRandom));
 const token = createJoinToken(certificate, 4789, systemRandom);
 const { secret } = parseJoinToken(token);
 

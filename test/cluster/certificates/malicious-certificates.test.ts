@@ -2,28 +2,26 @@
 
 import assert from "node:assert/strict";
 import { KeyObject, webcrypto } from "node:crypto";
-import { once } from "node:events";
-import { createServer } from "node:https";
-import type { AddressInfo } from "node:net";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import "reflect-metadata";
 import { Extension, X509CertificateGenerator } from "@peculiar/x509";
 import {
   createCa,
   createJoinToken,
-  fetchCa,
+  digestOf,
   type NodeCredentials,
   signRequest,
 } from "../../../src/cluster/certificates/index.ts";
-import { ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { joinCluster } from "../../../src/cluster/rpc/manager-client.ts";
 import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
-import { isRemoved, join, withManager } from "../manager/manager-fixture.ts";
+import { clientDeps, clientFor, join, nodeInfo, withManager } from "../manager/manager-fixture.ts";
 import { newNode } from "./cluster-fixture.ts";
+import { fakeManager } from "./tls-fixture.ts";
 
 const cluster = newId(systemRandom);
-const ca = await createCa(cluster, systemClock);
-const [manager, worker] = [await newNode(ca, "manager"), await newNode(ca, "worker")];
+const ca = await createCa(cluster);
+const worker = await newNode(ca, "worker");
 
 /** Encodes a DER value (X.690 §8.1). The arguments and result are hex strings. */
 function der(tag: string, ...parts: readonly string[]): string {
@@ -46,70 +44,30 @@ async function withLongOid(): Promise<Omit<NodeCredentials, "ca">> {
   return { certificate: certificate.toString("pem"), key };
 }
 
-/** Starts a fake manager that presents `chain` and replies to every request with a status. */
-async function fakeManager(t: TestContext, key: string, ...chain: readonly string[]) {
-  const server = createServer({ key, cert: chain.join("\n") }, (_request, response) =>
-    response.end(JSON.stringify({ HasQuorum: true, Restored: 0 })),
-  ).listen(0, "127.0.0.1");
-  t.after(() => server.close().closeAllConnections());
-  await once(server, "listening");
-  const address = { host: "127.0.0.1", port: (server.address() as AddressInfo).port }; // TCP listener
-  return { ...address, client: new ManagerClient(address, worker, isRemoved) };
-}
-
 test("a manager rejects an untrusted client certificate without parsing its fields", () =>
   withManager(async (server) => {
-    const { credentials, client } = await join(server, 1);
-    const untrusted = new ManagerClient(
-      server.address,
-      { ...credentials, ...(await withLongOid()) },
-      isRemoved,
-    );
+    const member = await join(server, 1);
+    const credentials = { ...member.credentials, ...(await withLongOid()) };
+    const untrusted = clientFor(server.address, { ...member, credentials });
     await assert.rejects(untrusted.call(managerRoutes.status), /issued by a different cluster/);
-    assert.equal((await client.call(managerRoutes.status)).HasQuorum, true);
+    assert.equal((await member.client.call(managerRoutes.status)).HasQuorum, true);
   }));
 
-test("a node doesn't parse the fields of extra certificates in a server's chain", async (t) => {
-  const added = await withLongOid();
-  const { client, host, port } = await fakeManager(t, worker.key, worker.certificate, added.certificate);
-  await assert.rejects(client.call(managerRoutes.status), { code: "NOT_A_MANAGER" });
-  await assert.rejects(client.call(managerRoutes.lastSeen), { code: "NOT_A_MANAGER" });
+test("a node doesn't parse the fields of untrusted certificates in a server's chain", async (t) => {
+  const forged = await withLongOid();
   const token = createJoinToken(ca.certificate, 4789, systemRandom);
-  await assert.rejects(fetchCa(token, host, port, t.signal), { code: "CERTIFICATE_REJECTED" });
-  const alone = await fakeManager(t, added.key, added.certificate);
-  await assert.rejects(alone.client.call(managerRoutes.status), { code: "CERTIFICATE_REJECTED" });
-  await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REJECTED" });
-});
-
-test("client and server both reject non-P-256 certificates before OpenSSL sees them", (t) =>
-  withManager(async (server) => {
-    const algorithm = { name: "ECDSA", namedCurve: "P-384", hash: "SHA-256" };
-    const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
-    const odd = (await X509CertificateGenerator.createSelfSigned({ name: "CN=odd", keys })).toString("pem");
-    const { client } = await fakeManager(t, manager.key, manager.certificate, odd);
-    await assert.rejects(client.call(managerRoutes.status), {
+  const member = { cluster, node: worker.id, psk: digestOf(ca.certificate), credentials: worker };
+  for (const [leaf, issuer, code] of [
+    [worker, forged, "NOT_A_MANAGER"],
+    [forged, ca, "CERTIFICATE_REJECTED"],
+  ] as const) {
+    const certificate = `${leaf.certificate}\n${issuer.certificate}`;
+    const { address } = await fakeManager(t, member.psk, { key: leaf.key, certificate });
+    await assert.rejects(clientFor(address, member).call(managerRoutes.status), { code });
+    await assert.rejects(joinCluster(clientDeps, address, token, nodeInfo(1)), {
       code: "CERTIFICATE_REJECTED",
-      message: /key type other than P-256/,
     });
-
-    const { credentials } = await join(server, 1);
-    const withChain = (added: string) =>
-      new ManagerClient(
-        server.address,
-        { ...credentials, certificate: `${credentials.certificate}\n${added}` },
-        isRemoved,
-      );
-    assert.equal((await withChain(ca.certificate).call(managerRoutes.status)).HasQuorum, true);
-    await assert.rejects(withChain(odd).call(managerRoutes.status), { code: "RESPONSE_LOST" });
-  }));
-
-test("accepts a manager chain with two CAs but rejects an oversized chain", async (t) => {
-  const withCas = (count: number) =>
-    fakeManager(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
-  assert.equal((await (await withCas(2)).client.call(managerRoutes.status)).HasQuorum, true);
-  const { client } = await withCas(9);
-  for (const request of [() => client.call(managerRoutes.status), () => client.call(managerRoutes.lastSeen)])
-    await assert.rejects(request(), { code: "CERTIFICATE_REJECTED", message: /exceeds 5000 bytes/ });
+  }
 });
 
 test("rejects a CSR with an invalid curve point without crashing", async () => {

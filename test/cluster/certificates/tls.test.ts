@@ -1,189 +1,136 @@
 import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import type { IncomingMessage } from "node:http";
-import https from "node:https";
-import { type AddressInfo, createServer, type Server } from "node:net";
-import { text } from "node:stream/consumers";
-import { after, test } from "node:test";
-import { connect, createServer as createTlsServer, type TLSSocket } from "node:tls";
+import { connect as connectTcp, createServer } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { test } from "node:test";
+import { type ConnectionOptions, connect, createServer as createTlsServer } from "node:tls";
 import {
-  clientTls,
   createCa,
   createJoinToken,
-  createSigningRequest,
-  fetchCa,
-  type NodeCredentials,
-  peerOf,
-  roleIn,
-  roleOfToken,
-  serverTls,
-  signRequest,
+  digestOf,
+  innerTls,
+  joinIdentity,
+  verifyPeer,
 } from "../../../src/cluster/certificates/index.ts";
-import { type Id, isWeftError, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
-import { clockIn, newNode } from "./cluster-fixture.ts";
+import { joinCluster } from "../../../src/cluster/rpc/manager-client.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { newId, systemRandom, type WeftError } from "../../../src/core/index.ts";
+import { clientDeps, clientFor, join, nodeInfo, withManager } from "../manager/manager-fixture.ts";
+import { newNode } from "./cluster-fixture.ts";
+import { connectOuter, fakeManager, listen, secured } from "./tls-fixture.ts";
 
-const host = "127.0.0.1";
 const cluster = newId(systemRandom);
-const ca = await createCa(cluster, systemClock);
-const foreignCa = await createCa(cluster, systemClock); // impersonates this cluster's CA
-const otherCa = await createCa(newId(systemRandom), systemClock);
-const [manager, worker, removed] = [
-  await newNode(ca, "manager"),
-  await newNode(ca, "worker"),
-  await newNode(ca, "manager"),
-];
-const isRemoved = (id: Id) => id === removed.id;
-const tokens = {
-  manager: createJoinToken(ca.certificate, 4789, systemRandom),
-  worker: createJoinToken(ca.certificate, 4789, systemRandom),
-};
+const ca = await createCa(cluster);
+const foreignCa = await createCa(cluster); // impersonates this cluster's CA
+const [manager, worker] = [await newNode(ca, "manager"), await newNode(ca, "worker")];
+const member = { cluster, node: worker.id, psk: "key", credentials: worker };
+const rejected = { code: "CERTIFICATE_REJECTED" };
 
-const servers: Server[] = [];
-after(() => {
-  for (const server of servers) server.close();
-});
-
-async function listen(server: Server): Promise<number> {
-  servers.push(server.listen(0, host));
-  await once(server, "listening");
-  return (server.address() as AddressInfo).port; // always a TCP address
+/** Encodes a short TLS 1.2 handshake message as a record (RFC 5246 §6.2.1, §7.4). */
+function handshakeRecord(type: number, hex: string): Buffer {
+  const body = Buffer.from(hex, "hex");
+  return Buffer.of(22, 3, 3, 0, body.length + 4, type, 0, 0, body.length, ...body);
 }
 
-/**
- * Starts a fake manager and returns its port. It replies with the caller's node ID or an authentication
- * error, except on `/join`, where it exchanges a join token and CSR for a certificate.
- */
-function startManager(credentials: NodeCredentials): Promise<number> {
-  const answer = async (request: IncomingMessage): Promise<string> => {
-    const socket = request.socket as TLSSocket; // an HTTPS server
-    if (request.url !== "/join") return peerOf(socket, ca.certificate).id;
-    const joining = JSON.parse(await text(request));
-    const node = { id: newId(systemRandom), role: roleOfToken(joining.token, tokens) };
-    return signRequest(ca, joining.request, node, systemClock);
-  };
-  const server = https.createServer(serverTls(credentials), (request, response) => {
-    answer(request).then(
-      (body) => response.end(body),
-      (error) => response.end(isWeftError(error) ? `${error.code}: ${error.message}` : String(error)),
-    );
+/** Hellos for the PSK cipher suite (00a8), with only the secure renegotiation extension. */
+const clientHello = handshakeRecord(1, `0303${"00".repeat(33)}000200a801000005ff01000100`);
+const serverHello = handshakeRecord(2, `0303${"00".repeat(33)}00a8000005ff01000100`);
+/** Parsing this message would fail with decode_error instead of unexpected_message. */
+const malformedCertificate = handshakeRecord(11, "ffffffff");
+const unexpectedMessage = 10;
+
+test("a manager never parses a certificate from a client without the PSK", () =>
+  withManager(async (server) => {
+    const { address } = server;
+    const [one, two] = [await join(server, 1), await join(server, 2)];
+    const { certificate: cert, key } = one.credentials;
+    await assert.rejects(secured(connect({ ...address, cert, key, ca: [], rejectUnauthorized: false })));
+    for (const identity of [one.node, joinIdentity, "unknown"])
+      await assert.rejects(connectOuter(address, identity, two.psk), /bad record mac/);
+
+    const socket = connectTcp(address);
+    socket.write(Buffer.concat([clientHello, malformedCertificate]));
+    assert.equal((await buffer(socket)).at(-1), unexpectedMessage);
+  }));
+
+test("a node never parses a certificate from a server without the PSK", async (t) => {
+  const ordinary = await listen(t, createTlsServer({ cert: manager.certificate, key: manager.key, ca: [] }));
+  for (const address of [ordinary, (await fakeManager(t, "wrong key", manager)).address])
+    await assert.rejects(clientFor(address, member).call(managerRoutes.status), rejected);
+
+  const hostile = createServer((socket) => {
+    socket.on("error", () => {}); // the node may reset it
+    socket.once("data", () => socket.write(Buffer.concat([serverHello, malformedCertificate])));
   });
-  return listen(server);
-}
-
-/** Sends a request to a manager and returns the response body. */
-async function send(
-  port: number,
-  client: Parameters<typeof clientTls>[0],
-  path = "/worker",
-  body = "",
-): Promise<string> {
-  const agent = new https.Agent(clientTls(client, isRemoved));
-  const request = https.request({ agent, host, port, path, method: "POST" }).end(body);
-  const [response] = await once(request, "response");
-  return text(response);
-}
-
-const port = await startManager(manager);
-
-test("a manager identifies the calling node by its certificate", async () => {
-  assert.equal(await send(port, worker, "/worker"), worker.id);
-  assert.equal(await send(port, manager, "/worker"), manager.id);
+  const call = clientFor(await listen(t, hostile), member).call(managerRoutes.status);
+  await assert.rejects(call, ({ cause }: WeftError) => /unexpected message/.test(String(cause)));
 });
 
-test("a manager rejects missing, untrusted, expired and not-yet-valid certificates with a reason", async () => {
-  const trusting = { ca: ca.certificate };
-  const signed = await newNode(worker, "manager");
-  const signedByNode = { ...signed, certificate: `${signed.certificate}\n${worker.certificate}` };
-  const cases = [
-    [trusting, /^CERTIFICATE_REJECTED: .* Join the cluster first/],
-    [await newNode(foreignCa, "manager"), /^CERTIFICATE_REJECTED: .* issued by a different cluster/],
-    [await newNode(otherCa, "manager"), /^CERTIFICATE_REJECTED: .* issued by a different cluster/],
-    [signedByNode, /^CERTIFICATE_REJECTED: .* issued by a different cluster/],
-    [await newNode(ca, "manager", clockIn(-91)), /^CERTIFICATE_REJECTED: .* has expired/],
-    [await newNode(ca, "manager", clockIn(1)), /^CERTIFICATE_REJECTED: .* not valid yet/],
-  ] as const;
-  for (const [client, answer] of cases) assert.match(await send(port, { ...client, ...trusting }), answer);
+test("a manager accepts only a certificate that its CA issued to the PSK's owner", () =>
+  withManager(async (server) => {
+    const [one, two] = [await join(server, 1), await join(server, 2)];
+    for (const [{ certificate, key }, message] of [
+      [{ certificate: "", key: "" }, /Join the cluster first/],
+      [manager, /issued by a different cluster/],
+      [await newNode(one.credentials, "manager"), /issued by a different cluster/],
+      [two.credentials, /belongs to a different node/],
+    ] as const) {
+      const client = clientFor(server.address, {
+        ...one,
+        credentials: { ...one.credentials, certificate, key },
+      });
+      await assert.rejects(client.call(managerRoutes.status), { ...rejected, message });
+    }
+  }));
+
+test("verifies a cached certificate again when the CA bundle changes", () => {
+  const certificate = new X509Certificate(worker.certificate);
+  assert.equal(verifyPeer(certificate, `${foreignCa.certificate}\n${ca.certificate}`).id, worker.id);
+  assert.throws(() => verifyPeer(certificate, foreignCa.certificate), rejected);
 });
 
-test("rejects an already connected node after its certificate expires or the CA is rotated", async (t) => {
-  const server = createTlsServer(serverTls(manager));
-  const node = connect({ ...clientTls(worker, isRemoved), host, port: await listen(server) });
-  t.after(() => node.destroy());
-  const [socket] = await once(server, "secureConnection");
-  assert.equal(peerOf(socket, ca.certificate, clockIn(89)).id, worker.id);
-  assert.throws(() => peerOf(socket, ca.certificate, clockIn(91)), /has expired\. Rejoin the cluster/);
-  assert.equal(peerOf(socket, `${foreignCa.certificate}\n${ca.certificate}`).id, worker.id);
-  assert.throws(() => peerOf(socket, foreignCa.certificate), /the CA has been rotated/);
-});
-
-test("a node rejects a server that is not a manager of its cluster", async () => {
-  const cases = [
+test("nodes and joining hosts send nothing to a server that poses as a manager", async (t) => {
+  const token = createJoinToken(ca.certificate, 4789, systemRandom);
+  const psk = digestOf(ca.certificate); // every worker can compute it
+  const foreign = await newNode(foreignCa, "manager");
+  for (const [impostor, code] of [
     [worker, "NOT_A_MANAGER"],
-    [removed, "NOT_A_MANAGER"],
-    [await newNode(foreignCa, "manager"), "SELF_SIGNED_CERT_IN_CHAIN"],
-    [await newNode(otherCa, "manager"), "SELF_SIGNED_CERT_IN_CHAIN"],
-    [await newNode(ca, "manager", clockIn(-91)), "CERT_HAS_EXPIRED"],
-  ] as const;
-  for (const [server, code] of cases) {
-    const port = await startManager(server);
-    await assert.rejects(send(port, worker), { code });
+    [await newNode(worker, "manager"), "CERTIFICATE_REJECTED"],
+    [foreign, "CERTIFICATE_REJECTED"],
+    [{ ...foreign, ca: ca.certificate }, "CERTIFICATE_REJECTED"],
+  ] as const) {
+    const certificate = `${impostor.certificate}\n${impostor.ca}`;
+    const { address, requests } = await fakeManager(t, psk, { ...impostor, certificate });
+    await assert.rejects(clientFor(address, { ...member, psk }).call(managerRoutes.status), { code });
+    await assert.rejects(joinCluster(clientDeps, address, token, nodeInfo(1)), { code });
+    assert.deepEqual(requests, []);
   }
 });
 
-test("a node that joins with a token gets the token's role", async () => {
-  const signal = AbortSignal.timeout(10_000);
-  const trusted = await fetchCa(tokens.worker, host, port, signal);
-  const { key, request } = await createSigningRequest();
-  const join = (token: string) => send(port, { ca: trusted }, "/join", JSON.stringify({ token, request }));
-  assert.match(await join(createJoinToken(ca.certificate, 4789, systemRandom)), /^JOIN_TOKEN_REJECTED/);
-  const node = { key, certificate: await join(tokens.worker), ca: trusted };
-  assert.match(await send(port, node), /^[0-9a-f]{64}$/);
-  assert.equal(roleIn(node.certificate), "worker");
+test("a node stops trusting a removed manager, even on an open connection", async (t) => {
+  const { address, requests } = await fakeManager(t, member.psk, manager);
+  let isRemoved = false;
+  const connected = clientFor(address, member, () => isRemoved);
+  await connected.call(managerRoutes.status);
+  isRemoved = true;
+  for (const client of [connected, clientFor(address, member, () => isRemoved)])
+    await assert.rejects(client.call(managerRoutes.status), { code: "NOT_A_MANAGER" });
+  assert.deepEqual(requests, ["status"]);
 });
 
-test("fetching the CA during a join fails if the manager is unreachable or in a different cluster", async () => {
-  const never = new AbortController().signal;
-  const foreign = await startManager(await newNode(foreignCa, "manager"));
-  await assert.rejects(fetchCa(tokens.worker, host, foreign, never), { code: "CERTIFICATE_REJECTED" });
-
-  const silent = createServer((socket) =>
-    socket.on("error", () => {}).once("data", () => abort.abort(new Error("too late"))),
-  );
-  const abort = new AbortController();
-  const attempt = fetchCa(tokens.worker, host, await listen(silent), abort.signal);
-  await assert.rejects(attempt, {
-    code: "MANAGER_UNREACHABLE",
-    message: /too late\)\. Check the address and make sure no firewall blocks \d+\/tcp$/,
-  });
-
-  const closed = createServer();
-  const closedPort = await listen(closed);
-  closed.close();
-  await once(closed, "close");
-  await assert.rejects(fetchCa(tokens.worker, host, closedPort, never), { code: "MANAGER_UNREACHABLE" });
-});
-
-test("the server requires TLS 1.3, rejects slow key exchanges and disables session resumption", async (t) => {
-  const trusting = { host, port, ca: ca.certificate, checkServerIdentity: () => undefined };
-  await assert.rejects(once(connect({ ...trusting, maxVersion: "TLSv1.2" }), "secureConnect"), {
-    code: "ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION",
-  });
-  await assert.rejects(
-    once(connect({ ...trusting, ecdhCurve: "P-521" }), "secureConnect"),
-    /handshake failure/,
-  );
-  const first = connect(trusting);
-  const [session] = await once(first, "session");
-  first.destroy();
-  const second = connect({ ...trusting, session });
-  t.after(() => second.destroy());
-  await once(second, "secureConnect");
-  assert.equal(second.isSessionReused(), false);
-});
-
-test("connections with the same credentials share one OpenSSL context", async () => {
-  const [one, other] = [await newNode(ca, "worker"), await newNode(ca, "worker")];
-  const contextOf = (credentials: typeof one) => clientTls(credentials, () => false).secureContext;
-  assert.equal(contextOf(one), contextOf(one));
-  assert.notEqual(contextOf(one), contextOf(other));
-});
+test("the inner layer requires TLS 1.3, rejects slow key exchanges and never resumes a session", () =>
+  withManager(async (server) => {
+    const { node, psk, credentials } = await join(server, 1);
+    const start = async (options: ConnectionOptions) => {
+      const socket = await connectOuter(server.address, node, psk);
+      return connect({ ...innerTls(credentials), socket, rejectUnauthorized: false, ...options }).on(
+        "error",
+        () => {},
+      );
+    };
+    await assert.rejects(secured(await start({ minVersion: "TLSv1.2", maxVersion: "TLSv1.2" })));
+    await assert.rejects(secured(await start({ ecdhCurve: "P-521" })));
+    const [session] = await once(await start({}), "session");
+    assert.equal((await secured(await start({ session }))).isSessionReused(), false);
+  }));

@@ -24,6 +24,7 @@ function setUp() {
   const respond = async () => {
     await clock.sleep(state.answerMs);
     if (state.fails) throw new Error("no manager");
+    return {};
   };
   const call = (route: unknown, body: unknown) => {
     if (route === managerRoutes.shutdownNotice) shutdownNotices.push(ShutdownNotice.parse(body));
@@ -34,7 +35,7 @@ function setUp() {
   const jobs = testJobs(clock).group(end.signal);
   const stream = jobs.add("manager");
   const fake: unknown = {
-    records: { fabric: { times: state } },
+    records: { fabric: { times: state }, joined: { credentials: {} } },
     managers: { call },
     jobs,
     stream,
@@ -59,6 +60,7 @@ test("sends six heartbeats per timeout period, and retries a failed one within a
   for (const [change, expected] of [
     [{}, [0, 2000, 4000]],
     [{ answerMs: 1500 }, [0, 2000, 4000]],
+    [{ answerMs: 30_000 }, [0, 4000]],
     [{ fails: true }, [0, 1000, 2000, 3000, 4000]],
     [{ fails: true, heartbeatTimeout: 4800 }, [0, 800, 1600, 2400, 3200, 4000]],
   ] as const) {

@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { Admission, ManagerAddress } from "../../../src/cluster/records/member-record.ts";
-import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { joinCluster } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { isWeftError, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { LmdbStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { TestProcess } from "../../core/store/child-process.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
-import { isRemoved, nodeInfo } from "./manager-fixture.ts";
+import { clientDeps, clientFor, nodeInfo } from "./manager-fixture.ts";
 
 const nodes = 10;
 const addressesPerNode = 10;
@@ -51,12 +51,12 @@ test("no address is duplicated or leaked when the manager is killed three times 
   });
 
   let responses = 0;
-  const allocate = async ({ credentials }: Admission): Promise<readonly string[]> => {
+  const allocate = async (member: Admission): Promise<readonly string[]> => {
     let held: readonly string[] = [];
     let revision = 0;
     while (held.length < addressesPerNode) {
       t.signal.throwIfAborted(); // stop retrying once the test has failed
-      const client = new ManagerClient(await address, credentials, isRemoved);
+      const client = clientFor(await address, member);
       const needed = { Chosen: [], Count: 1, Recall: false };
       const request = { Subnet: String(subnet), Kept: [...held], ...needed, Revision: revision };
       try {
@@ -77,7 +77,7 @@ test("no address is duplicated or leaked when the manager is killed three times 
     return held;
   };
   // Join all nodes first, because killing the manager would abort an in-flight join.
-  const join = async (number: number) => joinCluster(await address, token, nodeInfo(number));
+  const join = async (number: number) => joinCluster(clientDeps, await address, token, nodeInfo(number));
   const members = await Promise.all(Array.from({ length: nodes }, (_, i) => join(i + 1)));
   const held = (await Promise.all(members.map(allocate))).flat();
   assert.ok(responses >= Math.max(...kills));

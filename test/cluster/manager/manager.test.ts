@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { test } from "node:test";
-import { createSigningRequest, serverTls } from "../../../src/cluster/certificates/index.ts";
+import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
 import type { NodeInfo, RecordChanges } from "../../../src/cluster/protocol.ts";
-import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { joinCluster, type ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
 import { newNode } from "../certificates/cluster-fixture.ts";
-import { front, heartbeat, isRemoved, join, nodeInfo, withManager } from "./manager-fixture.ts";
+import { clientDeps, clientFor, front, heartbeat, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
 const hour = 3_600_000;
 
@@ -78,7 +78,8 @@ test("nodes that join with a token receive the cluster state and unique IP addre
 test("a removed node stays locked out even after a manager restart", () =>
   withManager(async (server) => {
     const { manager } = server;
-    const { node, credentials, client } = await join(server, 1);
+    const member = await join(server, 1);
+    const { node, client } = member;
     const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.1.0.0/30" }] });
     const request = { Subnet: "10.1.0.0/30", Kept: [], Chosen: [], Count: 2, Recall: false, Revision: 0 };
     await client.call(managerRoutes.assignAddresses, request, id);
@@ -93,7 +94,7 @@ test("a removed node stays locked out even after a manager restart", () =>
     });
 
     const restarted = await server.restart();
-    const returned = new ManagerClient(restarted.address, credentials, isRemoved);
+    const returned = clientFor(restarted.address, member);
     await assert.rejects(returned.call(managerRoutes.update, nodeInfo(1)), { code: "NODE_REMOVED" });
     await assert.rejects(subscribe(returned)(), { code: "NODE_REMOVED" });
     assert.match(restarted.log[0] ?? "", /^rejected request: node .* was removed from the cluster\. /);
@@ -104,7 +105,12 @@ test("a removed node stays locked out even after a manager restart", () =>
 test("tells the remaining nodes to stop trusting a removed manager", () =>
   withManager(async (server) => {
     const { address, manager } = server;
-    const previous = await joinCluster(address, manager.authority.joinToken("manager"), nodeInfo(1));
+    const previous = await joinCluster(
+      clientDeps,
+      address,
+      manager.authority.joinToken("manager"),
+      nodeInfo(1),
+    );
     const { client } = await join(server, 2);
     const next = subscribe(client);
     await next();
@@ -122,12 +128,10 @@ test("denies access to a host whose join token has been rotated", () =>
     const early = manager.authority.join(token, { SigningRequest: request, Node: nodeInfo(1) }); // races with rotation
     await manager.authority.rotateToken("worker");
     await assert.rejects(early, { code: "JOIN_TOKEN_REJECTED" });
-    await assert.rejects(joinCluster(address, token, nodeInfo(1)), { code: "JOIN_TOKEN_REJECTED" });
-    const { credentials } = await join(server, 1);
-    const { ca } = credentials;
-    const anonymous = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // no client certificate
-    await assert.rejects(anonymous.call(managerRoutes.update, nodeInfo(1)), { code: "CERTIFICATE_REJECTED" });
-    await assert.rejects(subscribe(anonymous)(), { code: "CERTIFICATE_REJECTED" });
+    await assert.rejects(joinCluster(clientDeps, address, token, nodeInfo(1)), {
+      code: "JOIN_TOKEN_REJECTED",
+    });
+    await join(server, 1);
   }));
 
 test("reports PORT_IN_USE when the manager port is taken", () =>
@@ -141,12 +145,12 @@ test("reports PORT_IN_USE when the manager port is taken", () =>
 test("a manager serves its renewed certificate without dropping open connections", () =>
   withManager(async (server) => {
     const { manager, address, ca } = server;
-    const { client } = await join(server, 1);
-    const next = subscribe(client);
+    const member = await join(server, 1);
+    const next = subscribe(member.client);
     await next();
     const renewed = await newNode(ca, "manager");
-    server.server.setTls(serverTls(renewed));
-    const rejecting = new ManagerClient(address, renewed, (id) => id === renewed.id);
+    server.server.useCredentials(renewed);
+    const rejecting = clientFor(address, member, (id) => id === renewed.id);
     await assert.rejects(rejecting.call(managerRoutes.update, nodeInfo(1)), { code: "NOT_A_MANAGER" });
     await manager.createNetwork(front);
     assert.equal((await next()).Complete, false);
@@ -219,7 +223,7 @@ test("accepts joins from nodes one version older or newer", () =>
     const { Version: _, ...older } = nodeInfo(1);
     const newer = { ...nodeInfo(2), Version: "9", Color: "blue", Role: "manager" };
     for (const node of [older as NodeInfo, newer])
-      await joinCluster(address, manager.authority.joinToken("worker"), node);
+      await joinCluster(clientDeps, address, manager.authority.joinToken("worker"), node);
     assert.deepEqual(
       manager
         .nodes()

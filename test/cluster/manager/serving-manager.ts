@@ -22,6 +22,8 @@ const { port } = await serveManager({
   credentials: await newNode(cas.keys[0], "manager"),
   host: "127.0.0.1",
   port: 0,
-  log: { debug: () => {}, warn: () => {}, error: () => {} },
+  quorum: () => new AbortController().signal,
+  leader: () => undefined,
+  log: { warn: () => {}, error: () => {} },
 });
 writeSync(1, `${port}\n`);

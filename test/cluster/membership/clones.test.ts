@@ -4,12 +4,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { instanceTable } from "../../../src/cluster/membership/clones.ts";
+import { ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { newId } from "../../../src/core/index.ts";
+import { IdText } from "../../../src/core/store/index.ts";
 import { replaceEntries } from "../../core/store/replace-entries.ts";
 import { DaemonLife } from "../simulation/daemon-life.ts";
 import { MemoryHost } from "../simulation/memory-cluster.ts";
-import { memoryConnection } from "../simulation/memory-connection.ts";
+import { dialInMemory } from "../simulation/memory-socket.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 import { natAt } from "../wireguard/memory-wireguard.ts";
 
@@ -125,13 +127,14 @@ for (const restarts of [1, 2])
     const fixture = await ServiceFixture.create();
     const [{ cluster }, host] = [fixture, fixture.host(3)];
     await fixture.pass(2);
-    const oldDaemon = memoryConnection({
-      cluster,
-      host,
-      life: new DaemonLife(cluster.time),
-      address: fixture.host(1).address,
-      credentials: host.node.records.joined.credentials,
-      daemon: instanceTable.get(fixture.manager.store, fixture.idOf(3))?.id ?? assert.fail(),
+    const life = new DaemonLife(cluster.time);
+    const oldDaemon = new ManagerClient({
+      dial: (options) => dialInMemory({ cluster, host, life }, options),
+      clock: life.clock,
+      address: host.node.records.joined.manager,
+      member: host.node.records.joined,
+      heartbeatTimeout: 8000,
+      daemon: IdText.parse(instanceTable.get(fixture.manager.store, fixture.idOf(3))?.id),
       isRemoved: () => false,
     });
     for (let done = 0; done < restarts; done++) {

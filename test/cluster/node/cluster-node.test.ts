@@ -202,7 +202,7 @@ test("CA rotation waits for every node to renew its certificate, including offli
     const [old, token] = [manager.authority.ca, manager.authority.joinToken("worker")];
     await three.kill();
     await cluster.during(manager.rotation.advanceCa(true));
-    await settled(cluster, () => manager.rotation.nodesWithOldCa().length === 1);
+    await settled(cluster, () => manager.rotation.awaitedNodes()?.length === 1);
     await assert.rejects(manager.rotation.advanceCa(true), /is waiting for/);
     await cluster.during(three.start());
     await settled(cluster, () => !manager.authority.ca.includes(old));

@@ -6,9 +6,9 @@ import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
 import { databaseOptions, membershipProfile } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
 import { Keyring, Membership, NetworkDb } from "../../../src/cluster/gossip/index.ts";
-import { nodeTable } from "../../../src/cluster/index.ts";
 import { assignedTo, freeAll } from "../../../src/cluster/records/addresses.ts";
 import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/records/cluster-records.ts";
+import { ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
@@ -16,7 +16,7 @@ import { virtualTable } from "../../../src/services/model/records.ts";
 import { heartbeat, nodeInfo } from "../manager/manager-fixture.ts";
 import { DaemonLife } from "../simulation/daemon-life.ts";
 import { MemoryHost } from "../simulation/memory-cluster.ts";
-import { memoryConnection } from "../simulation/memory-connection.ts";
+import { dialInMemory } from "../simulation/memory-socket.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 const key = (digit: number) => digit.toString(16).padStart(64, "0");
@@ -193,10 +193,18 @@ test("rate-limits network reconfiguration when a worker keeps changing its repor
 /** Returns an attacker that calls the manager from another host with host3's stolen credentials. */
 function attackerOf(fixture: ServiceFixture) {
   const { cluster } = fixture;
-  let { credentials } = fixture.host(3).node.records.joined;
+  const member = fixture.host(3).node.records.joined;
+  let { credentials } = member;
   const caller = { cluster, host: new MemoryHost(cluster, 99), life: new DaemonLife(cluster.time) };
   const connection = () =>
-    memoryConnection({ ...caller, address: parseAddress("192.0.2.1"), credentials, isRemoved: () => false });
+    new ManagerClient({
+      dial: (options) => dialInMemory(caller, options),
+      clock: caller.life.clock,
+      address: member.manager,
+      member: { ...member, credentials },
+      isRemoved: () => false,
+      heartbeatTimeout: 8000,
+    });
   const renew = async () => {
     const { key, request } = await createSigningRequest();
     credentials = {
@@ -213,19 +221,7 @@ function attackerOf(fixture: ServiceFixture) {
   return {
     renews: () => succeeds(renew()),
     isAdmitted: () => succeeds(connection().call(managerRoutes.status)),
-    confirms: (CasRevision: number) =>
-      succeeds(connection().call(managerRoutes.heartbeat, { ...heartbeat, CasRevision })),
   };
-}
-
-/** Confirms host3's address as an operator would, unblocking the CA rotation. */
-async function confirmHost3(fixture: ServiceFixture): Promise<void> {
-  const { manager } = fixture;
-  assert.equal(manager.rotation.awaitedNodes()?.[0]?.addresses?.other, "192.0.2.99");
-  await fixture.cluster.during(
-    manager.updateNode(fixture.idOf(3), { confirmedAddress: fixture.host(3).address }),
-  );
-  await fixture.pass(30);
 }
 
 test("CA rotation locks out an attacker who stole a node certificate", async () => {
@@ -235,97 +231,24 @@ test("CA rotation locks out an attacker who stole a node certificate", async () 
   await fixture.cluster.during(fixture.manager.rotation.advanceCa(true));
   await fixture.pass(20);
   assert.equal(await attacker.isAdmitted(), false);
-  await confirmHost3(fixture);
   assert.equal(fixture.manager.rotation.awaitedNodes(), undefined);
 });
 
-test("CA rotation locks out an attacker who keeps renewing a stolen certificate", async () => {
+test("reports a node whose stolen certificate was renewed, and removing it locks out the attacker", async () => {
   const fixture = await ServiceFixture.create();
+  const { cluster, manager } = fixture;
   const attacker = attackerOf(fixture);
-  const [stolenKey] = fixture.manager.rotation.keys().keyring.keys;
-  assert.ok((await attacker.renews()) && (await attacker.isAdmitted()));
-  await fixture.cluster.during(fixture.manager.rotation.advanceCa(true));
-  for (let i = 0; i < 30; i++) {
-    await attacker.renews();
-    await fixture.pass(0.1);
-  }
-  await fixture.pass(30);
-  assert.deepEqual(
-    [await attacker.isAdmitted(), await attacker.renews(), fixture.statusOf(3)],
-    [false, false, "ready"],
-  );
-  await confirmHost3(fixture);
-  assert.ok(!fixture.manager.rotation.keys().keyring.keys.includes(stolenKey));
-  assert.deepEqual(fixture.manager.rotation.keys().lagging, []);
-});
-
-test("CA rotation does not switch to the new CA while an attacker impersonates an offline node", async () => {
-  const fixture = await ServiceFixture.create();
-  const attacker = attackerOf(fixture);
-  const cas = () => fabricIn(fixture.manager.store).cas;
-  const [previous] = cas().keys;
-  await fixture.host(3).stop();
-  assert.ok((await attacker.renews()) && (await attacker.renews()));
-  await fixture.cluster.during(fixture.manager.rotation.advanceCa(true));
-  for (let seconds = 0; seconds < 180; seconds += 3) {
-    assert.ok(await attacker.confirms(cas().revision));
-    await fixture.pass(3);
-  }
-  assert.equal(fixture.manager.rotation.addressesToConfirm(fixture.idOf(3))?.other, fixture.host(3).address);
-  assert.equal(cas().keys[0], previous);
-  await fixture.cluster.during(fixture.host(3).start());
-  await fixture.pass(60);
-  await confirmHost3(fixture);
-  assert.deepEqual(
-    [await attacker.isAdmitted(), fixture.statusOf(3), cas().keys.length],
-    [false, "ready", 1],
-  );
-});
-
-test("a node regains cluster access after an attacker renews a stolen copy of its certificate", async () => {
-  const fixture = await ServiceFixture.create();
-  await fixture.serve("web", { Replicas: 3 });
-  const before = fixture.tasks();
-  const attacker = attackerOf(fixture);
+  const [stolenKey] = manager.rotation.keys().keyring.keys;
   assert.ok(await attacker.renews());
   await fixture.pass(25);
-  assert.deepEqual(
-    [await attacker.isAdmitted(), fixture.statusOf(3), fixture.tasks()],
-    [false, "ready", before],
-  );
-});
-
-test("an attacker with a stolen certificate cannot take over a node that moved to a new IP address", async () => {
-  const fixture = await ServiceFixture.create();
-  const attacker = attackerOf(fixture);
-  const { node, credentials } = fixture.host(3).node.records.joined;
-  assert.ok(await attacker.renews());
-  await fixture.host(3).stop();
-  await fixture.pass(11);
-  assert.ok(await attacker.isAdmitted());
-  const moved = {
-    cluster: fixture.cluster,
-    host: new MemoryHost(fixture.cluster, 33),
-    life: new DaemonLife(fixture.cluster.time),
-  };
-  const connection = memoryConnection({
-    ...moved,
-    address: parseAddress("192.0.2.1"),
-    credentials,
-    isRemoved: () => false,
-  });
-  await assert.rejects(
-    fixture.cluster.during(connection.call(managerRoutes.heartbeat, heartbeat)),
-    /two machines hold keys for this node/,
-  );
-  assert.deepEqual([await attacker.isAdmitted(), await attacker.renews()], [false, false]);
-  assert.ok(nodeTable.has(fixture.manager.store, node));
-  const confirmed = fixture.manager.updateNode(node, { confirmedAddress: parseAddress("192.0.2.99") });
-  await assert.rejects(fixture.cluster.during(confirmed), /two machines hold keys/);
   assert.match(
     (await new HostCluster(fixture.host(1).node).node("host3")).Message,
-    /^two machines are using this node's keys/,
+    /key was copied.* weft node rm/,
   );
+  await cluster.during(manager.removeNode(fixture.idOf(3)));
+  await fixture.pass(30);
+  assert.deepEqual([await attacker.isAdmitted(), await attacker.renews()], [false, false]);
+  assert.ok(!manager.rotation.keys().keyring.keys.includes(stolenKey));
 });
 
 for (const restarts of [false, true])
@@ -367,7 +290,7 @@ test("a node that missed the start of a CA rotation still trusts the new CA", as
   assert.equal(records.joined.credentials.ca, manager.authority.ca);
 });
 
-test("CA rotation does not complete while nodes are registered with forged IP addresses", async () => {
+test("a node whose address was claimed by another node reports it, and recovers once that node is removed", async () => {
   const fixture = await ServiceFixture.create();
   const { cluster, manager } = fixture;
   const record = (node: number, address: number, vtep: number) =>
@@ -378,37 +301,14 @@ test("CA rotation does not complete while nodes are registered with forged IP ad
     });
   // Give each record the other node's real address.
   await cluster.during(Promise.all([record(3, 99, 99), record(2, 98, 3), record(3, 99, 2)]));
-  await cluster.during(manager.rotation.advanceCa(true));
   await fixture.pass(20);
-  assert.deepEqual(
-    manager.rotation
-      .awaitedNodes()
-      ?.map(({ node }) => node.hostname)
-      .sort(),
-    ["host2", "host3"],
-  );
   assert.match(
     fixture.statusOf(3),
     /^unready: .*out of date.* address 192.0.2.3 is already in use by node host2/,
   );
   await cluster.during(manager.removeNode(fixture.idOf(2)));
   await fixture.pass(20);
-  assert.deepEqual([manager.rotation.awaitedNodes(), fixture.statusOf(3)], [undefined, "ready"]);
-});
-
-test("nodes report their IP addresses to the manager again during CA rotation", async (t) => {
-  const fixture = await ServiceFixture.create(2);
-  const { cluster, manager } = fixture;
-  await fixture.pass(5);
-  const steps: number[] = [];
-  const updateFacts = manager.updateNodeInfo.bind(manager);
-  t.mock.method(manager, "updateNodeInfo", (...update: Parameters<typeof updateFacts>) => {
-    steps.push(fabricIn(manager.store).cas.revision);
-    return updateFacts(...update);
-  });
-  await cluster.during(manager.rotation.advanceCa(true));
-  await fixture.pass(20);
-  assert.deepEqual(steps, [2, 2]);
+  assert.equal(fixture.statusOf(3), "ready");
 });
 
 test("a node gets its container IP allocations back after an attacker releases them", async () => {

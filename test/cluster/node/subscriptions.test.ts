@@ -53,7 +53,7 @@ test("a reconnecting node gets incremental updates instead of the full cluster s
   await fixture.serve("web", { Replicas: 3 });
   const fullSyncs: string[][] = [];
   cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-    if (caller !== fixture.host(3) || operation !== "POST /v1/records") return;
+    if (caller !== fixture.host(3) || operation !== "records") return;
     const { Complete, Records } = RecordChanges.parse(answer);
     if (Complete) fullSyncs.push(Object.keys(Records));
   });

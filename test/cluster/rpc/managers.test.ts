@@ -1,18 +1,16 @@
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import type { Duplex } from "node:stream";
 import { test } from "node:test";
 import type { EndpointGossip } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
-import {
-  type ManagerConnection,
-  type NodeNetwork,
-  socketNetwork,
-} from "../../../src/cluster/node/node-network.ts";
+import { type NodeNetwork, socketNetwork } from "../../../src/cluster/node/node-network.ts";
 import { removedManagerTable } from "../../../src/cluster/records/records.ts";
+import { RpcConnection } from "../../../src/cluster/rpc/connection.ts";
 import { Managers } from "../../../src/cluster/rpc/managers.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { writeLine } from "../../../src/cluster/rpc/stream.ts";
 import { isWeftError, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { DaemonLife } from "../simulation/daemon-life.ts";
-import { unreachable } from "../simulation/memory-socket.ts";
+import { MemorySocket } from "../simulation/memory-socket.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
@@ -26,7 +24,7 @@ interface ManagerProxy {
   /** Whether host3 is a demoted manager. */
   readonly isDemoted?: boolean;
   /** Runs before the proxy forwards the first records. */
-  readonly beforeRecords?: (signal: AbortSignal) => Promise<unknown>;
+  readonly beforeRecords?: () => Promise<unknown>;
 }
 
 /**
@@ -51,32 +49,27 @@ async function callsWith({
     });
   const reachable = new Set([at]);
   const calls = new Set<string>();
-  const connect = (host: string): Partial<ManagerConnection> => {
-    const reach = async () => {
-      if (!reachable.has(host)) throw unreachable(host);
-    };
-    return {
-      call: async (route) => {
-        await reach();
-        if (route.path === managerRoutes.leave.path) calls.add(`request at ${host}`);
-        return route.response?.parse({ HasQuorum: true, Restored: 0 }) as never; // `leave` has no response body
-      },
-      records: async function* (signal) {
-        await reach();
-        if (host === at) await beforeRecords?.(signal);
-        calls.add(`records at ${host}`);
-        yield { Complete: true, Records: {} };
-        calls.add(`changes at ${host}`);
-        await once(signal, "abort");
-      },
-    };
+  const life = new DaemonLife(fixture.cluster.time);
+  const { clock } = life;
+  const streamRecords = async (host: string, stream: Duplex) => {
+    calls.add(`records at ${host}`);
+    await writeLine(stream, { Complete: true, Records: {} });
+    await clock.sleep(100);
+    if (!stream.destroyed) calls.add(`changes at ${host}`);
   };
-  const { clock } = new DaemonLife(fixture.cluster.time);
-  // These partial fakes cover everything that `Managers` uses.
-  const network: NodeNetwork = {
-    ...socketNetwork,
-    connect: ({ manager }) => connect(manager.host) as ManagerConnection,
+  const dial: NodeNetwork["dial"] = async ({ host }) => {
+    if (!reachable.has(host)) throw new WeftError("MANAGER_UNREACHABLE", `cannot reach ${host}`);
+    const [socket, accepted] = MemorySocket.pair(life, life);
+    new RpcConnection(accepted, "manager", async ({ name }) => {
+      if (name === managerRoutes.leave.name) calls.add(`request at ${host}`);
+      if (name !== "records") return { kind: "result", value: { HasQuorum: true, Restored: 0 } };
+      if (host === at) await beforeRecords?.();
+      return { kind: "stream", serve: (stream) => void streamRecords(host, stream) };
+    });
+    return { socket, certificate: fixture.host(1).server?.certificate };
   };
+  const network = { ...socketNetwork, dial };
+  // This partial fake covers everything that `Managers` uses.
   const gossip = { isAlive: () => true, addressOf: () => gossiped } as unknown as EndpointGossip;
   const managers = new Managers({ records, network, clock, random: systemRandom, gossip: () => gossip });
   const eachSecond = async (work: () => Promise<unknown>) => {
@@ -116,7 +109,7 @@ for (const [what, proxy] of Object.entries({
   });
 
 test("connects directly to the manager when a proxy stalls cluster state updates", async () => {
-  const beforeRecords = (signal: AbortSignal) => once(signal, "abort").then(() => signal.throwIfAborted());
+  const beforeRecords = () => new Promise(() => {});
   assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
 });
 

@@ -18,7 +18,7 @@ export { MemoryHost };
 export interface RpcExchange {
   readonly caller: MemoryHost;
   readonly manager: MemoryHost;
-  /** The route's method and path, such as `POST /v1/tasks`. */
+  /** The route's name, such as `heartbeat`. */
   readonly operation: string;
   readonly body?: unknown;
   readonly answer: unknown;

@@ -24,11 +24,11 @@ import { noSecretFiles } from "../../services/agent/no-secret-files.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { DiskStore, diskDir } from "./disk-store.ts";
 import type { MemoryCluster } from "./memory-cluster.ts";
-import { joinInMemory, memoryConnection } from "./memory-connection.ts";
 import { MemoryContainers } from "./memory-containers.ts";
 import { MemoryEtcd } from "./memory-etcd.ts";
 import { MemoryExecutor } from "./memory-executor.ts";
 import { MemoryServer } from "./memory-server.ts";
+import { dialInMemory } from "./memory-socket.ts";
 
 interface Daemon {
   readonly life: DaemonLife;
@@ -268,10 +268,7 @@ export class MemoryHost {
         return this.#cluster.hostAt(address)?.isUp === true ? "accepted" : "refused";
       },
       serve: (options) => life.ifAlive(async () => this.#serve(options, life)),
-      join: ({ host }, token, facts) =>
-        joinInMemory({ ...caller, address: host, isRemoved: () => false }, token, facts),
-      connect: ({ manager, credentials }, isRemoved, { daemon }) =>
-        memoryConnection({ ...caller, address: manager.host, credentials, isRemoved, daemon }),
+      dial: (options) => dialInMemory(caller, options),
     };
   }
 
@@ -283,14 +280,14 @@ export class MemoryHost {
   }
 
   #serve(options: ManagerServerOptions, life: DaemonLife): Awaited<ReturnType<NodeNetwork["serve"]>> {
-    const server = new MemoryServer(options, life.clock);
+    const server = new MemoryServer(options, life);
     this.#server = server;
     return {
       port: options.port,
-      setTls: ({ cert }) => {
-        server.certificate = String(cert);
+      useCredentials: (credentials) => {
+        server.credentials = credentials;
       },
-      close: async () => {
+      close: () => {
         if (this.#server === server) this.#server = undefined;
         this.#cluster.breakConnections();
       },

@@ -1,60 +1,84 @@
 import { X509Certificate } from "node:crypto";
-import type { PeerCertificate, TLSSocket } from "node:tls";
-import { peerOf } from "../../../src/cluster/certificates/index.ts";
+import type { Duplex } from "node:stream";
+import type { NodeCredentials } from "../../../src/cluster/certificates/index.ts";
 import {
   createSessionDeps,
   NodeSession,
   type SessionDeps,
 } from "../../../src/cluster/manager/node-session.ts";
 import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-manager.ts";
-import type { Clock } from "../../../src/core/index.ts";
+import type { DialOptions } from "../../../src/cluster/rpc/dial.ts";
+import { isId } from "../../../src/core/index.ts";
 import type { StoreReader } from "../../../src/core/store/index.ts";
+import type { DaemonLife } from "./daemon-life.ts";
+import type { RpcExchange } from "./memory-cluster.ts";
 
 /** Parsed certificates, keyed by PEM. Parsing takes longer than most requests. */
-const cache = new Map<string, PeerCertificate>();
-/** One fake socket per certificate. Servers share them, so each certificate is verified only once. */
-const sockets = new Map<string | undefined, TLSSocket>();
+const cache = new Map<string, X509Certificate>();
 
-/** An in-memory manager server that handles requests with the real `NodeSession`. */
+/** An in-memory manager server. It skips TLS, and serves connections with the real `NodeSession`. */
 export class MemoryServer {
+  readonly life: DaemonLife;
   readonly #deps: SessionDeps;
-  /** The server certificate (PEM). */
-  certificate: string;
+  credentials: NodeCredentials;
 
-  constructor({ manager, credentials, quorum }: ManagerServerOptions, clock: Clock) {
-    const log = { warn: () => {} }; // the client logs the same error
-    this.#deps = createSessionDeps(manager, clock, log, quorum ?? (() => new AbortController().signal));
-    this.certificate = credentials.certificate;
+  constructor(options: ManagerServerOptions, life: DaemonLife) {
+    const log = { ...options.log, warn: () => {} }; // the client logs the same rejection
+    this.#deps = createSessionDeps({ ...options, log });
+    this.life = life;
+    this.credentials = options.credentials;
   }
 
-  /** The server certificate as presented to clients. */
-  get identity(): PeerCertificate {
-    return parse(this.certificate);
-  }
-
-  /** The cluster's CA certificates (PEM). */
-  get ca(): string {
-    return this.#deps.manager.authority.ca;
+  /** The certificate chain presented to clients. */
+  get certificate(): X509Certificate {
+    const { certificate, ca } = this.credentials;
+    return Object.defineProperty(parse(certificate), "issuerCertificate", {
+      value: parse(ca),
+      configurable: true,
+    });
   }
 
   get records(): StoreReader {
     return this.#deps.manager.store;
   }
 
-  /** Returns the session for a new connection. Joining nodes have no certificate. */
-  accept(source: string, certificate: string | undefined): NodeSession {
-    const fake = {
-      getPeerX509Certificate: () =>
-        certificate === undefined ? undefined : new X509Certificate(certificate),
+  acceptsPsk({ identity, psk }: DialOptions): boolean {
+    return psk === this.#deps.manager.authority.psk(isId(identity) ? identity : undefined);
+  }
+
+  /** Serves a connection, and passes each result and record update to `observe`. */
+  accept(
+    socket: Duplex,
+    source: string,
+    { identity, credentials }: DialOptions,
+    observe: (exchange: Omit<RpcExchange, "caller" | "manager">) => void,
+  ): void {
+    const node = isId(identity) ? identity : undefined;
+    const certificate = credentials && parse(credentials.certificate);
+    const session = new NodeSession(this.#deps, socket, { source, node, certificate });
+    const handle = session.handle.bind(session);
+    session.handle = async (request, bytes) => {
+      const { name: operation, body } = request;
+      const reply = await handle(request, bytes);
+      if (reply.kind === "result") {
+        observe({ operation, body, answer: reply.value });
+        return reply;
+      }
+      const serve = (stream: Duplex) => {
+        const write = stream.write.bind(stream);
+        stream.write = (line: string) => {
+          observe({ operation, answer: JSON.parse(line) });
+          return write(line);
+        };
+        reply.serve(stream);
+      };
+      return { kind: "stream", serve };
     };
-    const socket = sockets.get(certificate) ?? (fake as TLSSocket); // peerOf() calls no other methods
-    sockets.set(certificate, socket);
-    return new NodeSession(this.#deps, { source, peer: (ca) => peerOf(socket, ca, this.#deps.clock) });
   }
 }
 
-function parse(certificate: string): PeerCertificate {
-  const parsed = cache.get(certificate) ?? new X509Certificate(certificate).toLegacyObject();
+function parse(certificate: string): X509Certificate {
+  const parsed = cache.get(certificate) ?? new X509Certificate(certificate);
   cache.set(certificate, parsed);
   return parsed;
 }

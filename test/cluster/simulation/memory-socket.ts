@@ -1,9 +1,9 @@
-import { idleTimeoutMs } from "../../../src/cluster/protocol.ts";
+import { Duplex } from "node:stream";
+import { type Dialed, type DialOptions, wrongCluster } from "../../../src/cluster/rpc/dial.ts";
 import { WeftError } from "../../../src/core/index.ts";
+import { isInTunnel } from "../wireguard/memory-wireguard.ts";
 import type { DaemonLife } from "./daemon-life.ts";
-import type { MemoryCluster } from "./memory-cluster.ts";
-import type { MemoryHost } from "./memory-host.ts";
-import type { MemoryServer } from "./memory-server.ts";
+import type { MemoryCluster, MemoryHost } from "./memory-cluster.ts";
 
 /** The daemon that calls a manager. */
 export interface Caller {
@@ -14,78 +14,83 @@ export interface Caller {
 
 /** One-way message latency, in ms. */
 const latencyMs = 1;
-/** Connect and response timeout in ms. Matches `manager-client.ts`. */
-export const timeoutMs = 10_000;
 
 /**
- * A simulated TCP connection to a manager. It fails immediately on a partition, a blocked port or a daemon
- * crash. It times out if the host is powered off.
+ * The in-memory equivalent of `dialManager`. The connection fails immediately on a partition, a blocked port
+ * or a daemon crash. It times out if the manager's host is powered off.
  */
-export class MemorySocket {
-  readonly server: MemoryServer;
-  /** The server's host. */
-  readonly target: MemoryHost;
-  readonly #life: DaemonLife;
-  /** Rejects when the caller detects that the connection is broken. */
-  readonly #loss: Promise<never>;
-  readonly #unsubscribe: () => void;
-  #isBroken = false;
-
-  private constructor(
-    { cluster, host, life }: Caller,
-    address: string,
-    target: MemoryHost,
-    server: MemoryServer,
-    hangUp: () => void,
-  ) {
-    this.server = server;
-    this.target = target;
-    this.#life = life;
-    let lose = (_error: WeftError) => {};
-    this.#loss = new Promise((_resolve, reject) => {
-      lose = reject;
-    });
-    this.#loss.catch(() => {}); // avoids an unhandled rejection when nothing is in flight
-    this.#unsubscribe = cluster.onBreak(() => {
-      if (!life.isDead && target.server === server && cluster.canCall(host, target, address)) return;
-      this.#isBroken = true;
-      this.#unsubscribe();
-      hangUp();
-      const broken = new WeftError("RESPONSE_LOST", `the connection to ${target.address} broke`);
-      if (target.isOn) life.timers.after(latencyMs, () => lose(broken));
-      else life.timers.after(idleTimeoutMs, () => lose(unreachable(target.address)));
-    });
+export async function dialInMemory({ cluster, host, life }: Caller, options: DialOptions): Promise<Dialed> {
+  const { host: address, ackTimeoutMs } = options;
+  await life.clock.sleep(latencyMs);
+  const target = address === "127.0.0.1" ? host : cluster.hostAt(address);
+  const server = target?.server;
+  if (target === undefined || server === undefined || !cluster.canCall(host, target, address)) {
+    if (target?.isOn === false) await life.clock.sleep(ackTimeoutMs);
+    throw new WeftError("MANAGER_UNREACHABLE", `cannot reach a manager at ${address}`);
   }
+  if (!server.acceptsPsk(options)) throw wrongCluster(options);
 
-  /** Connects to a manager or throws MANAGER_UNREACHABLE. Calls `hangUp` on a later disconnect. */
-  static async open(caller: Caller, address: string, hangUp = () => {}): Promise<MemorySocket> {
-    const { cluster, host, life } = caller;
-    await life.clock.sleep(latencyMs);
-    const target = address === "127.0.0.1" ? host : cluster.hostAt(address);
-    if (target?.server !== undefined && cluster.canCall(host, target, address))
-      return new MemorySocket(caller, address, target, target.server, hangUp);
-    if (target?.isOn === false) await life.clock.sleep(timeoutMs);
-    throw unreachable(address);
-  }
-
-  /**
-   * Delivers the server's response or error. Throws RESPONSE_LOST or MANAGER_UNREACHABLE if the connection
-   * breaks first.
-   */
-  deliver<T>(response: Promise<T>): Promise<T> {
-    const arrived = response.finally(async () => {
-      await this.#life.clock.sleep(latencyMs);
-      if (this.#isBroken) await this.#loss;
-    });
-    return Promise.race([arrived, this.#loss]);
-  }
-
-  close(): void {
-    this.#unsubscribe();
-  }
+  const [socket, accepted] = MemorySocket.pair(life, server.life);
+  const unsubscribe = cluster.onBreak(() => {
+    if (!life.isDead && target.server === server && cluster.canCall(host, target, address)) return;
+    unsubscribe();
+    socket.failAfter(target.isOn ? latencyMs : ackTimeoutMs);
+    accepted.failAfter(latencyMs);
+  });
+  socket.once("close", unsubscribe);
+  const source = isInTunnel(address)
+    ? cluster.sourceOf(host, address)
+    : cluster.wireguard.outerAddressOf(host);
+  server.accept(accepted, source, options, (exchange) =>
+    cluster.exchanges.emit({ caller: host, manager: target, ...exchange }),
+  );
+  return { socket, certificate: server.certificate };
 }
 
-/** Returns the error for a manager connection that times out or is refused. */
-export function unreachable(address: string): WeftError {
-  return new WeftError("MANAGER_UNREACHABLE", `no manager answers at ${address}`);
+/** One end of a simulated TCP connection. Data arrives through the receiving daemon's timers. */
+export class MemorySocket extends Duplex {
+  readonly #life: DaemonLife;
+  /** Undefined once the connection has failed. */
+  #peer: MemorySocket | undefined;
+  /** Data on its way to this end. Null marks the end of the stream. */
+  readonly #inFlight: (Buffer | null)[] = [];
+
+  private constructor(life: DaemonLife) {
+    super();
+    this.#life = life;
+  }
+
+  static pair(client: DaemonLife, server: DaemonLife): readonly [MemorySocket, MemorySocket] {
+    const [one, other] = [new MemorySocket(client), new MemorySocket(server)];
+    one.#peer = other;
+    other.#peer = one;
+    return [one, other];
+  }
+
+  /** Drops all data from now on, and closes this end after `ms`. */
+  failAfter(ms: number): void {
+    this.#peer = undefined;
+    this.#inFlight.length = 0;
+    this.#life.timers.after(ms, () => this.destroy());
+  }
+
+  override _read(): void {}
+
+  override _write(chunk: Buffer, _encoding: string, done: () => void): void {
+    this.#send(chunk);
+    done();
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#send(null);
+    done(error);
+  }
+
+  #send(chunk: Buffer | null): void {
+    const peer = this.#peer;
+    if (peer === undefined || peer.#inFlight.push(chunk) > 1) return;
+    peer.#life.timers.after(latencyMs, () => {
+      for (const arrived of peer.#inFlight.splice(0)) peer.push(arrived);
+    });
+  }
 }

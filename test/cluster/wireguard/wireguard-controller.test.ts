@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { constants } from "node:os";
 import { inspect } from "node:util";
-import { twoAddressesOf } from "../../../src/cluster/membership/node-keys.ts";
 import { seenTable } from "../../../src/cluster/records/seen-table.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { clusterFindings } from "../../../src/diagnostics/doctor/cluster-findings.ts";
@@ -141,18 +140,14 @@ wgTest("drops a removed node's key even while an earlier update is stuck", async
   waiting.abort();
 });
 
-wgTest(
-  "connecting to the manager through the tunnel does not trigger stolen-key detection",
-  async (s, cluster) => {
-    const [manager, worker] = [await s.add(), await s.add(() => natAt(1))];
-    cluster.block(worker);
-    await cluster.time.run(10_000);
-    const { store, sources } = manager.node.manager;
-    assert.equal(sources.get(idOf(worker)), "198.19.0.2");
-    assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
-    assert.equal(twoAddressesOf(store, idOf(worker)), undefined);
-  },
-);
+wgTest("a node reaches the manager through the tunnel if the manager port is blocked", async (s, cluster) => {
+  const [manager, worker] = [await s.add(), await s.add(() => natAt(1))];
+  cluster.block(worker);
+  await cluster.time.run(10_000);
+  const { sources } = manager.node.manager;
+  assert.equal(sources.get(idOf(worker)), "198.19.0.2");
+  assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
+});
 
 wgTest("private keys never appear in RPCs, cluster records or logs", async (s, cluster) => {
   const messages: unknown[] = [];
@@ -266,14 +261,17 @@ wgTest("ignores forged relay probes while the direct tunnel is up", async (s, cl
   assert.equal(pathsOf(three).host2, "direct");
 });
 
-wgTest("detects a node that connects from a new public address", async (s, cluster) => {
+wgTest("CA rotation completes after a node's public address changes", async (s, cluster) => {
   const nat = natAt(1);
   const [manager, worker] = [await s.add(), await s.add(() => nat)];
   nat.address = natAt(2).address;
   await worker.kill();
   await cluster.during(worker.start());
   await s.pass(10);
-  assert.notEqual(twoAddressesOf(manager.node.manager.store, idOf(worker)), undefined);
+  const { rotation } = manager.node.manager;
+  await cluster.during(rotation.advanceCa(true));
+  await s.pass(20);
+  assert.equal(rotation.awaitedNodes(), undefined);
 });
 
 wgTest("doctor reports a new LAN that overlaps the tunnel subnet", async (s, cluster) => {

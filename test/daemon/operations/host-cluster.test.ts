@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ClusterInit, type ClusterInitInput } from "../../../src/api/index.ts";
-import { createSigningRequest, keyFingerprint } from "../../../src/cluster/certificates/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { parseInterfaceAddress, systemClock } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
@@ -28,34 +27,20 @@ test("exactly one of two concurrent cluster init requests succeeds", async () =>
   await host.kill();
 });
 
-test("diagnostics explain how to resume a CA rotation that is blocked by a node's IP change", async () => {
+test("diagnostics report the offline node that blocks a CA rotation", async () => {
   const fixture = await ServiceFixture.create(2);
-  const { cluster, manager } = fixture;
+  const { cluster } = fixture;
   const { node } = fixture.host(1);
   const operations = new HostCluster(node);
   const findings = async () => caFindings((await cluster.during(node.health()))?.awaitedByCa);
-  const message = async () => (await operations.node("host2")).Message;
-  const { node: id, credentials } = fixture.host(2).node.records.joined;
   await fixture.host(2).stop();
-  const { request } = await createSigningRequest();
-  await cluster.during(
-    manager.authority.renew({ id, key: keyFingerprint(credentials.certificate) }, request, "192.0.2.66"),
-  );
   assert.deepEqual(await findings(), []);
-  assert.doesNotMatch(await message(), /CA/);
-
   await cluster.during(operations.rotateCa());
   await fixture.pass(5);
-  assert.match(
-    await message(),
-    /192.0.2.66 \(most recent\) and 192.0.2.2\b.* --confirm-address 192.0.2.66 \w{12}; otherwise, remove the node$/,
+  assert.deepEqual(
+    (await findings()).map(({ Found }) => Found),
+    ["CA rotation is in progress, waiting for host2"],
   );
-  const [waits, move] = await findings();
-  assert.deepEqual([waits?.Found, move?.Level], ["CA rotation is in progress, waiting for host2", "problem"]);
-
-  await cluster.during(operations.updateNode("host2", { ConfirmedAddress: "192.0.2.66" }));
-  assert.doesNotMatch(await message(), /CA/);
-  assert.deepEqual(await findings(), [waits]);
 });
 
 test("cluster init accepts docker swarm init options such as certificate expiry and availability", async () => {

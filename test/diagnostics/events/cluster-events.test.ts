@@ -134,33 +134,35 @@ test("the manager filters events itself when a node returns unfiltered events", 
   assert.deepEqual(await cluster.during(read({ until: "0s", filters: { node: ["host1"] } })), []);
 });
 
-test("does not repeat events when a node rejoins", async () => {
+test("neither repeats nor loses events when a node reconnects", async () => {
   const { cluster, one, two, other, happen: emit, read, stop } = await twoLogs();
   const reading = read({});
   await emit(other, "before");
-  await cluster.during(two.node.leave({ force: false }));
-  const token = one.node.manager.authority.joinToken("worker");
-  await cluster.during(
-    two.node.join({ token, manager: { host: one.address, port: 2377 }, advertise: two.address }),
-  );
+  cluster.cut(one, two);
   await emit(other, "after");
+  cluster.heal();
+  await cluster.time.run(5000);
   stop.abort();
   assert.deepEqual(namesOf(await cluster.during(reading)), ["before on host2", "after on host2"]);
 });
 
 test("a slow reader applies backpressure to the nodes and loses no events", async () => {
   const { cluster, own, other, happen: emit, stop } = await twoLogs();
-  let batches = 0;
-  cluster.exchanges.subscribe(({ operation, answer }) => {
-    if (operation === "POST /v1/answers" && JSON.stringify(answer).includes("true")) batches++;
-  });
+  let sent = 0;
+  const follow = other.events.follow.bind(other.events);
+  other.events.follow = async function* (query, options) {
+    for await (const event of follow(query, options)) {
+      sent++;
+      yield event;
+    }
+  };
   const events = clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal })[
     Symbol.asyncIterator
   ]();
   await Promise.all([events.next(), emit(other, "first")]);
   await emit(other, Array(60).fill("x".repeat(400_000)).join());
   await cluster.time.run(30_000);
-  assert.ok(batches > 40 && batches < 55, String(batches));
+  assert.ok(sent > 40 && sent < 60, String(sent));
   for (let count = 0; count < 60; count++) assert.equal((await cluster.during(events.next())).done, false);
   stop.abort();
 });

@@ -32,7 +32,7 @@ const zone: Readonly<Record<string, ResponseParts>> = {
 };
 
 function answer(query: Buffer): readonly Buffer[] {
-  const { type, name } = decode(query).nodeRpc?.[0] ?? assert.fail();
+  const { type, name } = decode(query).questions?.[0] ?? assert.fail();
   const response = responseTo(query, zone[`${type} ${name}`] ?? { rcode: rcode.NXDOMAIN });
   const stray = responseTo(query, ipv4(name, "10.6.6.6")).fill(~(query[0] ?? 0) & 0xff, 0, 1);
   return name === "mute" ? [] : [stray, response];

@@ -145,7 +145,7 @@ test("etcd accepts peer connections from managers but not workers", async () => 
   };
   const etcdCert = await signer.authority.certifyEtcd(idOf("manager"), request);
   assert.match(await members(2, etcdCert), /peerURLs/);
-  await assert.rejects(members(2, await signer.authority.renew({ id: idOf("worker") }, request)));
+  await assert.rejects(members(2, await signer.authority.renew(idOf("worker"), request)));
   await assert.rejects(members(5, etcdCert), "connections from workers are blocked");
 });
 

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { Mount, ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
-import { NodeRpc } from "../../../src/cluster/rpc/questions.ts";
+import { NodeRpc } from "../../../src/cluster/rpc/node-rpc.ts";
 import type { UnusedImage } from "../../../src/containers/images/index.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
@@ -130,8 +130,11 @@ class ScriptedContainer {
       wasOomKilled: async () => this.isOomKilled,
       exec: async () => this.healthStatus,
       execAttached: () => assert.fail("unexpected attached exec"),
-      async *output() {
-        for (const Text of lines) yield { Time: "", Stream: "stdout", Text };
+      async *output({ since = 0, tail = lines.length }) {
+        for (const [index, Text] of [...lines.entries()].slice(-tail)) {
+          const time = Math.floor(index / 2); // pairs of lines share a timestamp
+          if (time >= since) yield { Time: new Date(time).toISOString(), Stream: "stdout", Text };
+        }
       },
       stop: async () => {
         log("stop");
@@ -150,8 +153,16 @@ export class AgentFixture {
   readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
   /** Lets tests send RPCs, such as log requests, to the agent. */
   readonly nodeRpc = new NodeRpc({
-    ...{ records: this.records, clock: this.clock, random: systemRandom, hostname: () => "" },
-    ...{ manager: () => assert.fail(), managers: () => assert.fail() },
+    records: this.records,
+    clock: this.clock,
+    hostname: () => "",
+    node: {
+      isManager: false,
+      hasQuorum: false,
+      get manager() {
+        return assert.fail();
+      },
+    },
   });
   readonly containers = new Map<string, ScriptedContainer>();
   /** The agent's actions, each prefixed with the time in ms. */
@@ -207,6 +218,7 @@ export class AgentFixture {
       cluster: nodeId,
       node: nodeId,
       credentials,
+      psk: "",
       manager: { host: "", port: 0 },
     });
     const virtual = {

@@ -54,6 +54,30 @@ test("follow mode picks up logs from new tasks until the client disconnects", as
   assert.deepEqual(texts, ["early", "late"]);
 });
 
+test("follow mode resumes after every line without losing or repeating any", async () => {
+  const { fixture, task } = await withOutput([]);
+  const long = "x".repeat(maxLineLength);
+  const container = fixture.containers.get(task.id) ?? assert.fail();
+  container.lines = ["old", "old", "same", "same", `${long}y`, "z"];
+  const texts: string[] = [];
+  let request: LogRequest = { service: ids.service, follow: true, tail: 4 };
+  const readOneLine = async () => {
+    for await (const {
+      items: [line],
+    } of fixture.nodeRpc.stream(logsRpc, request, { nodes: [ids.node], idleMs: 500 })) {
+      if (line === undefined) return;
+      texts.push(line.Text);
+      request = logsRpc.resume?.(request, line) ?? assert.fail();
+      return;
+    }
+  };
+  for (let i = 0; i < 7; i++) {
+    await Promise.all([readOneLine(), fixture.after(1000)]);
+    if (i === 0) container.lines = [...container.lines, "written while disconnected"];
+  }
+  assert.deepEqual(texts, ["same", "same", long, "y", "z", "written while disconnected"]);
+});
+
 test("tells the client why logs are missing", async () => {
   const { fixture, ask, texts } = await withOutput(["one"]);
   await fixture.after(0);

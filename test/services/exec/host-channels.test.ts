@@ -4,7 +4,6 @@ import { pid } from "node:process";
 import { test } from "node:test";
 import { Channel } from "../../../src/api/client/channel.ts";
 import type { UpgradeHandler } from "../../../src/api/index.ts";
-import { maxDialBacks } from "../../../src/cluster/rpc/dial-backs.ts";
 import { systemClock } from "../../../src/core/index.ts";
 import { HostChannels, type HostChannelsInit } from "../../../src/services/exec/host-channels.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
@@ -40,20 +39,11 @@ test("opens exec streams to local and remote tasks and closes them on daemon shu
   const [local, remote] = [connectTo(await open(localTask)), connectTo(await open(remoteTask))];
   assert.match(remote.channel.peer, /^task web\.\d\.\w+ on host2$/);
   assert.equal(await local.channel.exec(shell).exitStatus(), 1);
-  assert.equal(await remote.channel.exec(shell).exitStatus(), 2);
-
-  // A node is limited to 32 streams per manager, so a client disconnect must free its slot.
-  const expect = () => fixture.manager.dialBacks.expect(fixture.idOf(2));
-  const slots = Array.from({ length: maxDialBacks - 2 }, expect);
-  const left = connectTo(await open(remoteTask));
-  await assert.rejects(open(remoteTask), { code: "QUOTA_EXCEEDED", message: /^task web\.\d\.\w+: / });
-  await once(left.daemonSide.destroy(), "close");
-  await fixture.pass(0.1);
-  for (const slot of [...slots, expect()]) slot.close();
+  assert.equal(await fixture.cluster.during(remote.channel.exec(shell).exitStatus()), 2);
 
   const late = await open(localTask);
   worker.close();
-  await once(remote.daemonSide, "close");
+  await fixture.cluster.during(once(remote.daemonSide, "close"));
   assert.equal(local.daemonSide.destroyed, false);
   manager.close();
   assert.deepEqual([local.daemonSide.destroyed, connectTo(late).daemonSide.destroyed], [true, true]);

@@ -90,11 +90,11 @@ export class LivenessOracle {
 
   #listen({ caller, manager, operation, body }: RpcExchange): void {
     const times = this.#of(caller);
-    if (operation === "POST /v1/shutdown-notice") {
+    if (operation === "shutdown-notice") {
       const { Reason, Run } = ShutdownNotice.parse(body);
       times.stoppedRun = Reason === "restart" ? Run : undefined;
     }
-    if (operation !== "POST /v1/heartbeat" || !this.#fixture.quorate.includes(manager)) return;
+    if (operation !== "heartbeat" || !this.#fixture.quorate.includes(manager)) return;
     times.heartbeat = this.#fixture.now;
     if (times.stoppedRun !== undefined && Heartbeat.parse(body).Run !== times.stoppedRun)
       times.stoppedRun = undefined;

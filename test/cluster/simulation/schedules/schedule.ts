@@ -90,7 +90,7 @@ async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Fixture> {
 /** Logs every task update that a node receives, which helps diagnose most failures. */
 function logTasks(fixture: Fixture): void {
   fixture.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-    if (operation !== "POST /v1/records") return;
+    if (operation !== "records") return;
     const { Records } = RecordChanges.parse(answer);
     for (const [key, value] of Object.entries(Records)) {
       if (value === null || !key.startsWith(taskTable.keyPrefix)) continue;

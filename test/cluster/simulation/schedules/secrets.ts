@@ -20,8 +20,7 @@ export class Secrets {
   constructor(fixture: Fixture) {
     this.#fixture = fixture;
     fixture.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-      const values =
-        operation === "POST /v1/records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
+      const values = operation === "records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
       for (const value of values) this.#noteTask(caller, value);
       for (const value of values) this.#inspect(caller, value, "a manager response");
     });
