@@ -25,7 +25,7 @@ import { gossipDb, gossipDbPart, gossipDbTable } from "./gossip-db.ts";
 import { images, imagesPart } from "./images.ts";
 import { largeCluster, largeClusterParts } from "./large-cluster/large-cluster.ts";
 import { placement, placementPart } from "./large-cluster/placement.ts";
-import { taskRace, taskRacePart } from "./large-cluster/task-race.ts";
+import { idleTraffic, idleTrafficPart, taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { lanOverlay, lanOverlayPart, overlay, overlayPart } from "./overlay/overlay.ts";
@@ -61,6 +61,7 @@ const allParts = [
   managersPart,
   placementPart,
   taskRacePart,
+  idleTrafficPart,
   ...Object.values(largeClusterParts),
   tracePart,
   portForwardPart,
@@ -147,6 +148,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(portForwardPart) && (await portForward())),
   ...(parts.has(managersPart) && (await severalManagers())),
   ...(parts.has(placementPart) && (await placement())),
+  ...(parts.has(idleTrafficPart) && (await idleTraffic())),
   ...(parts.has(taskRacePart) && (await taskRace(rounds))),
   ...(parts.has(largeClusterParts[1]) && (await largeCluster(1))),
   ...(parts.has(largeClusterParts[3]) && (await largeCluster(3))),

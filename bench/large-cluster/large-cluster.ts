@@ -1,6 +1,10 @@
 // Benchmarks real managers against thousands of simulated nodes over TLS. See `fake-nodes-program.ts`.
 
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { get } from "node:http";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 import { TestLab } from "../../test/cli/lab/test-lab.ts";
 import { TestNode } from "../../test/e2e/cluster/test-cluster.ts";
@@ -119,6 +123,33 @@ class LargeCluster {
     );
   }
 
+  /** Runs `work` and records how many of the managers' commits were lost to conflicts, according to etcd. */
+  async countingConflicts(work: () => Promise<void>): Promise<void> {
+    const count = async () => {
+      const metrics = await Promise.all(this.#managers.map((manager) => this.#etcdMetrics(manager)));
+      const attempts = metrics.map((one) =>
+        Number(/^grpc_server_started_total\{grpc_method="Txn".* (\S+)$/m.exec(one)?.[1]),
+      );
+      const revision = Number(/^etcd_debugging_mvcc_current_revision (\S+)$/m.exec(metrics[0] ?? "")?.[1]);
+      return { leader: attempts[0] ?? 0, all: attempts.reduce((sum, one) => sum + one), revision };
+    };
+    const before = await count();
+    await work();
+    const after = await count();
+    const [leader, all] = [after.leader - before.leader, after.all - before.all];
+    const lost = all - (after.revision - before.revision);
+    this.#record(
+      "commits tried by the leader, by followers, and lost",
+      `${leader}, ${all - leader}, ${lost}`,
+    );
+  }
+
+  async #etcdMetrics({ name }: TestNode): Promise<string> {
+    const socketPath = join(this.#lab.dir, "nodes", name, "weft/etcd/client:0");
+    const [response] = await once(get({ socketPath, path: "/metrics" }), "response");
+    return text(response);
+  }
+
   async backUp(): Promise<void> {
     let bytes = 0;
     const seconds = await secondsOf(async () => {
@@ -182,7 +213,7 @@ export async function largeCluster(managers: 1 | 3): Promise<ClusterScaleFigures
     for (let count = 1; count < managers; count++) await cluster.promote();
     await cluster.join();
     await cluster.measureIdle("no tasks");
-    await cluster.runTasks();
+    await (managers === 1 ? cluster.runTasks() : cluster.countingConflicts(() => cluster.runTasks()));
     await cluster.measureIdle("with tasks");
     await cluster.backUp();
     await (managers === 1 ? cluster.promote() : cluster.killLeader());

@@ -1,4 +1,4 @@
-// Compares how fast weft and Docker Swarm start the same service on three nodes.
+// Compares weft with Docker Swarm on three nodes: how fast they start a service, and how much they send when idle.
 
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { TestLab } from "../../test/cli/lab/test-lab.ts";
 import { TestNode } from "../../test/e2e/cluster/test-cluster.ts";
-import { withNetns } from "../../test/support/netns-fixture.ts";
+import { type TestNetns, withNetns } from "../../test/support/netns-fixture.ts";
 import { busyboxImage } from "../../test/support/peers/busybox-image.ts";
 import { newestDockerClient } from "../../test/support/peers/docker-releases.ts";
 import { Dockerd } from "../../test/support/peers/dockerd.ts";
@@ -17,6 +17,7 @@ import { formSwarm } from "../overlay/docker-hosts.ts";
 import { plugHost } from "../overlay/hosts.ts";
 
 export const taskRacePart = "task-race";
+export const idleTrafficPart = "idle-traffic";
 
 const replicas = 300;
 const network = ["network", "create", "-d", "overlay", "--subnet", "10.9.0.0/21", "app"];
@@ -33,6 +34,8 @@ interface Orchestrator {
   run(args: readonly string[]): Promise<string>;
   /** Returns the total number of containers across all nodes. */
   containers(): Promise<number>;
+  /** Returns the contents of each node's /proc/net/dev. */
+  linkCounters(): Promise<readonly string[]>;
 }
 
 /** Returns the seconds until `service ls` shows all replicas running, then removes the service. */
@@ -63,13 +66,17 @@ async function weftIn(lab: TestLab, dir: string): Promise<Orchestrator> {
   }
   return {
     name: "weft",
+    linkCounters: () => Promise.all(nodes.map((node) => node.exec("cat", "/proc/net/dev"))),
     run: async (args) => (await nodes[0]?.ok(...args)) ?? "",
     containers: async () =>
       (await Promise.all(nodes.map(({ client }) => client.containers({ all: true })))).flat().length,
   };
 }
 
-async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Orchestrator> {
+async function swarmOf(
+  [manager, ...workers]: readonly Dockerd[],
+  hosts: readonly TestNetns[],
+): Promise<Orchestrator> {
   if (manager === undefined) throw new Error("the swarm has no nodes");
   const all = [manager, ...workers];
   const docker = ({ socketPath }: Dockerd, args: readonly string[]) =>
@@ -79,6 +86,7 @@ async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Orche
   return {
     name: `Docker ${await manager.engine.version()}`,
     run: (args) => docker(manager, args),
+    linkCounters: async () => hosts.map((host) => host.exec("cat", "/proc/net/dev")),
     containers: async () =>
       (await Promise.all(all.map((one) => docker(one, ["ps", "-aq"])))).join("").match(/\w+/g)?.length ?? 0,
   };
@@ -86,6 +94,47 @@ async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Orche
 
 /** Measures the time to start 300 tasks on a three-node overlay network. */
 export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
+  return withClusters(async (weft, swarm) => {
+    const withVip: Orchestrator = { ...weft, name: "weft, with a VIP", endpointMode: "vip" };
+    const times = new Map([withVip, weft, swarm].map((one) => [one, [] as number[]]));
+    for (let round = 0; round < rounds; round++)
+      for (const [one, seconds] of times) seconds.push(await race(one));
+    const rows = Array.from(times, ([{ name }, seconds]) => [
+      `start ${replicas} tasks on three nodes: ${name}`,
+      `${timingOf(seconds).medianMs.toFixed(0)} s`,
+    ]);
+    return Object.fromEntries(rows);
+  });
+}
+
+/** Measures the traffic between three idle nodes that run ten services, including Ethernet headers. */
+export function idleTraffic(): Promise<ClusterScaleFigures> {
+  const seconds = 120;
+  const measure = async ({ name, run, linkCounters }: Orchestrator) => {
+    const options = "--no-resolve-image --network app --endpoint-mode dnsrr --stop-signal KILL";
+    for (let number = 1; number <= 10; number++)
+      await run(`service create --name s${number} ${options} busybox sleep 1000000`.split(" "));
+    await setTimeout(20_000);
+    // The ninth column of /proc/net/dev counts transmitted bytes.
+    const sentBytes = async () =>
+      (await linkCounters()).reduce(
+        (sum, text) => sum + Number(/ eth0:\s*(?:\d+\s+){8}(\d+)/.exec(text)?.[1]),
+        0,
+      );
+    const before = await sentBytes();
+    await setTimeout(seconds * 1000);
+    return [
+      `idle traffic of three nodes: ${name}`,
+      `${(((await sentBytes()) - before) / seconds).toFixed(0)} B/s`,
+    ];
+  };
+  return withClusters(async (...clusters) => Object.fromEntries(await Promise.all(clusters.map(measure))));
+}
+
+/** Runs `measure` with a weft cluster and a swarm, each with an overlay network. */
+function withClusters(
+  measure: (weft: Orchestrator, swarm: Orchestrator) => Promise<ClusterScaleFigures>,
+): Promise<ClusterScaleFigures> {
   return withNetns(["wires", "one", "two", "three"], async ({ wires, ...hosts }) => {
     const [lab, dir] = [new TestLab(), mkdtempSync(join(tmpdir(), "weft-bench-"))];
     const engines: Dockerd[] = [];
@@ -95,17 +144,9 @@ export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
         plugHost(wires, host, engines.length + 1);
         engines.push(await Dockerd.start(host.path));
       }
-      const [weft, swarm] = [await weftIn(lab, dir), await swarmOf(engines)];
+      const [weft, swarm] = [await weftIn(lab, dir), await swarmOf(engines, Object.values(hosts))];
       for (const { run } of [weft, swarm]) await run(network);
-      const withVip: Orchestrator = { ...weft, name: "weft, with a VIP", endpointMode: "vip" };
-      const times = new Map([withVip, weft, swarm].map((one) => [one, [] as number[]]));
-      for (let round = 0; round < rounds; round++)
-        for (const [one, seconds] of times) seconds.push(await race(one));
-      const rows = Array.from(times, ([{ name }, seconds]) => [
-        `start ${replicas} tasks on three nodes: ${name}`,
-        `${timingOf(seconds).medianMs.toFixed(0)} s`,
-      ]);
-      return Object.fromEntries(rows);
+      return await measure(weft, swarm);
     } finally {
       await Promise.all([lab.remove(), ...engines.map((one) => one.stop())]);
       rmSync(dir, { recursive: true });
