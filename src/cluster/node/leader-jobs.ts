@@ -1,4 +1,4 @@
-import type { Id, Jobs } from "../../core/index.ts";
+import type { Jobs } from "../../core/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import { removeExpiredTokens } from "../ca/single-use-tokens.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
@@ -19,8 +19,6 @@ export interface LeaderDeps {
   readonly log: NodeLog;
   readonly etcd: Pick<EtcdProcess, "client">;
   readonly wireguard: WireguardPeers;
-  /** Whether gossip considers a node alive. */
-  readonly isAlive: (node: Id) => boolean;
 }
 
 /** How often the leader checks key and CA rotation, and etcd membership. */
@@ -52,15 +50,10 @@ function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): vo
   }
 }
 
-function builtinJobs(manager: Manager, { records, etcd, isAlive }: LeaderDeps): readonly LeaderJob[] {
+function builtinJobs(manager: Manager, { records, etcd }: LeaderDeps): readonly LeaderJob[] {
   // Wait for briefly unreachable nodes, or rotation would drop their containers' packets.
-  const lastSeen = new Map<Id, number>();
-  const advanceKeys = () => {
-    const now = manager.clock.monotonic();
-    for (const { id } of records.nodes)
-      if (isAlive(id) || !lastSeen.has(id) || manager.statusOf(id).state !== "down") lastSeen.set(id, now);
-    return manager.rotation.advanceKeys((node) => now - (lastSeen.get(node) ?? now) < waitForDownNodeMs);
-  };
+  const advanceKeys = () =>
+    manager.rotation.advanceKeys((node) => manager.liveness.downForMs(node) < waitForDownNodeMs);
   const syncMembers = async () => {
     const member = records.joined;
     if (etcdOf(member) !== undefined)

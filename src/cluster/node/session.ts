@@ -99,7 +99,6 @@ export class Session {
     this.managers = managers;
     this.role = new ManagerRole({
       ...deps,
-      isAlive: (node) => this.#isAlive(node),
       wake: () => void this.update(),
     });
     this.tunnels = new TunnelController({ controller, overlay, facts, jobs });

@@ -53,6 +53,9 @@ async function setUp() {
   await pass(20, "beats");
   const Run = newId(systemRandom);
   return {
+    manager,
+    self,
+    one,
     pass,
     stall: (seconds: number) => {
       now += seconds * 1000;
@@ -140,6 +143,37 @@ test("connections refused during an earlier outage do not count toward marking a
   await pass(7, "refuses");
   await pass(20, "beats");
   assert.equal(await pass(9, "refuses"), "disconnected");
+});
+
+test("notices when a host dies after its node was marked down", async () => {
+  for (const [behavior, code] of [
+    ["refuses", "daemon-crashed"],
+    ["accepts", "grace-expired"],
+  ] as const) {
+    const { manager, one, pass } = await setUp();
+    await pass(310, behavior);
+    await pass(20, "nothing", "nothing");
+    assert.equal(manager.statusOf(one).code, code, "an isolated manager cannot tell");
+    await pass(9, "nothing");
+    assert.equal(manager.statusOf(one).code, "host-unreachable");
+  }
+});
+
+test("the manager's own node needs heartbeats to stay ready, but is never marked down", async () => {
+  const { manager, self, pass } = await setUp();
+  await pass(400, "accepts", "accepts");
+  assert.equal(manager.statusOf(self).state, "disconnected");
+  manager.liveness.markSeen(self);
+  await pass(0.5, "beats");
+  assert.equal(manager.statusOf(self).state, "ready");
+});
+
+test("measures how long a node has been down", async () => {
+  const { manager, one, pass } = await setUp();
+  await pass(8.5, "nothing");
+  assert.equal(manager.liveness.downForMs(one), 0);
+  await pass(30, "nothing");
+  assert.equal(manager.liveness.downForMs(one), 30_000);
 });
 
 /** Creates a manager with one healthy worker and 1,000 workers whose probes return `result`. */
