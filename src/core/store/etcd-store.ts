@@ -2,6 +2,7 @@ import { type Clock, isWeftError, type Job, type Jobs, newId, type Random, WeftE
 import { BatchingStore } from "./batching-store.ts";
 import { type EtcdClient, type EtcdEntry, toEtcd } from "./etcd-client.ts";
 import type { Writes } from "./overlay.ts";
+import { Slowness } from "./slowness.ts";
 import type { StoreKey, StoreValue } from "./store.ts";
 import { decodeValue, frozenCopy } from "./value.ts";
 
@@ -33,6 +34,7 @@ const retryMs = 50;
 export class EtcdStore extends BatchingStore {
   readonly #init: EtcdStoreInit;
   readonly #closing = new AbortController();
+  readonly #slowness = new Slowness();
   /** The latest etcd revision and store revision (commit count) applied to the cache. */
   #seen = { etcd: 0, commits: 0 };
   /** When etcd last responded to a transaction, in monotonic ms. */
@@ -110,7 +112,7 @@ export class EtcdStore extends BatchingStore {
 
   /**
    * Retries until etcd responds. The first attempts time out quickly, because etcd drops requests during an
-   * election.
+   * election. All timeouts grow while etcd is slow.
    */
   async #withRetries<T>(
     since: number,
@@ -118,17 +120,23 @@ export class EtcdStore extends BatchingStore {
     attempt: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const { clock, giveUpAfterMs = 8000 } = this.#init;
-    const start = Math.max(since, this.#lastResponse);
+    const { factor } = this.#slowness;
+    const limitMs = giveUpAfterMs * factor;
+    let waitedMs = clock.monotonic() - Math.max(since, this.#lastResponse);
     let cause: unknown;
-    for (let waited = clock.monotonic() - start; waited < giveUpAfterMs; waited = clock.monotonic() - start) {
+    while (waitedMs < limitMs) {
+      const startedAt = clock.monotonic();
+      const timeoutMs = Math.ceil(Math.min(Math.max(700 * factor, waitedMs), limitMs - waitedMs));
       try {
-        const result = await attempt(Math.ceil(Math.min(Math.max(700, waited), giveUpAfterMs - waited)));
+        const result = await attempt(timeoutMs);
         this.#lastResponse = clock.monotonic();
+        this.#slowness.observe(this.#lastResponse - startedAt);
         return result;
       } catch (error) {
         if (isWeftError(error, "ETCD_FULL")) this.#lastResponse = clock.monotonic();
         if (!isWeftError(cause, "ETCD_FULL")) cause = error; // defragmenting makes later attempts time out
       }
+      waitedMs += Math.min(clock.monotonic() - startedAt, timeoutMs) + retryMs; // excludes our own stalls
       await clock.sleep(retryMs);
     }
     if (isWeftError(cause, "ETCD_FULL"))

@@ -16,6 +16,7 @@ export { MovableStore } from "./movable-store.ts";
 export * from "./record-schema.ts";
 export { previousFile, restoreStore } from "./restore-store.ts";
 export type { Migration, Schema } from "./schema.ts";
+export { Slowness } from "./slowness.ts";
 export type {
   Store,
   StoreChange,

@@ -4,7 +4,9 @@ import { test } from "node:test";
 import { systemClock, systemRandom } from "../../../src/core/index.ts";
 import type { EtcdResponses, EtcdWatchResponse } from "../../../src/core/store/etcd-client.ts";
 import { EtcdClient, EtcdStore, toEtcd } from "../../../src/core/store/index.ts";
+import { ClusterTime } from "../../cluster/simulation/cluster-time.ts";
 import { testJobs } from "../job-fixture.ts";
+import { SlowEtcd } from "./slow-etcd.ts";
 
 /**
  * A fake etcd with 300 small entries, then 100 of 150 kB each, then 2,700 more small ones. Responses over 10
@@ -36,6 +38,22 @@ class LargeEtcd extends EtcdClient {
     yield {};
   }
 }
+
+test("timeouts adapt to a slow etcd instead of repeating requests or reporting quorum loss", async () => {
+  const time = new ClusterTime();
+  const client = new SlowEtcd(time);
+  const { clock } = client;
+  const during = async <T>(work: Promise<T>) => (await Promise.all([work, time.run(100_000)]))[0];
+  const store = await during(EtcdStore.open({ client, clock, random: systemRandom, jobs: testJobs(clock) }));
+  for (const latencyMs of [2000, 5000]) {
+    client.latencyMs = latencyMs;
+    for (let i = 0; i < 3; i++) {
+      client.timeouts = 0;
+      await during(store.transact(() => {}));
+    }
+    assert.equal(client.timeouts, 0);
+  }
+});
 
 test("fetches fewer keys per etcd request when the values are large", async () => {
   const client = new LargeEtcd("/not/there");
