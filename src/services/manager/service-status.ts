@@ -233,7 +233,8 @@ function culpritOf(
   if (task === undefined) return undefined;
   if (!hasEnded(task) && task.status.blockedVersion === service.version) return task;
   const isStarting = !hasEnded(task) && task.status.state !== "running";
-  const cannotMove = task.onlyNode !== undefined || task.status.state === "starting";
+  const cannotMove =
+    task.onlyNode !== undefined || task.status.state === "starting" || task.status.cannotMove;
   if (isStarting && cannotMove && task.node !== undefined && !ready.has(task.node)) return task;
   if (isUpdating(service)) return undefined; // the update handles failures itself
   if (hasFailed(task) || isStuck(task)) return task;

@@ -111,6 +111,8 @@ const TaskSpec = recordOf({
   requiredVolumes: arrayOf(z.string()).optional(),
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
+  /** How many nodes in a row were given this replica but did not start it. */
+  moves: z.number().optional(),
   /**
    * Set during an update. The task gets no traffic until it listens on its published ports. Ports that the
    * old task didn't listen on are exempt.
@@ -127,6 +129,8 @@ const TaskStatus = recordOf({
   changed: z.number(),
   /** The service version when the task became blocked. If the service is newer, `message` is stale. */
   blockedVersion: z.number().optional(),
+  /** Set if the task got stuck on its node and no other node could take it. */
+  cannotMove: z.literal(true).optional(),
   /** When the start and stop timeouts began. They run only while the node is ready. */
   startRequested: z.number().optional(),
   stopRequested: z.number().optional(),

@@ -12,6 +12,8 @@ export interface Demand {
   readonly spread: Pick<ServiceSpread, "count">;
   /** The maximum number of replicas per node while the cluster recovers from an outage. */
   readonly recoveryShare?: number | undefined;
+  /** Set if the task is stuck on another node. */
+  readonly isMove?: boolean;
 }
 
 /** Returns undefined if the node qualifies, or else a phrase that completes "no eligible node …". */
@@ -30,6 +32,10 @@ const isBelowShare: Filter = ({ id }, { spread, recoveryShare }) =>
     ? "needs another replica yet (waiting up to two minutes for the other nodes to boot)"
     : undefined;
 
+/** A node with a backlog would do no better. This also rules out the node that the task is stuck on. */
+const keepsUp: Filter = ({ id }, { load, isMove }) =>
+  isMove && load.hasBacklog(id) ? "is keeping up with its tasks" : undefined;
+
 const hasMemory: Filter = ({ id, machine }, { template: { reserved }, load }) =>
   reserved && machine && load.reserved(id, "memory") + reserved.Memory > machine.memory
     ? `has ${byteSizeText(reserved.Memory)} of memory left to reserve`
@@ -43,6 +49,7 @@ const hasCpus: Filter = ({ id, machine }, { template: { reserved }, load }) =>
 /** Returns the first placement requirement that a node fails. Adding load never makes a node qualify. */
 export function unmetRequirement(node: NodeRecord, demand: Demand): string | undefined {
   return (
+    keepsUp(node, demand) ??
     hasFreePorts(node, demand) ??
     isBelowLimit(node, demand) ??
     hasMemory(node, demand) ??

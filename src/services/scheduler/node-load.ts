@@ -32,6 +32,7 @@ export class NodeLoad {
     for (const names of backendNamesOf(template).values()) this.#add(names[desiredState], node, sign);
     if (hasEnded(task)) return;
     if (desiredState === "running") this.#add("tasks", node, sign);
+    if (task.status.state === "assigned") this.#add("unaccepted", node, sign);
     for (const port of template.ports) {
       this.#add(publishedText(port), node, sign);
       this.#selectors.add(port.HostAddress);
@@ -44,6 +45,11 @@ export class NodeLoad {
   /** Returns the number of tasks that should be running on a node. */
   tasks(node: Id): number {
     return this.#amount("tasks", node);
+  }
+
+  /** Whether a node has yet to accept a task that was assigned to it. */
+  hasBacklog(node: Id): boolean {
+    return this.#amount("unaccepted", node) > 0;
   }
 
   /** Whether a task on the node has a host-mode port that could conflict with `port`. */

@@ -4,13 +4,7 @@ import { handOver, isExclusive } from "./handover.ts";
 import { place } from "./placement.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
-import {
-  markOrphans,
-  moveWaiting,
-  orphanUnstopped,
-  rejectUnstarted,
-  settleOrphans,
-} from "./unresponsive-nodes.ts";
+import { markOrphans, orphanUnstopped, rejectUnstarted, settleOrphans } from "./unresponsive-nodes.ts";
 import { cancelPausedStep, continueUpdate } from "./update.ts";
 
 /** Task history limit per slot. */
@@ -30,7 +24,6 @@ export function orchestrate(board: TaskBoard): void {
   for (const slot of board.serviceSlots) {
     cancelPausedStep(slot);
     settleOrphans(slot);
-    moveWaiting(slot);
     moveFromDrained(slot);
     replaceEnded(slot);
     scaleSlot(slot);

@@ -12,23 +12,30 @@ import { ServiceSpread } from "./service-spread.ts";
 import type { ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
+import { whyStuck } from "./unresponsive-nodes.ts";
 import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
-/** Assigns each pending task to the node with the fewest replicas. Total task count breaks ties. */
+/**
+ * Assigns each pending task to the node with the fewest replicas. Total task count breaks ties. A task that is
+ * stuck on its node moves only if another node can take it right away.
+ */
 export function place(board: TaskBoard): void {
   const waiting = board.serviceSlots.flatMap((slot) =>
-    slot.tasks.filter((task) => isSchedulable(slot, task)).map((task) => ({ slot, task })),
+    slot.tasks
+      .map((task) => ({ slot, task, stuck: whyStuck(slot, task) }))
+      .filter(({ task, stuck }) => stuck !== undefined || isSchedulable(slot, task)),
   );
   const spreads = new Map<Id, ServiceSpread>();
   const rankings = new Map<string, Ranking>();
-  for (const { slot, task } of waiting.sort((a, b) => byAge(a.task, b.task))) {
+  for (const { slot, task, stuck } of waiting.sort((a, b) => byAge(a.task, b.task))) {
     const { service } = slot;
     const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board);
     spreads.set(service.id, spread);
     const template = board.templateOf(task);
     const allowed = task.onlyNode === undefined ? nodesForVolumes(board, slot, task) : [task.onlyNode];
     const mayBeRecovering = allowed === undefined && slot.tasks.length > 1;
-    const kind = `${template.id} ${task.spec.version} ${allowed} ${mayBeRecovering}`;
+    const isMove = stuck !== undefined;
+    const kind = `${template.id} ${task.spec.version} ${allowed} ${mayBeRecovering} ${isMove}`;
     const ranking =
       rankings.get(kind) ??
       new Ranking(board, task, allowed, {
@@ -36,28 +43,38 @@ export function place(board: TaskBoard): void {
         template,
         load: board.load,
         spread,
+        isMove,
         recoveryShare: mayBeRecovering ? recoveryShare(board, service) : undefined,
       });
     rankings.set(kind, ranking);
 
-    const predecessors = predecessorsOf(slot, task);
-    const node = ranking.best(vacancyOf(slot, predecessors))?.id;
+    const node = ranking.best(vacancyOf(slot, task))?.id;
     if (node === undefined) {
       const stranded = task.onlyNode === undefined ? whyStranded(slot, task) : undefined;
       const message = stranded ?? ranking.whyNone() + remedyFor(slot);
       if (mayBeRecovering) slot.requeueAt(board.facts.leadsSince + recoveryMs);
-      slot.setStatus(task, { message, blockedVersion: service.version });
+      slot.setStatus(task, isMove ? { cannotMove: true } : { message, blockedVersion: service.version });
       slot.waitsFor += `${task.spec.template} ${message}\n`;
       continue;
     }
-    const assigned = slot.assign(task, node, {
+    const placed = isMove ? replaceStuck(slot, task, stuck) : task;
+    const assigned = slot.assign(placed, node, {
       hasLogin: board.hasLogin(service.id) || undefined,
       isHeld:
-        predecessors.length > 0 || template.container.Command.Mounts.some(mayPersistWrites) || undefined,
-      requiredVolumes: requiredVolumes(slot, task, node),
+        predecessorsOf(slot, placed).length > 0 ||
+        template.container.Command.Mounts.some(mayPersistWrites) ||
+        undefined,
+      requiredVolumes: requiredVolumes(slot, placed, node),
     });
     spread.add(assigned, slot.tasks);
   }
+}
+
+/** Cancels a stuck task, and returns a pending copy of it. */
+function replaceStuck(slot: ServiceSlot, task: TaskRecord, message: string): TaskRecord {
+  slot.stop(task);
+  slot.setStatus(task, { message });
+  return slot.add(task, { ...task.spec, moves: (task.spec.moves ?? 0) + 1 });
 }
 
 function isSchedulable(slot: ServiceSlot, task: TaskRecord): boolean {
@@ -81,12 +98,10 @@ interface Vacancy {
  * Computes the capacity freed by the tasks being replaced, so that the new task can reuse their host ports
  * and resource reservations.
  */
-function vacancyOf(
-  { cluster, tasks }: ServiceSlot,
-  predecessors: readonly TaskRecord[],
-): Vacancy | undefined {
-  const leaving = [...predecessors, ...tasks.filter(({ spec }) => spec.isHeld)].filter(
-    (task) => !hasEnded(task),
+function vacancyOf(slot: ServiceSlot, successor: TaskRecord): Vacancy | undefined {
+  const { cluster, tasks } = slot;
+  const leaving = [...predecessorsOf(slot, successor), ...tasks.filter(({ spec }) => spec.isHeld)].filter(
+    (task) => !hasEnded(task) && task.id !== successor.id,
   );
   const node = leaving[0]?.node;
   if (node === undefined) return undefined;

@@ -104,7 +104,7 @@ export class ServiceSlot extends Slot {
    * reaching this slot, the task keeps the old spec, so that restarts don't spread a bad configuration. The
    * failure count and delay in `overrides` only apply when retrying the same spec.
    */
-  add(previous?: TaskRecord, overrides: Partial<TaskSpec> = {}): void {
+  add(previous?: TaskRecord, overrides: Partial<TaskSpec> = {}): TaskRecord {
     const { cluster, service, key } = this;
     const id = cluster.facts.newId();
     const slot = typeof key === "number" ? key : 0;
@@ -113,7 +113,7 @@ export class ServiceSlot extends Slot {
       isOutdated && service.update?.state === "paused"
         ? previous.spec
         : { template: cluster.newTemplate(service).id, version: service.taskVersion };
-    this.put(undefined, {
+    const task: TaskRecord = {
       id,
       name: taskName(service.spec.Name, slot, id),
       service: service.id,
@@ -133,7 +133,9 @@ export class ServiceSlot extends Slot {
         ...(previous?.spec.version !== version && { notBefore: 0, failures: 0 }),
       },
       status: { state: "pending", message: "", changed: cluster.now },
-    });
+    };
+    this.put(undefined, task);
+    return task;
   }
 }
 

@@ -1,5 +1,4 @@
 // The orchestrate() steps that handle tasks on unresponsive nodes.
-import type { NodeRecord } from "../../cluster/index.ts";
 import { resolveCheck } from "../../containers/index.ts";
 import {
   hasEnded,
@@ -18,6 +17,8 @@ const startTimeoutMs = 1_800_000;
 const imageCheckMs = 86_400_000;
 /** Added to a task's stop grace period, since connections are drained before the stop signal is sent. */
 const stopMarginMs = 30_000;
+/** Limits the exponential backoff between moves of a task that no node starts. */
+const maxMoveBackoff = 16;
 
 /** Marks tasks on down or removed nodes as orphaned, so that they are replaced. */
 export function markOrphans(slot: Slot): void {
@@ -59,28 +60,27 @@ export function settleOrphans(slot: ServiceSlot): void {
   }
 }
 
-/** Reschedules a task that its node is not starting. Global service tasks cannot move. */
-export function moveWaiting(slot: ServiceSlot): void {
-  const task = slot.wanted.at(-1);
-  const node = slot.cluster.node(task?.node);
-  if (task === undefined || node === undefined || task.onlyNode !== undefined) return;
-  const why = whyStuck(slot, task, node);
-  if (why === undefined) return;
-  slot.stop(task);
-  slot.setStatus(task, { message: `node ${node.hostname} ${why}` });
-  slot.add(task, { failures: task.spec.failures });
-}
-
-function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | undefined {
+/**
+ * Returns why a task should move off a node that is not starting it, or undefined if it should stay. Each move
+ * doubles the wait, because moving adds work to a cluster that may just be slow.
+ */
+export function whyStuck(slot: Slot, task: TaskRecord): string | undefined {
   const { cluster } = slot;
-  if (!isBeingPrepared(task)) return undefined;
+  const node = cluster.node(task.node);
+  if (node === undefined || task.onlyNode !== undefined) return undefined;
+  if (!isBeingPrepared(task) || task !== slot.wanted.at(-1)) return undefined;
   const { state, reason } = cluster.statusOf(node.id);
-  if (state !== "ready") return `is ${state}: ${reason}`;
-  if (task.status.state !== "assigned") return undefined;
-  const { assignedMs } = cluster;
-  const due = cluster.deadline(task.status.changed, assignedMs);
+  if (state === "ready" && task.status.state !== "assigned") return undefined;
+
+  const { moves = 0 } = task.spec;
+  const waitMs = cluster.assignedMs * Math.min(2 ** moves, maxMoveBackoff);
+  const due = cluster.deadline(task.status.changed, waitMs);
+  const hasDeclined = state === "away" || (state === "unready" && moves === 0);
   slot.requeueAt(due);
-  return cluster.now >= due ? `did not accept the task within ${assignedMs / 1000}s` : undefined;
+  if (cluster.now < due && !hasDeclined) return undefined;
+  const why =
+    state === "ready" ? `did not accept the task within ${waitMs / 1000}s` : `is ${state}: ${reason}`;
+  return `node ${node.hostname} ${why}`;
 }
 
 /** Rejects tasks that don't start in time, so a bad worker or hung pull can't stall an update. */

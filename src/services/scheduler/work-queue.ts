@@ -45,6 +45,7 @@ interface Timer {
  * - A service change queues all of the service's slots.
  * - A node change queues the slots of the node's tasks, and the node's slot in every global service.
  * - Unschedulable tasks are queued when nodes, load, volume locations or volume sharing change.
+ * - Tasks that are stuck on a node are also queued when any node accepts a task.
  * - An expired timer queues its slot.
  * - Changing the heartbeat timeout queues every slot, because the timers depend on it.
  *
@@ -66,6 +67,8 @@ export class WorkQueue {
   readonly #changedNodes = new Set<Id>();
   /** Services whose unschedulable tasks should be retried. */
   readonly #retried = new Set<Id>();
+  /** Services with a stuck task that no other node could take. */
+  readonly #stuck = new Set<Id>();
   readonly #globalServices = new Set<Id>();
 
   /** Watches the store until {@link close}. */
@@ -133,6 +136,7 @@ export class WorkQueue {
     const waitedFor = this.#unplaced.of(service).get(key);
     this.#unplaced.delete(service, key);
     if (slot.waitsFor !== "") this.#unplaced.set(service, key, slot.waitsFor);
+    if (slot.waitsFor !== "" && slot.wanted.at(-1)?.status.cannotMove) this.#stuck.add(service);
     if (waitedFor !== undefined && (waitedFor !== slot.waitsFor || slot.tasks !== slot.stored))
       this.#retried.add(service);
     if (time === Number.POSITIVE_INFINITY) this.#timers.delete(service, key);
@@ -180,6 +184,10 @@ export class WorkQueue {
     const task = after ?? before;
     if (task === undefined) return;
     this.#due.set(task.service, slotKey(task), true);
+    if (before?.status.state === "assigned" && after?.status.state !== "assigned") {
+      for (const service of this.#stuck) this.#retried.add(service);
+      this.#stuck.clear();
+    }
     if (loadOf(before) === loadOf(after)) return;
     // Once a task has a replacement, it stops counting as a replica on its node; see ServiceSpread.
     for (const { node } of [task, ...(this.#index.slotsOf(task.service).get(slotKey(task)) ?? [])])

@@ -161,7 +161,7 @@ test("a node that cannot reach the manager keeps its tasks and gets no new ones"
   const { fixture, cluster, before } = await busyFixture();
   cluster.block(fixture.host(2));
   await fixture.serve("more", { Replicas: 3 });
-  await fixture.pass(10);
+  await fixture.pass(32); // the node may just be slow, so it gets 30 s to accept its task
   assert.equal(
     fixture.statusOf(2),
     "disconnected: daemon is running, but its heartbeats are not reaching any manager",

@@ -93,6 +93,53 @@ test("reschedules a task that a node has not acknowledged within 30 s", async ()
   );
 });
 
+/** Returns a cluster whose nodes are ready but never accept a task. */
+async function stalledNodes(count: number, Replicas: number) {
+  const world = new ServiceWorld();
+  for (let i = 0; i < count; i++)
+    world.statuses.set((await world.addNode()).id, { state: "ready", code: "ready", reason: "" });
+  await world.put({ Replicas });
+  await world.run(1000);
+  return world;
+}
+
+test("leaves tasks on slow nodes until another node can do better", async () => {
+  for (const count of [1, 3]) {
+    const world = await stalledNodes(count, count);
+    await world.run(100_000);
+    assert.equal(world.services.tasks().length, count);
+    await world.addNode();
+    await world.run(5000);
+    assert.equal(world.running.length, count);
+  }
+});
+
+test("doubles the wait each time a task moves, and never picks the same node", async () => {
+  const world = await stalledNodes(2, 1);
+  await world.run(220_000);
+  const tasks = world.services.tasks().toSorted((a, b) => a.created - b.created);
+  const start = tasks[0]?.created ?? 0;
+  assert.deepEqual(
+    tasks.map(({ created }) => Math.round((created - start) / 1000)),
+    [0, 30, 90, 210],
+  );
+  assert.ok(tasks.every(({ node }, i) => node !== tasks[i + 1]?.node));
+});
+
+test("a few late heartbeats do not move a task", async () => {
+  const world = await stalledNodes(1, 1);
+  const [{ id, node = assert.fail() } = assert.fail()] = world.services.tasks();
+  await world.addNode();
+  world.statuses.set(node, { state: "disconnected", code: "no-heartbeat", reason: "slow" });
+  await world.run(20_000);
+  world.statuses.clear();
+  await world.run(2000);
+  assert.deepEqual(
+    world.running.map((task) => task.id),
+    [id],
+  );
+});
+
 test("a longer heartbeat timeout gives nodes more time to acknowledge a task", async () => {
   const { world, first } = await oneTask(false);
   const keyring = newKeyring("key", 0);
