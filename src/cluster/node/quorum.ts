@@ -39,7 +39,8 @@ const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
 /** Polls the managers to check quorum. Can take several seconds. */
 export async function quorumOf({ session, records }: QuorumDeps): Promise<Quorum> {
-  const reachable = await session.managers.reachable();
+  // A busy manager can time out calling itself.
+  const reachable = [records.own?.id, ...(await session.managers.reachable())];
   const voters = votersAmong(records.nodes);
   return {
     voters: voters.length,

@@ -12,6 +12,11 @@ const finding = defineFindings({
     summary(a, "the cluster has lost quorum and cannot accept changes"),
     `start or reconnect ${a.nodes.join(", ")}. If a majority of managers are permanently lost, use weft cluster restore (docs/guides/managers.md)`,
   ],
+  "cluster-quorum/managers-slow": (a: Counts & { nodes: readonly string[] }) => [
+    "warning",
+    summary(a, "the others did not respond in time, but the cluster has quorum"),
+    `check the load on this node and on ${a.nodes.join(", ")}, and that the manager port (default 2377/tcp) is open`,
+  ],
   "cluster-quorum/etcd-no-quorum": (a: Counts) => [
     "problem",
     summary(a, "this manager's etcd has no quorum"),
@@ -52,6 +57,8 @@ export function quorumFinding({ voters, needed, silent, joining, leadership }: Q
   // up would cause split brain.
   if (reachable < needed && leadership === undefined)
     return finding("cluster-quorum/majority-unreachable", "", { ...counts, nodes: silent });
+  if (reachable < needed && leadership !== "no quorum")
+    return finding("cluster-quorum/managers-slow", "", { ...counts, nodes: silent });
   if (reachable < needed) return finding("cluster-quorum/lost", "", { ...counts, nodes: silent });
   if (leadership === "no quorum") return finding("cluster-quorum/etcd-no-quorum", "", counts);
   if (silent.length > 0)

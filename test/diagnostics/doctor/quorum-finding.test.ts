@@ -10,3 +10,9 @@ test("after quorum loss, suggests restoring the cluster only when run on a manag
     /^run weft doctor on a manager\. .* node2, node3 on the manager port[^:]*$/,
   );
 });
+
+test("does not report quorum loss while the local manager has quorum", () => {
+  const slow = { voters: 3, needed: 2, silent: ["node2", "node3"], joining: [] };
+  for (const leadership of ["leader", "follower"] as const)
+    assert.match(quorumFinding({ ...slow, leadership }).Found, /the cluster has quorum/);
+});
