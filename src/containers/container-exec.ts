@@ -34,9 +34,9 @@ export function checkRunner(
   id: Id,
   process: ProcessIdentity,
 ): CheckTarget["exec"] {
-  return (command, signal, onOutput) => {
+  return (command, signal, onOutput, onStart) => {
     const start = (marker: string) =>
       execAttached(launcher.exec(id, process, { command, environment: environmentOf([marker]) }), undefined);
-    return runCheck(process.pid, start, signal, onOutput);
+    return runCheck(process.pid, start, signal, onOutput, onStart);
   };
 }

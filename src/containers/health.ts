@@ -17,16 +17,22 @@ export function resolveCheck(user: HealthCheck = {}, image: HealthCheck = {}): R
 
 /** A running container that health checks can execute in. */
 export interface CheckTarget {
-  /** Runs one health check and returns its exit code. Passes stdout and stderr to `onOutput`. */
+  /**
+   * Runs one health check and returns its exit code. Passes stdout and stderr to `onOutput`. Calls `onStart` once
+   * the command is running, unless it exits first.
+   */
   exec(
     args: readonly string[],
     signal: AbortSignal,
     onOutput: (chunk: Uint8Array) => void,
+    onStart: () => void,
   ): Promise<number | null>;
 }
 
 /** Backoff between health checks during startup. Starts short so fast containers get traffic early. */
 const startBackoff = { firstMs: 500, factor: 1.5, maxMs: 5000 };
+/** Time allowed for the runtime to launch a check. As in Docker, the check's own timeout starts afterward. */
+const launchMs = 60_000;
 /** How many bytes to report from the end of a failed check's output. Must fit in a task's status message. */
 const maxOutputBytes = 300;
 
@@ -83,10 +89,12 @@ export class HealthChecker {
     const keepTail = (chunk: Uint8Array) => {
       output = Buffer.concat([output, chunk]).subarray(-maxOutputBytes);
     };
-    this.#clock.sleep(Timeout * 1000, done.signal).then(end, end);
+    const endAfter = (ms: number) => void this.#clock.sleep(ms, done.signal).then(end, end);
+    const onStart = () => endAfter(Timeout * 1000);
+    endAfter(launchMs + Timeout * 1000);
     try {
       // Wait for cleanup even after a timeout, so that checks never overlap.
-      const failure = await this.#container.exec(Args, done.signal, keepTail).then(
+      const failure = await this.#container.exec(Args, done.signal, keepTail, onStart).then(
         (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
         (error: unknown) =>
           done.signal.aborted ? `timed out after ${Timeout}s` : `could not run: ${messageOf(error)}`,

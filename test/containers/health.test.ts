@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HealthCheck } from "../../src/api/index.ts";
 import { type CheckTarget, HealthChecker, resolveCheck } from "../../src/containers/health.ts";
+import { ClusterTime } from "../cluster/simulation/cluster-time.ts";
+import { DaemonLife } from "../cluster/simulation/daemon-life.ts";
 
 const { signal } = new AbortController();
 
@@ -13,7 +15,7 @@ function healthOf(exitCodes: number[], fields: Partial<HealthCheck>, output: rea
   const check = resolveCheck({ Args: ["check"], Timeout: 77, ...fields }) ?? assert.fail();
   let time = 0;
   const sleep = async (ms: number) => {
-    if (ms === 77_000) await new Promise(() => {});
+    if (ms >= 77_000) await new Promise(() => {});
     time += ms;
   };
   const clock = { now: () => time, monotonic: () => time, sleep };
@@ -74,5 +76,27 @@ test("a health check failure includes the tail of the output as one printable li
   ] as const) {
     const { health } = healthOf([], {}, output);
     assert.equal(await health.untilUnhealthy(signal), `unhealthy: health check exited with code 9${detail}`);
+  }
+});
+
+test("the time needed to launch a health check does not count toward its timeout", async () => {
+  const timedOut = "unhealthy: health check timed out after 2s";
+  for (const [launchMs, runMs, expected] of [
+    [20_000, 1000, undefined],
+    [20_000, 3000, timedOut],
+    [90_000, 0, timedOut],
+  ] as const) {
+    const time = new ClusterTime();
+    const { clock } = new DaemonLife(time);
+    const exec: CheckTarget["exec"] = async (_args, timeout, _onOutput, onStart) => {
+      await clock.sleep(launchMs, timeout);
+      onStart();
+      await clock.sleep(runMs, timeout);
+      return 0;
+    };
+    const check = resolveCheck({ Args: ["check"], Timeout: 2, Interval: 1, Retries: 1 }) ?? assert.fail();
+    const result = new HealthChecker({ exec }, check, clock).untilHealthy(signal);
+    await time.run(100_000);
+    assert.equal(await result, expected);
   }
 });

@@ -22,6 +22,7 @@ export async function runCheck(
   start: (marker: string) => ExecProcess | Promise<ExecProcess>,
   signal: AbortSignal,
   onOutput: (chunk: Uint8Array) => void,
+  onStart: () => void,
   clock: Clock = systemClock,
 ): Promise<number | null> {
   signal.throwIfAborted();
@@ -37,9 +38,10 @@ export async function runCheck(
     for (let sweeps = 0; !signal.aborted; ) {
       await clock.sleep(pollMs, exited.signal).catch(() => {}); // aborted on exit
       if (exited.signal.aborted) return await check.exitStatus();
+      if (leader === undefined && (await findLeader()) !== undefined) onStart();
       // runc withholds the exit code while a background process holds the check's output open.
-      const pid = await findLeader();
-      if (pid !== undefined && !sendSignal(pid, 0) && sweeps++ < maxSweeps) await processes.kill(pid, clock);
+      if (leader !== undefined && !sendSignal(leader, 0) && sweeps++ < maxSweeps)
+        await processes.kill(leader, clock);
     }
     await waitUntil(
       clock,

@@ -165,10 +165,10 @@ export class EngineExecutor implements TaskExecutor {
       },
       wasOomKilled: async () =>
         (await api.find(`${path}/json`, InspectedContainer))?.State.OOMKilled === true,
-      exec(Args, signal, onOutput) {
+      exec(Args, signal, onOutput, onStart) {
         const start = (marker: string) =>
           engineExec(api, listed.Id, ExecCreate.parse({ Args, Env: [marker] }), undefined);
-        return runCheck(State.Pid, start, signal, onOutput);
+        return runCheck(State.Pid, start, signal, onOutput, onStart);
       },
       execAttached: (request, terminal) => engineExec(api, listed.Id, request, terminal),
       async *output({ tail = "all", since = 0, follow }, signal) {

@@ -14,9 +14,14 @@ async function startContainer(fixture: LauncherFixture) {
   const exec = checkRunner(fixture.launcher, container.id, container.process);
   return {
     check(script: string, timeout = new AbortController()) {
-      return exec(shell(script), timeout.signal, (chunk) => {
-        if (String(chunk).includes("stuck")) timeout.abort();
-      });
+      return exec(
+        shell(script),
+        timeout.signal,
+        (chunk) => {
+          if (String(chunk).includes("stuck")) timeout.abort();
+        },
+        () => {},
+      );
     },
     running: async () => (await fixture.launcher.processes(container.id)).length,
     pidsWithZombies: () => readdirSync(`/proc/${container.process.pid}/root/proc`).filter(Number),
@@ -98,6 +103,7 @@ test("throttles a health check that produces too much output", async () => {
       process.pid,
       () => check,
       signal,
+      () => {},
       () => {},
       { ...systemClock, sleep },
     );

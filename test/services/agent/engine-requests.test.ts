@@ -127,7 +127,8 @@ test("supports exec, logs and stop on a running Podman container", async (t) => 
   );
   assert.deepEqual([await container.wait(signal), await container.wasOomKilled()], [3, true]);
   const output: string[] = [];
-  assert.equal(await container.exec(["check"], signal, (chunk) => output.push(String(chunk))), 7);
+  const onOutput = (chunk: Uint8Array) => output.push(String(chunk));
+  assert.equal(await container.exec(["check"], signal, onOutput, () => {}), 7);
   assert.deepEqual(output, ["sick"]);
   const request = {
     id: task.id,
