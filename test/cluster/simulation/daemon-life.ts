@@ -14,12 +14,23 @@ export class DaemonLife {
   readonly clock: Clock;
   readonly #cleanups: (() => unknown)[] = [];
   #isDead = false;
+  /** If positive, the daemon only gets the CPU once in this many ms, as under a cgroup quota. */
+  throttleMs = 0;
+  /** Timers that are due and waiting for the CPU, oldest first. */
+  readonly #runnable: (() => void)[] = [];
 
   /** `clockOffset` returns how far the wall clock is ahead, in ms. */
   constructor(time: Timers, clockOffset = () => 0) {
     this.timers = {
       monotonic: () => time.monotonic(),
-      after: (ms, task) => time.after(ms, () => this.#isDead || task()),
+      after: (ms, task) => {
+        let isCanceled = false;
+        const cancel = time.after(ms, () => this.#schedule(time, () => this.#isDead || isCanceled || task()));
+        return () => {
+          isCanceled = true;
+          cancel();
+        };
+      },
     };
     this.clock = {
       now: () => startTime + Math.floor(time.monotonic()) + clockOffset(),
@@ -56,6 +67,14 @@ export class DaemonLife {
   async end(): Promise<void> {
     this.#isDead = true;
     await Promise.all(this.#cleanups.splice(0).map((release) => release()));
+  }
+
+  /** Runs `task` when the daemon next gets the CPU. Keeps tasks in order, since some deliver stream data. */
+  #schedule(time: Timers, task: () => void): void {
+    const runOldest = () => this.#runnable.shift()?.();
+    this.#runnable.push(task);
+    if (this.throttleMs === 0) runOldest();
+    else time.after(this.throttleMs - (time.monotonic() % this.throttleMs), runOldest);
   }
 
   #sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {

@@ -199,6 +199,11 @@ export class MemoryHost {
     return this.#daemon;
   }
 
+  /** Starves the running daemon of CPU; see {@link DaemonLife.throttleMs}. 0 restores normal speed. */
+  throttle(periodMs: number): void {
+    this.#running.life.throttleMs = periodMs;
+  }
+
   #log(life: DaemonLife, message: string, what: unknown, error: unknown): void {
     const { log, time } = this.#cluster;
     if (!life.isDead) log.push(`${time.monotonic()} ${this.name}: ${message} ${what ?? ""} ${error ?? ""}`);

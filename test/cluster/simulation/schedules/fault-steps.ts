@@ -33,7 +33,7 @@ export async function start(host: MemoryHost, fixture: Fixture): Promise<void> {
   await fixture.during(host.start());
 }
 
-/** Clears all partitions, blocked ports, disk-full faults and wrong clocks. */
+/** Clears all partitions, blocked ports, CPU limits, disk-full faults and wrong clocks. */
 export function heal(fixture: Fixture): void {
   fixture.note("heal");
   fixture.cluster.heal();
@@ -41,6 +41,7 @@ export function heal(fixture: Fixture): void {
     host.isDiskFull = false;
     host.clockOffset = 0;
   }
+  for (const host of fixture.up) host.throttle(0);
 }
 
 async function shutDown(host: MemoryHost, { shuttingDown }: Fixture): Promise<void> {
@@ -65,6 +66,12 @@ function cutFromAll(host: MemoryHost, { cluster, dice }: Fixture): void {
 function setClock(host: MemoryHost, fixture: Fixture): void {
   host.clockOffset = fixture.dice.pick(clockOffsets.filter((offset) => offset !== host.clockOffset));
   fixture.note(`to an offset of ${host.clockOffset} ms`);
+}
+
+function slowDown(host: MemoryHost, fixture: Fixture): void {
+  const periodMs = fixture.dice.pick([100, 400, 1000]);
+  fixture.note(`to one time slice in ${periodMs} ms`);
+  host.throttle(periodMs);
 }
 
 function fillDisk(host: MemoryHost): void {
@@ -94,6 +101,7 @@ export const faultSteps: readonly ScheduleStep[] = [
   [1, onHost("block", blockable, (host, { cluster }) => cluster.block(host))],
   [1, onHost("fill the disk of", up, fillDisk)],
   [3, onHost("set the clock of", all, setClock)],
+  [2, onHost("slow down", up, slowDown)],
   [4, heal],
   [
     1,
