@@ -35,7 +35,7 @@ export interface HeartbeatsInit {
 }
 
 /** How long a stopping daemon waits for a manager to acknowledge its shutdown notice. */
-const noticeTimeoutMs = 2500;
+const noticeTimeoutMs = 10_000;
 /** Maximum delay before retrying a failed heartbeat. */
 const retryMs = 1000;
 

@@ -96,15 +96,15 @@ test("sends a status change right after the in-flight heartbeat completes", asyn
   assert.deepEqual(times(), [0, 300]);
 });
 
-test("a stopping daemon waits up to 2.5 s for the manager to acknowledge the shutdown", async () => {
+test("a stopping daemon waits up to 10 s for the manager to acknowledge the shutdown", async () => {
   for (const [answerMs, expected] of [
-    [2400, true],
-    [2600, false],
+    [9900, true],
+    [10_100, false],
   ] as const) {
     const { time, state, beats, shutdownNotices, heartbeats } = setUp();
     heartbeats.run();
     state.answerMs = answerMs;
-    const [isConfirmed] = await Promise.all([heartbeats.shutdownNotice("restart", []), time.run(3000)]);
+    const [isConfirmed] = await Promise.all([heartbeats.shutdownNotice("restart", []), time.run(11_000)]);
     assert.deepEqual(
       [isConfirmed, shutdownNotices],
       [expected, [{ Run: beats[0]?.Run, Reason: "restart", Endpoints: [] }]],
