@@ -9,9 +9,9 @@ import {
 } from "../src/cluster/gossip/index.ts";
 import { encodeMessage } from "../src/cluster/gossip/networkdb/wire/codec.ts";
 import { addressToBytes, type IpAddress, macFromIpv4, parseAddress, parseIpv4 } from "../src/core/index.ts";
-import { VirtualTime } from "../test/cluster/gossip/networkdb/virtual-time.ts";
 import { MemoryNetwork } from "../test/cluster/gossip/simulation/memory-network.ts";
 import { seededRandom } from "../test/cluster/gossip/simulation/seeded-random.ts";
+import { VirtualTime } from "../test/cluster/gossip/simulation/virtual-time.ts";
 import { quantile } from "./measure.ts";
 
 export const clusterGossipPart = "cluster-gossip";

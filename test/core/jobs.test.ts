@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { VirtualTime } from "../cluster/gossip/networkdb/virtual-time.ts";
+import { VirtualTime } from "../cluster/gossip/simulation/virtual-time.ts";
 import { DaemonLife } from "../cluster/simulation/daemon-life.ts";
 import { testJobs } from "./job-fixture.ts";
 

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { EndpointGossip, membershipProfile } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
 import { Keyring, Membership } from "../../../src/cluster/gossip/index.ts";
 import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
-import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
 import { MemoryNetwork } from "../gossip/simulation/memory-network.ts";
 import { seededRandom } from "../gossip/simulation/seeded-random.ts";
+import { VirtualTime } from "../gossip/simulation/virtual-time.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const network = id(15);

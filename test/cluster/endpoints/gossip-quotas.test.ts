@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { gossipQuotas } from "../../../src/cluster/endpoints/gossip-quotas.ts";
 import { Keyring, lanProfile, Membership, type MembershipHooks } from "../../../src/cluster/gossip/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
-import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
 import { MemoryNetwork } from "../gossip/simulation/memory-network.ts";
 import { seededRandom } from "../gossip/simulation/seeded-random.ts";
+import { VirtualTime } from "../gossip/simulation/virtual-time.ts";
 
 const at = (host: number) => parseAddress(`192.0.2.${host}`);
 

@@ -14,9 +14,9 @@ import {
 } from "../../../src/cluster/gossip/wire/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { bytes, clusterOf, seen } from "./networkdb/cluster-fixture.ts";
-import { VirtualTime } from "./networkdb/virtual-time.ts";
 import { MemoryNetwork } from "./simulation/memory-network.ts";
 import { seededRandom } from "./simulation/seeded-random.ts";
+import { VirtualTime } from "./simulation/virtual-time.ts";
 
 /** Returns a function that advances the clock by 150 ms without firing timers. */
 function slowStep(time: VirtualTime): () => void {

@@ -14,7 +14,7 @@ import {
   type StoreWrite,
   writeBatched,
 } from "../../../src/core/store/index.ts";
-import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
+import { VirtualTime } from "../gossip/simulation/virtual-time.ts";
 import { DaemonLife } from "../simulation/daemon-life.ts";
 
 const schema = z.object({ n: z.number() });

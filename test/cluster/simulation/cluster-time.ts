@@ -1,7 +1,7 @@
 import { webcrypto } from "node:crypto";
 import { setImmediate as promiseCallbacks } from "node:timers/promises";
 import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
-import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
+import { VirtualTime } from "../gossip/simulation/virtual-time.ts";
 
 /** Deferred WebCrypto results, oldest first. Each function awaits its result and delivers it. */
 const deferred: (() => Promise<void>)[] = [];

@@ -26,7 +26,7 @@ import {
   virtualTable,
 } from "../../../src/services/model/records.ts";
 import { taskSettings } from "../../../src/services/scheduler/task-template.ts";
-import { VirtualTime } from "../../cluster/gossip/networkdb/virtual-time.ts";
+import { VirtualTime } from "../../cluster/gossip/simulation/virtual-time.ts";
 import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 

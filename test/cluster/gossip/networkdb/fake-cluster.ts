@@ -4,7 +4,7 @@ import { NetworkDb, type NetworkDbOptions } from "../../../../src/cluster/gossip
 import { randomBelow, randomFraction } from "../../../../src/cluster/gossip/random.ts";
 import { parseAddress, type Random } from "../../../../src/core/index.ts";
 import { seededRandom } from "../simulation/seeded-random.ts";
-import { VirtualTime } from "./virtual-time.ts";
+import { VirtualTime } from "../simulation/virtual-time.ts";
 
 /** Faults and delays of packets. Streams lose nothing, but a partition stops them. */
 export interface NetworkConditions {

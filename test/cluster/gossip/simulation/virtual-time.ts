@@ -1,4 +1,4 @@
-import { VirtualTimers } from "../simulation/virtual-timers.ts";
+import { VirtualTimers } from "./virtual-timers.ts";
 
 /** Virtual time for code that uses promises: their callbacks run after each timer. */
 export class VirtualTime extends VirtualTimers {
