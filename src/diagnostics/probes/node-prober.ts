@@ -14,7 +14,7 @@ import {
 /** Peers probed per round, chosen round-robin. Up to this many failing peers are probed as well. */
 const peersPerRound = 8;
 /** Intervals between regular probe rounds, and between probes of peers with known failures. */
-const pauseMs = { round: 10_000, suspect: 2000 } as const;
+const pauseMs = { round: 20_000, suspect: 2000 } as const;
 /** Maximum number of peers in an on-demand probe. */
 const maxPeers = 64;
 /** How long `probeNow` waits for peers to report in which direction packets are being lost. */

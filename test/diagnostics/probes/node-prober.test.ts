@@ -83,7 +83,7 @@ test("probes eight peers per round, rotating through all of them", async () => {
   const { cluster, sent } = await probingCluster(11);
   await cluster.time.run(1000);
   sent.length = 0;
-  await cluster.time.run(21_000);
+  await cluster.time.run(41_000);
   const own = sent.filter((one) => one.startsWith("host1>"));
   assert.deepEqual([own.length, new Set(own).size], [16, 10]);
 });
