@@ -1,17 +1,6 @@
-import { databaseOptions, membershipProfile } from "../src/cluster/endpoints/endpoint-gossip.ts";
-import {
-  type GossipEnv,
-  Keyring,
-  type MemberRecord,
-  Membership,
-  NetworkDb,
-  type Timers,
-} from "../src/cluster/gossip/index.ts";
-import { encodeMessage } from "../src/cluster/gossip/networkdb/wire/codec.ts";
-import { addressToBytes, type IpAddress, macFromIpv4, parseAddress, parseIpv4 } from "../src/core/index.ts";
-import { MemoryNetwork } from "../test/cluster/gossip/simulation/memory-network.ts";
-import { seededRandom } from "../test/cluster/gossip/simulation/seeded-random.ts";
-import { VirtualTime } from "../test/cluster/gossip/simulation/virtual-time.ts";
+import type { Gossip } from "../src/cluster/gossip/index.ts";
+import { macFromIpv4, parseIpv4 } from "../src/core/index.ts";
+import { addressOf, GossipCluster, idOf, network } from "../test/cluster/gossip/gossip-cluster.ts";
 import { quantile } from "./measure.ts";
 
 export const clusterGossipPart = "cluster-gossip";
@@ -37,85 +26,51 @@ const newEndpoints = 3;
 const idleSeconds = 10;
 const spreadMs = 1500;
 
-const network = idOf("a", 0);
-const table = "endpoints";
-const port = 7946;
-
 /** Simulates a cluster where every node has an endpoint on one network, at 0% and 25% packet loss. */
 export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> {
-  const time = new VirtualTime();
-  const random = seededRandom(7);
-  const memoryNet = new MemoryNetwork(time, random, { delay: [1, 5] });
-  let ago = 0;
-  const timers: Timers = {
-    monotonic: () => time.monotonic() - ago,
-    after: (delay, task) => time.after(delay, task),
-  };
-  const environment: GossipEnv = { timers, random, log: { warn: () => {}, info: () => {} } };
-  const members = Array.from({ length: nodeCount }, (_, number) => memberOf(number));
-  const entries = knownEntries();
-  const nodes = members.map((member, number) => {
-    const transport = memoryNet.transport(member);
-    // The initial updates needn't be broadcast, since peers are seeded with them. Keep the queue short.
-    const database = new NetworkDb(environment, { ...databaseOptions, maxQueued: 1 });
-    const keyring = new Keyring([Buffer.alloc(32, 1)]);
-    const { name } = member;
-    const init = { name, transport, environment, keyring, delegate: database, profile: membershipProfile };
-    const membership = new Membership(init);
-    membership.start(members);
-    database.start(membership);
-    ago = 60_000; // backdate the join to avoid the initial bulk sync
-    void database.joinNetwork(network);
-    ago = 0;
-    database.create(network, table, idOf("e", number), endpointOf(number));
-    for (const message of entries) database.received(message);
-    while (database.broadcasts(0, Number.POSITIVE_INFINITY).length > 0); // peers already know about this node
-    return { transport, database, membership };
-  });
+  const cluster = new GossipCluster(nodeCount);
+  const { time } = cluster;
+  const nodes = Array.from({ length: nodeCount }, (_, number) =>
+    cluster.start(number, { [idOf(number)]: endpointOf(number) }),
+  );
+  // Seed the replicas directly, which saves two million signature checks.
+  const states = nodes.flatMap(({ replica }) => replica.scopes.flatMap((scope) => replica.states(scope)));
+  for (const { replica } of nodes) for (const state of states) replica.put(state);
   await time.run(2000);
 
-  const databases = nodes.map(({ database }) => database);
   const figures: ClusterGossipFigures[] = [];
   for (const loss of [0, 0.25]) {
-    memoryNet.conditions.loss = loss;
-    const sent = () =>
-      nodes.reduce(
-        (sum, { transport: { traffic } }) => sum + traffic.packetBytesSent + traffic.streamBytesSent,
-        0,
-      );
+    cluster.wire.conditions.loss = loss;
+    const sent = () => cluster.sent().bytes;
     const before = sent();
     await time.run(idleSeconds * 1000);
     const idleBytes = (sent() - before) / nodeCount / idleSeconds;
     const delays: number[] = [];
     for (let i = 0; i < newEndpoints; i++)
-      delays.push(...(await spread(time, databases, i * 7, `${loss}/${i}`)));
+      delays.push(...(await spread(cluster, nodes, i * 7, `${loss}/${i}`)));
     const [half, most, all] = [0.5, 0.99, 1].map((share) => quantile(delays, share));
     figures.push({ nodes: nodeCount, loss, half: half ?? 0, most: most ?? 0, all: all ?? 0, idleBytes });
   }
-  for (const { database, membership } of nodes) {
-    database.stop();
-    await membership.close();
-  }
+  for (const node of nodes) await node.close();
   return figures;
 }
 
 /** Publishes an endpoint from one node. Returns the propagation delay to each other node, in ms. */
 async function spread(
-  time: VirtualTime,
-  databases: readonly NetworkDb[],
+  cluster: GossipCluster,
+  nodes: readonly Gossip[],
   publisher: number,
   key: string,
 ): Promise<readonly number[]> {
+  const { time } = cluster;
   const start = time.monotonic();
-  const delays = databases.map(() => Number.POSITIVE_INFINITY);
-  const unwatch = databases.map((database, node) =>
-    database.watch({ table }, (change) => {
-      if (change.key === key) delays[node] = time.monotonic() - start;
-    }),
-  );
-  databases[publisher]?.create(network, table, key, endpointOf(nodeCount));
+  const delays = nodes.map(() => Number.POSITIVE_INFINITY);
+  cluster.onChange = (node) => {
+    if (!Number.isFinite(delays[node]) && nodes[node]?.entriesOf(network, idOf(publisher))?.has(key))
+      delays[node] = time.monotonic() - start;
+  };
+  nodes[publisher]?.set(network, key, endpointOf(nodeCount));
   await time.run(spreadMs);
-  for (const stop of unwatch) stop();
   return delays.filter((_, node) => node !== publisher);
 }
 
@@ -127,75 +82,16 @@ export function clusterGossipTable(figures: readonly ClusterGossipFigures[]): re
   );
 }
 
-/**
- * Builds the bulk-sync messages that seed a node with all endpoints in the cluster. The entries are up to
- * date, so the nodes that own them don't broadcast corrections.
- */
-function knownEntries(): readonly Uint8Array[] {
-  const numbers = Array.from({ length: nodeCount }, (_, number) => number);
-  const joins = numbers.map((number) =>
-    encodeMessage({ kind: "network", change: "join", time: 100, node: idOf("d", number), network }),
-  );
-  const endpoints = numbers.map((number) => {
-    const [node, key, value] = [idOf("d", number), idOf("e", number), endpointOf(number)];
-    return encodeMessage({
-      kind: "table",
-      change: "create",
-      time: 1,
-      node,
-      network,
-      table,
-      key,
-      value,
-      residualSeconds: 0,
-    });
-  });
-  return [0, 1].map((number) => {
-    const payload = encodeMessage({ kind: "compound", parts: [...joins, ...endpoints] });
-    return encodeMessage({
-      kind: "bulk-sync",
-      time: 1,
-      unsolicited: false,
-      node: idOf("d", number),
-      networks: [network],
-      payload,
-    });
-  });
-}
-
 /** Builds a table entry in the format written by `EndpointGossip.publish()`. */
-function endpointOf(number: number): Uint8Array {
-  const address = addressOf(172, number);
+function endpointOf(number: number): string {
+  const address = addressOf(nodeCount + number);
   const macAddress = macFromIpv4(parseIpv4(address));
   const endpoint = {
     names: [`box${number}`],
     addresses: [address],
     macAddress,
-    vtep: addressOf(10, number),
+    vtep: addressOf(number),
     epoch: "0".repeat(16),
   };
-  return Buffer.from(JSON.stringify(endpoint));
-}
-
-function memberOf(number: number): MemberRecord {
-  const address = addressOf(10, number);
-  return {
-    name: idOf("d", number),
-    address,
-    addressBytes: addressToBytes(address),
-    port,
-    meta: new Uint8Array(0),
-    state: "alive",
-    incarnation: 1,
-    versions: Uint8Array.of(1, 5, 2, 0, 0, 0),
-    changedAt: 0,
-  };
-}
-
-function addressOf(first: number, number: number): IpAddress {
-  return parseAddress(`${first}.16.${number >> 8}.${number & 255}`);
-}
-
-function idOf(kind: string, number: number): string {
-  return `${kind}${number}`.padEnd(64, "f");
+  return JSON.stringify(endpoint);
 }

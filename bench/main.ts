@@ -20,8 +20,6 @@ import { type ControlPlaneFigures, controlPlane } from "./control-plane.ts";
 import { daemonFigures, daemonPart } from "./daemon/daemon.ts";
 import { daemonTable } from "./daemon/figures.ts";
 import { dockerNetworks, dockerNetworksPart } from "./docker-networks.ts";
-import { gossipBench, gossipPart, gossipTable } from "./gossip.ts";
-import { gossipDb, gossipDbPart, gossipDbTable } from "./gossip-db.ts";
 import { images, imagesPart } from "./images.ts";
 import { largeCluster, largeClusterParts } from "./large-cluster/large-cluster.ts";
 import { placement, placementPart } from "./large-cluster/placement.ts";
@@ -53,8 +51,6 @@ const allParts = [
   ...serviceParts,
   portScalePart,
   daemonPart,
-  gossipDbPart,
-  gossipPart,
   clusterGossipPart,
   manyNodesPart,
   manyNetworksPart,
@@ -135,10 +131,6 @@ const scale = parts.has(portScalePart) ? await portScale(rounds) : undefined;
 if (scale !== undefined && !values.json) for (const line of portScaleTable(scale)) console.log(line);
 const daemon = parts.has(daemonPart) ? await daemonFigures(rounds, Number(values.sandboxes)) : undefined;
 if (daemon !== undefined && !values.json) for (const line of daemonTable(daemon)) console.log(line);
-const database = parts.has(gossipDbPart) ? await gossipDb() : undefined;
-if (database !== undefined && !values.json) for (const line of gossipDbTable(database)) console.log(line);
-const gossip = parts.has(gossipPart) ? await gossipBench() : undefined;
-if (gossip !== undefined && !values.json) for (const line of gossipTable(gossip)) console.log(line);
 const spread = parts.has(clusterGossipPart) ? await clusterGossip() : undefined;
 if (spread !== undefined && !values.json) for (const line of clusterGossipTable(spread)) console.log(line);
 const large: ClusterScaleFigures = {
@@ -168,8 +160,6 @@ if (values.json) {
     ...(services.length > 0 && { services }),
     ...(scale && { portScale: scale }),
     ...(daemon && { daemon }),
-    ...(database && { gossipDb: database }),
-    ...(gossip && { gossip }),
     ...(spread && { clusterGossip: spread }),
     largeClusters: large,
   };

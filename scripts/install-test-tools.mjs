@@ -17,7 +17,6 @@ const services = {
   "docker-registry": ["docker-registry.service"],
   etcd: ["etcd.service"],
   prometheus: ["prometheus.service"],
-  serf: ["serf.service"],
   podman: ["podman.service", "podman.socket", "podman-auto-update.timer", "podman-restart.service"],
 };
 /** Packages don't start their services if this script exits with 101 (Debian Policy 9.3.3.1). */

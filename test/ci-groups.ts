@@ -5,7 +5,6 @@
 export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   /** Long simulations and end-to-end tests. `npm test` skips them, but they count toward coverage. */
   integration: [
-    "test/cluster/gossip/networkdb/forgery.test.ts",
     "test/cluster/liveness/liveness.test.ts",
     "test/cluster/manager/attacks.test.ts",
     "test/cluster/manager/backup.test.ts",
@@ -54,7 +53,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/stack.full.test.ts",
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
-    "test/cluster/gossip/serf/serf.full.test.ts",
     "test/cluster/etcd/space-reclaimer.full.test.ts",
     "test/core/store/etcd-store.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",

@@ -76,6 +76,11 @@ export const NodeInfo = z.object({
       Addresses: listOf(AddressInput, 4),
     })
     .optional(),
+  /** The Ed25519 public key that verifies the node's gossip, in base64url. */
+  VerifyingKey: z
+    .string()
+    .regex(/^[\w-]{43}$/)
+    .optional(),
   /** The node's directly connected subnets. */
   Subnets: listOf(AddressInput, 1024),
   /** Prefixes that automatic subnet allocation must avoid; see UsedPrefixes. Default: `Subnets`. */

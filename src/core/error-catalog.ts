@@ -168,24 +168,9 @@ export const errorCatalog = {
     "Unavailable",
     "A binary required to run containers is not installed. See the message for its name. Networking works without it.",
   ),
-  GOSSIP_MALFORMED: entry("InvalidParameter", "A gossip peer sent malformed data."),
-  DATABASE_NOT_RUNNING: entry("Unavailable", "The network database was not started."),
-  TABLE_NETWORK_NOT_JOINED: entry(
-    "NotFound",
-    "This node has not joined the network in the network database. Join it first.",
-  ),
-  TABLE_ENTRY_EXISTS: entry(
-    "Conflict",
-    "An entry with this key already exists in the network database table.",
-  ),
-  TABLE_ENTRY_NOT_FOUND: entry("NotFound", "The network database table has no entry with this key."),
   TABLE_FULL: entry(
     "Unavailable",
-    "The network has reached the maximum number of entries in the network database.",
-  ),
-  INVALID_TABLE_ENTRY: entry(
-    "InvalidParameter",
-    "A network name, table name, key or value is empty or too long for the network database.",
+    "The node has reached the maximum number of gossip entries on this network.",
   ),
   KERNEL: entry(
     "Internal",
@@ -195,18 +180,7 @@ export const errorCatalog = {
     "NotImplemented",
     "A required kernel feature is missing. The message identifies the kernel module.",
   ),
-  GOSSIP_KEY: entry(
-    "InvalidParameter",
-    "The gossip key has an invalid length, or the keyring does not allow this operation on it.",
-  ),
-  GOSSIP_TOO_LONG: entry("InvalidParameter", "The gossip message is too long."),
-  GOSSIP_PROTOCOL: entry("Conflict", "The nodes have no gossip protocol version in common."),
-  GOSSIP_UNREACHABLE: entry("Unavailable", "A gossip peer refused the connection or timed out."),
-  GOSSIP_ALREADY_STARTED: entry(
-    "Conflict",
-    "The gossip node or network database has already been started. Create a new instance.",
-  ),
-  GOSSIP_CLOSED: entry("Unavailable", "The gossip node was not started, or was closed."),
+  GOSSIP_UNREACHABLE: entry("Unavailable", "The node cannot listen on its gossip port."),
   INVALID_JOIN_TOKEN: entry(
     "InvalidParameter",
     "The join token is incomplete or was created by a newer version of weft. Copy the token again, or upgrade weft.",

@@ -36,7 +36,6 @@ export class DroppedEntries {
 
   add(node: Id, why: string): void {
     this.count++;
-    // Log all unknown senders under one name, since a malicious node can invent any number of node IDs.
     const known = this.#records.node(node);
     const author = known === undefined ? "unknown node" : `${known.hostname} (${shortId(node)})`;
     if (this.#logged.has(`${author} ${why}`)) return;

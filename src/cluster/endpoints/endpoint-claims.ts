@@ -35,7 +35,7 @@ export function validEndpoints(
     const keys = [...endpoint.addresses, endpoint.macAddress ?? endpoint.id];
     const why = overLimit(kept.length + 1, names + endpoint.names.length) ?? checkClaim(endpoint, claimant);
     if (why !== undefined) reject(endpoint, why);
-    // Skip duplicates silently: a new endpoint's update can arrive before the old one's deletion.
+    // Skip duplicates silently: a shutdown notice can list the successor of an installed endpoint.
     if (why !== undefined || keys.some((key) => used.has(key))) continue;
     for (const key of keys) used.add(key);
     names += endpoint.names.length;

@@ -1,4 +1,4 @@
-// Encodes endpoints as gossip entries. Every node has the gossip key, so entries are untrusted.
+// Encodes endpoints as gossip entries. A signature only proves who wrote an entry, so its content is untrusted.
 
 import { z } from "zod";
 import {

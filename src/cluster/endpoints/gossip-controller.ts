@@ -1,8 +1,8 @@
 import { hkdfSync } from "node:crypto";
-import { deepEqual, type IpAddress, isId, type Random, within } from "../../core/index.ts";
+import { deepEqual, type IpAddress, type Random, within } from "../../core/index.ts";
 import type { NodeNetwork } from "../node/node-network.ts";
 import type { NodeLog } from "../node-log.ts";
-import type { NodeRecord } from "../records/records.ts";
+import { type NodeRecord, nodeTable } from "../records/records.ts";
 import { EndpointGossip } from "./endpoint-gossip.ts";
 import type { RemoteEndpoints, RemoteEndpointsInit } from "./remote-endpoints.ts";
 
@@ -14,9 +14,7 @@ export interface GossipControllerInit
   readonly log: NodeLog;
 }
 
-/** Maximum number of unreachable nodes to contact per round. */
-const maxContacts = 3;
-/** How long startup waits for the initial gossip join, which can hang if a peer is powered off. */
+/** How long startup waits for the first gossip exchange, which can hang if a peer is powered off. */
 const firstContactMs = 1500;
 
 /** Maintains this node's gossip membership and applies the cluster keys to gossip and IPsec. */
@@ -28,8 +26,6 @@ export class GossipController {
   keysRevision = 0;
   /** The state that IPsec was last configured for, used to skip redundant updates. */
   #encryption: { readonly peers: number; readonly keyring: number; readonly vtep: IpAddress } | undefined;
-  /** Round-robin cursor over the unreachable nodes. */
-  #contacts = 0;
 
   constructor(init: GossipControllerInit) {
     this.#init = init;
@@ -45,7 +41,7 @@ export class GossipController {
     this.gossip?.useKeys(keys);
     const gossip = this.gossip ?? (await this.#open(own, fabric.gossipPort, keys));
     await this.#syncEncryption(gossip, fabric.keyring.revision, own.vtep);
-    const contacted = this.#contactSilent(gossip, fabric.gossipPort);
+    const contacted = gossip.syncMembers();
     if (isNew) await within(this.#init.clock, firstContactMs, contacted);
   }
 
@@ -62,34 +58,25 @@ export class GossipController {
       vtep: own.vtep,
       epoch: () => overlay.peers.epoch,
       transport: await network.openTransport({ address: own.address, port }),
-      environment: { timers: network.timers, random, log: gossipLog(log), wallClock: () => clock.now() },
+      environment: { timers: network.timers, random, log, wallClock: () => clock.now() },
       keys,
-      isNode: (name) => isId(name) && records.node(name) !== undefined,
-      nodeAt: (source) => records.nodes.find(({ address }) => address === source)?.id,
+      signingKey: records.joined.signingKey,
+      members: () => records.all(nodeTable),
       onChange: (...change) => remotes.handleChange(...change),
       onInvalid: (node, why) => dropped.add(node, why),
     });
-    gossip.start();
+    // The controller has already restored its endpoints, so the first state that peers receive is complete.
     for (const one of overlay.published.values()) gossip.publish(one);
+    gossip.start();
     this.gossip = gossip;
     return gossip;
-  }
-
-  /** Tries to join a few of the nodes that gossip cannot reach, round-robin. Never rejects. */
-  async #contactSilent(gossip: EndpointGossip, port: number): Promise<void> {
-    const silent = this.#init.records.nodes.filter(({ id }) => !gossip.isAlive(id));
-    if (silent.length === 0) return;
-    this.#contacts += maxContacts;
-    const first = this.#contacts % silent.length;
-    const targets = [...silent.slice(first), ...silent.slice(0, first)].slice(0, maxContacts);
-    await gossip.join(targets.map(({ address }) => ({ address, port }))).catch(() => {}); // offline nodes don't respond
   }
 
   /** Updates IPsec to use the current cluster keys and host epochs. */
   async #syncEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
     const { controller, overlay, remotes } = this.#init;
     remotes.syncPeers();
-    for (const one of overlay.published.values()) gossip.publish(one); // republish after an epoch change or an overwrite
+    for (const one of overlay.published.values()) gossip.publish(one); // republish after an epoch change
     const encryption = { peers: overlay.peers.revision, keyring, vtep };
     if (!deepEqual(encryption, this.#encryption)) await controller.planHost("encryption");
     this.#encryption = encryption;
@@ -98,13 +85,6 @@ export class GossipController {
 }
 
 /** Derives the gossip key from a cluster secret. */
-function gossipKeyOf(secret: string): Uint8Array {
+export function gossipKeyOf(secret: string): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32));
-}
-
-function gossipLog(log: NodeLog) {
-  return {
-    warn: (message: string, details: Readonly<Record<string, unknown>>) => log.warn(details, message),
-    info: (message: string, details: Readonly<Record<string, unknown>>) => log.debug(details, message),
-  };
 }

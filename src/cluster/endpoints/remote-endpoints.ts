@@ -1,10 +1,9 @@
 import { createHash } from "node:crypto";
 import {
   type Clock,
-  deepEqual,
+  groupBy,
   type Id,
   type IpAddress,
-  isId,
   isIpv4,
   type Job,
   type Jobs,
@@ -17,7 +16,8 @@ import { SilentHosts } from "../liveness/silent-hosts.ts";
 import type { NodeOverlay } from "../overlay/node-overlay.ts";
 import type { EntryText } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import type { ClusterNetwork, NodeRecord } from "../records/records.ts";
+import { type ClusterNetwork, networkTable } from "../records/records.ts";
+import { desiredEndpoints, endpointUpdates, type NodeView } from "./desired-endpoints.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
 import { validEndpoints } from "./endpoint-claims.ts";
 import { readEntry } from "./endpoint-entry.ts";
@@ -35,78 +35,60 @@ export interface RemoteEndpointsInit {
   readonly gossip: () => EndpointGossip | undefined;
 }
 
-/** How long a live node's endpoint may be missing from gossip before it is removed. */
-const missingMs = 2000;
-/**
- * The pause after each diff, as a multiple of the diff's duration. Keeps gossip from hogging the event loop.
- */
-const pauseFactor = 4;
-/** Caps the cooldown, in case the whole process stalled during the diff. */
-const maxPauseMs = 2000;
-/** Time and size budget for one diff pass. The controller applies its changes as one batch. */
-const slice = { ms: 50, changes: 1024 };
+/** Time and size budget for one pass. The controller applies a pass's changes as one batch. */
+const passBudget = { ms: 50, changes: 1024 };
+/** The job is woken by changes, so this is only a fallback. */
+const idleMs = 60_000;
 
-/** A network's pending changes since its last diff. */
-interface PendingDiff {
-  /** Nodes whose entries changed, oldest first. */
-  readonly nodes: Set<Id>;
-  /** Whether every node needs to be diffed. */
-  isFull: boolean;
-  readonly deleted: Set<Id>;
-}
+/** One node's endpoints on one network. */
+type Source = readonly [network: Id, node: Id];
 
-/**
- * Syncs the controller's remote endpoints with gossip, validating them against the managers' records. If
- * gossip loses contact with a node, that node's endpoints stay resolvable as long as its host is reachable.
- */
+/** Keeps the controller's remote endpoints in line with {@link desiredEndpoints}. */
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
   readonly #hosts: SilentHosts;
   readonly #job: Job;
-  /** Networks waiting to be diffed, oldest first. */
-  readonly #due = new Map<Id, PendingDiff>();
-  #isDiffScheduled = false;
-  /** When each remote endpoint went missing from gossip, in monotonic ms. */
-  readonly #missing = new Map<Id, number>();
+  /** The work queue, oldest first. */
+  readonly #queue = new Map<string, Source>();
+  /** Sources with rejected entries. They are rechecked in case this node's records were stale. */
+  readonly #rejected = new Map<string, Source>();
   /** Cache of gossip entries with their IDs rewritten by {@link localIdOf}, to avoid rehashing. */
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
-  /** Nodes with rejected entries, by network. They are rechecked in case our address records were stale. */
-  #rejected = new Map<Id, Set<Id>>();
   /** Cache of the endpoints parsed from other nodes' shutdown notices. */
   readonly #parsed = new WeakMap<EntryText, RemoteRecord | string>();
-  /** The earliest time gossip may trigger another diff, in monotonic ms. */
-  #nextDiff = 0;
+  /** Set by {@link preinstallSpares}, whose entries another pass would remove. */
+  #isStopping = false;
 
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
     this.#hosts = new SilentHosts(init);
     this.#job = init.jobs.add("remote endpoint updates");
+    void this.#job.repeat({ delayMs: idleMs }, () => this.#drainQueue());
   }
 
-  /** Queues a gossip change for batched processing; see EndpointGossipInit.onChange. */
-  handleChange(network: Id, node: Id, deleted?: string): void {
-    const due = this.#dueOf(network);
-    due.nodes.add(node);
-    if (deleted !== undefined) due.deleted.add(localIdOf(network, node, deleted));
-    this.#scheduleDiff();
+  /** Queues a node's endpoints on a network for reconciliation. */
+  handleChange(network: Id, node: Id): void {
+    this.#queue.set(`${network} ${node}`, [network, node]);
+    this.#job.wake();
   }
 
-  /**
-   * Resyncs one network immediately, or all networks incrementally. This picks up record changes and any
-   * deletions that happened while this node was unsubscribed.
-   */
+  /** Reconciles one network immediately, or queues all networks. This picks up changes to the records. */
   check(network?: Id): void {
-    const ids = network === undefined ? this.#init.records.networks.map(({ id }) => id) : [network];
-    for (const id of ids) this.#dueOf(id).isFull = true;
-    if (network === undefined) this.#diffPending([...this.#due.keys()], slice);
-    else this.#diffPending(ids, { ms: Number.POSITIVE_INFINITY, changes: Number.POSITIVE_INFINITY });
+    if (network === undefined) {
+      for (const { id } of this.#init.records.networks)
+        for (const node of this.#nodesOn(id)) this.handleChange(id, node);
+      return;
+    }
+    const installed = this.#installedOn(network);
+    void this.#apply(
+      this.#nodesOn(network).flatMap((node) => this.#plan(network, node, installed.get(node))),
+    );
   }
 
   /** Revalidates rejected entries after address assignments have changed. */
   recheckRejected(): void {
-    const rejected = this.#rejected;
-    this.#rejected = new Map();
-    for (const [network, nodes] of rejected) for (const node of nodes) this.handleChange(network, node);
+    for (const source of this.#rejected.values()) this.handleChange(...source);
+    this.#rejected.clear();
   }
 
   /** Probes hosts that gossip can't reach, and removes dead ones from DNS. Call twice per second. */
@@ -125,6 +107,7 @@ export class RemoteEndpoints {
    */
   async preinstallSpares(): Promise<void> {
     const { records, controller, gossip } = this.#init;
+    this.#isStopping = true;
     const updates = records.networks
       .filter(({ id, driver }) => driver === "overlay" && gossip()?.hasJoined(id))
       .flatMap(({ id: network }) => {
@@ -162,14 +145,14 @@ export class RemoteEndpoints {
 
   /** Returns a network's valid local and remote endpoints, excluding those on dead hosts. */
   all(network: Id): readonly RemoteRecord[] {
-    const { records, gossip } = this.#init;
-    const record = records.networks.find(({ id }) => id === network);
-    const gossiped = byNode(gossip()?.endpoints(network) ?? []);
+    const { records } = this.#init;
+    const record = records.get(networkTable, network);
     if (record === undefined) return [];
     return records.nodes.flatMap((node) => {
-      const entries =
-        gossiped.get(node.id) ?? (this.#hosts.isDead(node.id) ? [] : this.#fromNotice(network, node.id));
-      return this.#validate(record, { node, endpoints: entries, previous: [], reject: () => {} });
+      const view = { ...this.#viewOf(network, node.id, (entry) => entry), installed: [] };
+      const validate = (endpoints: readonly RemoteRecord[]) =>
+        this.#validate(record, { node, endpoints, previous: [], reject: () => {} });
+      return desiredEndpoints(view, validate).filter(({ silent }) => !silent);
     });
   }
 
@@ -194,134 +177,79 @@ export class RemoteEndpoints {
     return peers.revision !== revision;
   }
 
-  #dueOf(network: Id): PendingDiff {
-    const due = this.#due.get(network) ?? { nodes: new Set(), isFull: false, deleted: new Set() };
-    this.#due.set(network, due);
-    return due;
+  async #drainQueue(): Promise<void> {
+    const { clock, jobs } = this.#init;
+    while (this.#queue.size > 0 && !jobs.signal.aborted) {
+      const applied = this.#apply(this.#planPass());
+      if (this.#queue.size === 0) return;
+      // There is a backlog, so let the controller and the event loop catch up.
+      await applied;
+      await clock.sleep(1);
+    }
   }
 
-  /** Schedules the next diff. If `applied` is given, the diff waits until that promise resolves. */
-  #scheduleDiff(applied?: Promise<void>): void {
-    if (this.#isDiffScheduled) return;
-    this.#isDiffScheduled = true;
+  /** Takes sources from the queue until the budget is spent, and returns their updates. */
+  #planPass(): readonly RemoteUpdate[] {
     const { clock } = this.#init;
-    const diff = () => {
-      this.#isDiffScheduled = false;
-      const started = clock.monotonic();
-      void this.#job.attempt(() => this.#diffPending([...this.#due.keys()], slice)); // synchronous
-      const now = clock.monotonic();
-      this.#nextDiff = now + Math.min(maxPauseMs, pauseFactor * (now - started));
-    };
-    const waitMs = () => this.#nextDiff - clock.monotonic();
-    if (applied === undefined && waitMs() < 1) queueMicrotask(diff);
-    else
-      void Promise.resolve(applied)
-        .then(() => clock.sleep(Math.max(1, waitMs())))
-        .then(diff);
-  }
-
-  /** Applies pending gossip changes until `limit` is reached, and schedules another pass for the rest. */
-  #diffPending(networks: readonly Id[], limit: typeof slice): void {
-    let updates: readonly RemoteUpdate[] = [];
-    try {
-      for (const batch of this.#diff(networks, limit.ms)) {
-        updates = updates.concat(batch);
-        if (updates.length >= limit.changes) break;
-      }
-    } finally {
-      const applied = this.#apply(updates);
-      if (this.#due.size > 0) this.#scheduleDiff(applied);
+    const deadline = clock.monotonic() + passBudget.ms;
+    const byNetwork = new Map<Id, ReadonlyMap<Id, readonly RemoteRecord[]>>();
+    const updates: RemoteUpdate[] = [];
+    for (const [key, [network, node]] of this.#queue) {
+      this.#queue.delete(key);
+      const installed = byNetwork.get(network) ?? this.#installedOn(network);
+      byNetwork.set(network, installed);
+      updates.push(...this.#plan(network, node, installed.get(node)));
+      if (updates.length >= passBudget.changes || clock.monotonic() > deadline) break;
     }
+    return updates;
   }
 
-  /** Yields a batch of updates per changed node. If the caller stops early, the rest stay queued. */
-  *#diff(networks: readonly Id[], maxMs: number): Iterable<readonly RemoteUpdate[]> {
-    const { records, controller, clock } = this.#init;
-    const deadline = clock.monotonic() + maxMs;
+  /** Returns the updates for one node's endpoints on one network. */
+  #plan(network: Id, id: Id, installed: readonly RemoteRecord[] = []): readonly RemoteUpdate[] {
+    const { records, dropped } = this.#init;
     const gossip = this.#init.gossip();
-    const byId = new Map(records.networks.map((record) => [record.id, record]));
-    for (const network of networks) {
-      const [record, due] = [byId.get(network), this.#due.get(network)];
-      this.#due.delete(network);
-      if (gossip === undefined || record === undefined || due === undefined) continue;
-      const known = byNode(controller.remotes(network));
-      const gossiped = byNode(gossip.endpoints(network));
-      const { nodes } = due;
-      if (due.isFull)
-        for (const id of [
-          ...known.keys(),
-          ...gossiped.keys(),
-          ...[...records.shutdownNotices.keys()].filter(isId),
-        ])
-          nodes.add(id);
-      try {
-        for (const id of nodes) {
-          nodes.delete(id);
-          const previous = known.get(id) ?? [];
-          const node = records.node(id); // removed nodes may still gossip; new ones count once their record arrives
-          const isTracked = node !== undefined && id !== records.own?.id && gossip.hasJoined(network);
-          const remembered = previous.filter((one) => !due.deleted.has(one.id));
-          const desired = isTracked
-            ? this.#desired(gossip, record, node, gossiped.get(id) ?? [], remembered)
-            : [];
-          yield this.#updatesFor(previous, desired);
-        }
-      } finally {
-        if (nodes.size > 0) this.#due.set(network, { ...due, isFull: false }); // after the other networks
-      }
-      if (clock.monotonic() > deadline) return;
-    }
-  }
+    const record = records.get(networkTable, network);
+    if (gossip === undefined || record === undefined || this.#isStopping) return [];
+    const node = records.node(id);
+    if (node === undefined || id === records.own?.id || !gossip.hasJoined(network))
+      return endpointUpdates(installed, []);
 
-  /** Returns the updates that turn `before` into `desired`. */
-  #updatesFor(before: readonly RemoteRecord[], desired: readonly RemoteRecord[]): readonly RemoteUpdate[] {
-    const previous = new Map(before.map((one) => [one.id, one]));
-    const updates = desired.filter((endpoint) => !deepEqual(previous.get(endpoint.id), endpoint));
-    for (const endpoint of desired) previous.delete(endpoint.id);
-    for (const gone of previous.keys()) this.#missing.delete(gone);
-    return [
-      ...Array.from(previous.keys(), (gone) => ({ kind: "end", id: gone }) as const),
-      ...updates.map((endpoint) => ({ kind: "endpoint", endpoint }) as const),
-    ];
-  }
-
-  /** Returns the endpoints the controller should have for one node. */
-  #desired(
-    gossip: EndpointGossip,
-    network: ClusterNetwork,
-    node: NodeRecord,
-    gossiped: readonly RemoteRecord[],
-    remembered: readonly RemoteRecord[],
-  ): readonly RemoteRecord[] {
-    const entries = gossiped.length > 0 ? gossiped : this.#fromNotice(network.id, node.id);
-    const published = new Map(entries.map((entry) => this.#withLocalId(entry)).map((one) => [one.id, one]));
-    for (const id of published.keys()) this.#missing.delete(id);
-    // After a restart, gossip is incomplete until it has resynced.
-    const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(network.id);
-    const kept = remembered.filter(({ id }) => !published.has(id) && !this.#isGone(id, isComplete));
+    const view = { ...this.#viewOf(network, id, (entry) => this.#withLocalId(entry)), installed };
     const reject = (endpoint: RemoteRecord, why: string) => {
-      if (!published.has(endpoint.id) || gossiped.length === 0) return; // it was valid when published
-      this.#init.dropped.addConflict(node.id, why, endpoint);
-      this.#rejected.set(network.id, (this.#rejected.get(network.id) ?? new Set<Id>()).add(node.id));
+      this.#rejected.set(`${network} ${id}`, [network, id]);
+      // An unreachable node can't withdraw entries that were valid when it published them.
+      if (view.gossiped !== undefined && !view.hasFailed) dropped.addConflict(id, why, endpoint);
     };
-    const endpoints = [...published.values(), ...kept];
-    const valid = this.#validate(network, { node, endpoints, previous: remembered, reject });
-    if (gossiped.length === 0 && this.#hosts.isDead(node.id)) {
-      // The host may reboot without weft's VXLAN firewall rules, so stop accepting its tunnel traffic.
-      const hasShutDown = this.#init.records.shutdownNotices.get(node.id)?.Reason === "shutdown";
-      return hasShutDown ? [] : valid.map((one) => ({ ...one, silent: true }));
-    }
-    const hasFailed = gossiped.length === 0 && gossip.hasFailed(node.id);
-    const isOffline = hasFailed || this.#init.records.shutdownNotices.has(node.id);
-    return isOffline ? valid.map((one) => ({ ...one, away: true })) : valid;
+    const validate = (endpoints: readonly RemoteRecord[]) =>
+      this.#validate(record, { node, endpoints, previous: installed, reject });
+    return endpointUpdates(installed, desiredEndpoints(view, validate));
   }
 
-  #isGone(endpoint: Id, isComplete: boolean): boolean {
-    const now = this.#init.clock.monotonic();
-    const since = isComplete ? (this.#missing.get(endpoint) ?? now) : now;
-    if (isComplete) this.#missing.set(endpoint, since);
-    else this.#missing.delete(endpoint);
-    return now - since >= missingMs;
+  /** Collects the inputs of {@link desiredEndpoints}, passing each published endpoint through `convert`. */
+  #viewOf(
+    network: Id,
+    node: Id,
+    convert: (entry: RemoteRecord) => RemoteRecord,
+  ): Omit<NodeView, "installed"> {
+    const gossip = this.#init.gossip();
+    const notice = this.#init.records.shutdownNotices.get(node);
+    return {
+      gossiped: gossip?.endpoints(network, node)?.map(convert),
+      notice: notice && { reason: notice.Reason, endpoints: this.#fromNotice(network, node).map(convert) },
+      hasFailed: gossip?.hasFailed(node) ?? false,
+      host: this.#hosts.stateOf(node),
+    };
+  }
+
+  /** Returns the nodes that may have endpoints on a network, including removed nodes. */
+  #nodesOn(network: Id): readonly Id[] {
+    const { records, gossip } = this.#init;
+    const current = gossip()?.hasJoined(network) ? records.nodes.map(({ id }) => id) : [];
+    return [...new Set([...this.#installedOn(network).keys(), ...current])];
+  }
+
+  #installedOn(network: Id): ReadonlyMap<Id, readonly RemoteRecord[]> {
+    return groupBy(this.#init.controller.remotes(network), ({ node }) => node);
   }
 
   /** Returns the endpoints in a node's shutdown notice, in case this host missed them in gossip. */
@@ -371,14 +299,4 @@ export class RemoteEndpoints {
 /** Derives a remote endpoint's local ID. Hashed so that the sender cannot force an ID collision. */
 function localIdOf(network: Id, node: Id, key: string): Id {
   return createHash("sha256").update(`${network} ${node} ${key}`).digest("hex") as Id; // 64 hexadecimal digits
-}
-
-function byNode(endpoints: readonly RemoteRecord[]): ReadonlyMap<Id, readonly RemoteRecord[]> {
-  const groups = new Map<Id, RemoteRecord[]>();
-  for (const endpoint of endpoints) {
-    const group = groups.get(endpoint.node) ?? [];
-    group.push(endpoint);
-    groups.set(endpoint.node, group);
-  }
-  return groups;
 }

@@ -5,12 +5,9 @@ export interface GossipEnv {
   readonly timers: Timers;
   /** Used for choices such as gossip targets, never for key material. */
   readonly random: Random;
-  readonly log: GossipLog;
-  /**
-   * Returns Unix time in ms, from which NetworkDB derives its maximum Lamport time. Defaults to the monotonic
-   * clock, which works when all nodes share the same timers.
-   */
-  readonly wallClock?: () => number;
+  readonly log: { warn(fields: object, message: string): void };
+  /** Returns Unix time in ms. It only seeds version numbers, so it doesn't have to be correct. */
+  readonly wallClock: () => number;
 }
 
 /** Clock and timers. All times are in ms. */
@@ -19,11 +16,6 @@ export interface Timers {
   monotonic(): number;
   /** Runs `task` once after `delay` ms. Returns an idempotent cancel function. */
   after(delay: number, task: () => void): () => void;
-}
-
-export interface GossipLog {
-  warn(message: string, details: Readonly<Record<string, string | number>>): void;
-  info(message: string, details: Readonly<Record<string, string | number>>): void;
 }
 
 /** Timers backed by the real clock. A pending timer keeps the process alive. */

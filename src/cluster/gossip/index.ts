@@ -1,14 +1,8 @@
-// Gossip-based failure detection and replication of shared tables between hosts.
-// Start with membership/membership.ts, then networkdb/network-db.ts.
+// Failure detection, and peer-to-peer replication of each node's signed state. Start with gossip.ts.
 // May import: core.
 
-export * from "./cluster.ts";
 export * from "./environment.ts";
-export * from "./membership/index.ts";
-export { Membership } from "./membership/membership.ts";
-export {
-  NetworkDb,
-  type TableChange,
-} from "./networkdb/index.ts";
+export { Gossip, type GossipInit } from "./gossip.ts";
+export type { Entry } from "./signed-state.ts";
+export { newSigningKey, verifyingKeyOf } from "./signing-key.ts";
 export * from "./transport/index.ts";
-export { Keyring } from "./wire/index.ts";

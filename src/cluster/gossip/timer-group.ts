@@ -44,6 +44,21 @@ export class TimerGroup implements Timers {
     schedule(randomFraction(random) * interval());
   }
 
+  /** Resolves with true as soon as one attempt does, and with false once all have failed or time is up. */
+  anySucceeds(timeoutMs: number, attempts: readonly Promise<boolean>[]): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const cancel = this.after(timeoutMs, () => resolve(false));
+      const finish = (result: boolean) => {
+        cancel();
+        resolve(result);
+      };
+      const watched = attempts.map(async (attempt) => {
+        if (await attempt) finish(true);
+      });
+      Promise.all(watched).then(() => finish(false), reject);
+    });
+  }
+
   /** Cancels all pending timers. Timers scheduled afterward never fire. */
   close(): void {
     this.#isClosed = true;

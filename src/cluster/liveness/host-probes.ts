@@ -84,7 +84,8 @@ function probePort({ address, port }: SocketAddress): Promise<ProbeResult> {
       resolve(result);
     };
     socket.once("connect", () => end("accepted"));
-    socket.once("timeout", () => end("silent"));
+    // After a stall, timers run before I/O callbacks. Give a reply that has already arrived precedence.
+    socket.once("timeout", () => setImmediate(end, "silent"));
     socket.once("error", ({ code }: NodeJS.ErrnoException) =>
       end(code === "ECONNREFUSED" ? "refused" : "silent"),
     );

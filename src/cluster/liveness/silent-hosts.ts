@@ -1,8 +1,9 @@
 import type { Clock, Id } from "../../core/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
+import type { FabricRecord } from "../records/cluster-records.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import type { NodeRecord } from "../records/records.ts";
-import type { HostProbes } from "./host-probes.ts";
+import type { HostProbes, ProbeHistory } from "./host-probes.ts";
 
 export interface SilentHostsInit {
   readonly records: Pick<NodeRecords, "fabric" | "shutdownNotices" | "networks">;
@@ -11,54 +12,77 @@ export interface SilentHostsInit {
   readonly probes: Pick<HostProbes, "probe">;
 }
 
-/** How long a host can miss probes before its containers count as dead. Shorter than gossip's timeout. */
-const deadMs = 3000;
+/**
+ * - `up`: the node's containers are presumed to be running.
+ * - `unconfirmed`: the host responds, but its daemon and containers don't. Either it rebooted without weft, or
+ *   the daemon is restarting and a policy blocks the probes.
+ * - `down`: the host doesn't respond, or its restart grace period has expired.
+ */
+export type HostState = "up" | "unconfirmed" | "down";
+
+/** The time of the last reply in monotonic ms, and the number of checks since it arrived. */
+interface Silence {
+  readonly lastReply: number;
+  readonly checks: number;
+}
+
+interface SilentHost {
+  readonly state: HostState;
+  /** When gossip lost contact, in monotonic ms. */
+  readonly since: number;
+  readonly host: Silence;
+  readonly containers: Silence;
+}
+
+/**
+ * Checks without a reply before a host or its containers count as unreachable, normally three seconds' worth.
+ * Counting checks instead of time keeps a stalled observer from blaming hosts that it hasn't been probing.
+ */
+const maxSilentChecks = 6;
 /** Maximum containers to probe per host. One reply is enough. */
 const maxProbed = 3;
 
 /**
- * Checks whether containers are still reachable on nodes that gossip has marked as failed. The kernel keeps
- * forwarding without the daemon, and any node can forge a failure report.
+ * Checks whether containers are still reachable on nodes that gossip can't reach. The kernel keeps
+ * forwarding without the daemon, and any node can raise a false suspicion.
  */
 export class SilentHosts {
   readonly #init: SilentHostsInit;
-  /** When each node went silent, in monotonic ms. */
-  #since = new Map<Id, number>();
-  #dead = new Set<Id>();
+  #hosts = new Map<Id, SilentHost>();
 
   constructor(init: SilentHostsInit) {
     this.#init = init;
   }
 
-  /**
-   * Whether a node's containers are unreachable or its restart grace period has expired. Stays true until
-   * gossip sees the node again.
-   */
-  isDead(node: Id): boolean {
-    return this.#dead.has(node);
+  /** A host that is `down` stays so until gossip reaches its node again. */
+  stateOf(node: Id): HostState {
+    return this.#hosts.get(node)?.state ?? "up";
   }
 
-  /** Probes the hosts of the `silent` nodes. Returns whether any was newly marked dead. */
+  /** Probes the hosts of the `silent` nodes. Returns whether the state of any of them changed. */
   check(silent: readonly NodeRecord[]): boolean {
-    const { records, clock } = this.#init;
-    const { fabric } = records;
+    const { fabric } = this.#init.records;
     if (fabric === undefined) return false;
-    const now = clock.monotonic();
-    const previous = this.#dead;
-    this.#since = new Map(silent.map(({ id }) => [id, this.#since.get(id) ?? now]));
-    const isDead = (node: NodeRecord) => {
-      const since = this.#since.get(node.id) ?? now;
-      if (previous.has(node.id) || now - since > fabric.times.restartGrace) return true;
-      return now - Math.max(since, this.#lastAlive(node, fabric.gossipPort)) >= deadMs;
-    };
-    this.#dead = new Set(silent.filter(isDead).map(({ id }) => id));
-    return [...this.#dead].some((id) => !previous.has(id));
+    const previous = this.#hosts;
+    this.#hosts = new Map(silent.map((node) => [node.id, this.#probe(node, fabric, previous.get(node.id))]));
+    return silent.some(({ id }) => this.stateOf(id) !== (previous.get(id)?.state ?? "up"));
   }
 
-  /** Probes a node and returns when its containers last appeared alive, in monotonic ms. */
-  #lastAlive({ id, address }: NodeRecord, port: number): number {
+  #probe({ id, address }: NodeRecord, fabric: FabricRecord, previous: SilentHost | undefined): SilentHost {
+    if (previous?.state === "down") return previous;
+    const { clock, probes } = this.#init;
+    const since = previous?.since ?? clock.monotonic();
+    const history = probes.probe(id, { address, port: fabric.gossipPort });
+    const host = nextSilence(previous?.host, history.answered);
+    const containers = nextSilence(previous?.containers, this.#lastAlive(id, history, fabric.gossipPort));
+    if (host.checks >= maxSilentChecks || clock.monotonic() - since > fabric.times.restartGrace)
+      return { state: "down", since, host, containers };
+    return { state: containers.checks >= maxSilentChecks ? "unconfirmed" : "up", since, host, containers };
+  }
+
+  /** Returns when a node's containers last appeared alive, in monotonic ms. Probes them if necessary. */
+  #lastAlive(id: Id, { answered, accepted }: ProbeHistory, port: number): number {
     const { records, controller, probes } = this.#init;
-    const { answered, accepted } = probes.probe(id, { address, port });
     if (answered === accepted || records.shutdownNotices.get(id)?.Reason === "restart") return answered;
     // Either the daemon crashed or the host rebooted without weft. Probe containers to tell which.
     const containers = records.networks
@@ -70,6 +94,10 @@ export class SilentHosts {
     const replies = containers.map(
       (container, i) => probes.probe(`${id} ${i}`, { address: container, port }).answered,
     );
-    return Math.max(accepted, Math.min(answered, Math.max(...replies)));
+    return Math.max(accepted, ...replies);
   }
+}
+
+function nextSilence(previous: Silence | undefined, lastReply: number): Silence {
+  return { lastReply, checks: previous?.lastReply === lastReply ? previous.checks + 1 : 0 };
 }

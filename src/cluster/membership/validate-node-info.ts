@@ -46,8 +46,9 @@ type NodeAddresses = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
 export function validateNodeInfo(
   info: NodeInfo,
   context: NodeInfoContext,
-): NodeAddresses & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
-  const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = info;
+): NodeAddresses &
+  Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine" | "verifyingKey"> {
+  const { Version, Subnets, Used, Mtu, HasEtcd, Machine, VerifyingKey } = info;
   const { fabric, others } = context;
   if (unprintable.test(Version)) throw invalidNodeInfo("its version string contains unprintable characters");
   if (fabric?.wireguardSubnet !== undefined) checkPortConflicts(info.Wireguard?.Port, fabric);
@@ -61,6 +62,7 @@ export function validateNodeInfo(
     mtu: Mtu,
     hasEtcd: HasEtcd,
     ...(Machine && { machine: Machine }),
+    ...(VerifyingKey && { verifyingKey: VerifyingKey }),
   };
 }
 

@@ -19,6 +19,7 @@ import { DroppedEntries } from "../endpoints/dropped-entries.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
+import { newSigningKey } from "../gossip/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { NodeLog } from "../node-log.ts";
@@ -214,7 +215,8 @@ export class ClusterNode {
         "--token is required. Run `weft cluster join-token worker` on a manager to get one",
       );
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
-    const info = await collectNodeInfo(this.#host, { advertise, dataPath, manager, wireguard });
+    const signingKey = newSigningKey(this.#init.random);
+    const info = await collectNodeInfo(this.#host, { advertise, dataPath, manager, wireguard, signingKey });
     const admission = await joinCluster(
       { dial: this.#network.dial, clock: this.#init.clock },
       manager,
@@ -227,6 +229,7 @@ export class ClusterNode {
       advertise,
       dataPath,
       wireguard,
+      signingKey,
       chosen: withChoice([], info),
     });
   }

@@ -1,6 +1,7 @@
 import { isIpv4, parseAddress, WeftError } from "../../core/index.ts";
 import type { StoreEntry } from "../../core/store/index.ts";
 import { createSigningRequest, type Role } from "../certificates/index.ts";
+import { newSigningKey } from "../gossip/index.ts";
 import { readBackup, removeNodesAt, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
 import { tablesWith } from "../manager/tables.ts";
@@ -37,7 +38,8 @@ export async function firstManager(
 ): Promise<MemberRecord> {
   const { listen, advertise, dataPath } = addresses;
   const wireguard = prepareHost(host.facts, manager.random, manager.authority.joinToken(role), addresses);
-  const Node = await collectNodeInfo(host, { advertise, dataPath, wireguard });
+  const signingKey = newSigningKey(manager.random);
+  const Node = await collectNodeInfo(host, { advertise, dataPath, wireguard, signingKey });
   const { key, request } = await createSigningRequest();
   const joined = await manager.authority.join(manager.authority.joinToken(role), {
     SigningRequest: request,
@@ -52,6 +54,7 @@ export async function firstManager(
     advertise,
     dataPath,
     wireguard,
+    signingKey,
     chosen: withChoice([], Node),
   };
 }

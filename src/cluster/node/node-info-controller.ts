@@ -93,5 +93,6 @@ function recordedInfo(record: NodeRecord) {
     Mtu: mtu,
     HasEtcd: hasEtcd,
     Machine: machine,
+    VerifyingKey: record.verifyingKey,
   };
 }

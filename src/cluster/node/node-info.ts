@@ -20,6 +20,7 @@ import {
 import { addressPrefix, type HostFacts, usedPrefixes } from "../../linux/facts/index.ts";
 import { wireguardLink } from "../../linux/kernel/index.ts";
 import { type Controller, configuredHosts } from "../../network/cnm/index.ts";
+import { verifyingKeyOf } from "../gossip/index.ts";
 import { linkMtuOf, wireguardMtuOf } from "../link-mtu.ts";
 import { isRoutable } from "../membership/validate-node-info.ts";
 import { maxUsedPrefixes, type NodeInfo } from "../protocol.ts";
@@ -50,7 +51,7 @@ export interface NodeInfoSources {
  */
 export async function collectNodeInfo(
   sources: NodeInfoSources,
-  { advertise, dataPath, manager, management, wireguard, chosen = [] }: Partial<MemberRecord>,
+  { advertise, dataPath, manager, management, wireguard, signingKey, chosen = [] }: Partial<MemberRecord>,
 ): Promise<NodeInfo> {
   const { facts, network = socketNetwork } = sources;
   const local = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
@@ -82,6 +83,7 @@ export async function collectNodeInfo(
     }),
     HasEtcd: network.hasEtcd(),
     Machine: machine,
+    ...(signingKey && { VerifyingKey: verifyingKeyOf(signingKey) }),
   };
 }
 

@@ -1,4 +1,3 @@
-import { createHash } from "node:crypto";
 import {
   type Clock,
   type Id,
@@ -120,10 +119,10 @@ export class NodeOverlay implements OverlayFacts {
   /** The handler that publishes local endpoints to other nodes. */
   get announcer(): HeldHandler {
     const publish = async ({ spec }: HeldObject) => {
-      const announcement = this.#withNodeKey(spec as Announcement); // always created by announced()
+      const announcement = spec as Announcement; // always created by announced()
       checkAnnouncement(announcement);
-      this.#published.set(announcement.id, announcement);
       this.#init.session()?.gossip?.publish(announcement);
+      this.#published.set(announcement.id, announcement);
     };
     return {
       type: announcementType,
@@ -131,7 +130,7 @@ export class NodeOverlay implements OverlayFacts {
       acquire: publish,
       change: publish,
       release: async ({ spec }) => {
-        const { id, network } = this.#withNodeKey(spec as Announcement); // as above
+        const { id, network } = spec as Announcement; // as above
         this.#published.delete(id);
         this.#init.session()?.gossip?.retract({ id, network });
       },
@@ -280,13 +279,6 @@ export class NodeOverlay implements OverlayFacts {
         "NETWORK_NOT_FOUND",
         "cannot connect to a network that was removed from the cluster. Disconnect its remaining containers on this node",
       );
-  }
-
-  /** Makes a driver table entry's gossip key unique, since its ID is the same on every node. */
-  #withNodeKey(announcement: Announcement): Announcement {
-    if (announcement.entry === undefined) return announcement;
-    const name = `${this.#init.records.member?.node} ${announcement.id}`;
-    return { ...announcement, id: createHash("sha256").update(name).digest("hex") as Id }; // 64 hexadecimal digits
   }
 
   async #subscribe(network: Id): Promise<void> {

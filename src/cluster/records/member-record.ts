@@ -35,6 +35,8 @@ export const MemberRecord = recordOf({
   credentials: NodeCredentials,
   /** The pre-shared key for connecting to managers; see certificates/tls.ts. */
   psk: z.string(),
+  /** The private key that signs this node's gossip. Unlike the TLS key, it is never replaced. */
+  signingKey: z.string(),
   /** The address of a known manager. */
   manager: ManagerAddress,
   /** The `--advertise-addr` value: an address or interface. */

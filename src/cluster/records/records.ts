@@ -60,6 +60,8 @@ export const NodeRecord = recordOf({
   hasEtcd: z.boolean().optional(),
   /** Self-reported resources available to tasks. `memory` is in bytes. */
   machine: recordOf({ architecture: z.string(), memory: z.number(), cpus: z.number() }).optional(),
+  /** The Ed25519 public key that verifies the node's gossip, in base64url. */
+  verifyingKey: z.string().optional(),
   /** The version of weft on the node. */
   version: z.string(),
   /** The desired role. */

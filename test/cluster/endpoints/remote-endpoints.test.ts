@@ -8,38 +8,9 @@ import { newId, systemRandom } from "../../../src/core/index.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 import { ClusterTime } from "../simulation/cluster-time.ts";
 import { DaemonLife } from "../simulation/daemon-life.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 const [network, node] = [newId(systemRandom), newId(systemRandom)];
-
-test("spends at most 20% of the time applying endpoint changes from gossip", async () => {
-  for (const [costMs, expected] of [
-    [0, [0, 100, 200, 300, 400]],
-    [60, [0, 300, 600]],
-    [5000, [0, 7000]],
-  ] as const) {
-    const time = new ClusterTime();
-    const starts: number[] = [];
-    const compare = () => {
-      starts.push(time.monotonic());
-      time.leap(costMs);
-    };
-    const fake: unknown = {
-      clock: new DaemonLife(time).clock,
-      records: { networks: [{ id: network }] },
-      gossip: compare,
-      jobs: testJobs(),
-    };
-    const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a sync returns early without gossip
-    for (let i = 0; i < 5; i++) {
-      remotes.handleChange(network, node);
-      await time.run(0);
-      time.after(100, () => {});
-      await time.run(100);
-    }
-    await time.run(3000);
-    assert.deepEqual(starts, expected);
-  }
-});
 
 test("parses the endpoint list left by a stopped node only once", () => {
   let reads = 0;
@@ -53,12 +24,12 @@ test("parses the endpoint list left by a stopped node only once", () => {
   };
   const fake: unknown = {
     records: {
-      networks: [{ id: network }],
+      get: () => ({ id: network }),
       nodes: [{ id: node }],
       shutdownNotices: new Map([[node, { Endpoints: [entry] }]]),
     },
     gossip: () => undefined,
-    jobs: testJobs(),
+    jobs: testJobs(new DaemonLife(new ClusterTime()).clock),
     features: [],
   };
   const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // enough for all() to reject the entry
@@ -70,7 +41,7 @@ test("reports a failed endpoint sync without crashing the daemon", async () => {
   const { clock } = new DaemonLife(time);
   const jobs = testJobs(clock);
   const gossip = () => assert.fail("a defect");
-  const fake: unknown = { clock, jobs, gossip, records: { networks: [{ id: network }] } };
+  const fake: unknown = { clock, jobs, gossip, controller: { remotes: () => [] } };
   new RemoteEndpoints(fake as RemoteEndpointsInit).handleChange(network, node); // the sync throws in gossip()
   await time.run(0);
   assert.match(String(jobs.failing()[0]?.error), /a defect/);
@@ -103,9 +74,9 @@ test("applies endpoint updates sequentially, in batches of at most 50 ms or 1024
     const fake: unknown = {
       clock,
       controller,
-      records: { networks, shutdownNotices: new Map(), node: () => undefined },
-      gossip: () => ({ endpoints: () => [] }),
-      jobs: testJobs(),
+      records: { networks, get: () => ({}), node: () => undefined },
+      gossip: () => ({ hasJoined: () => false }),
+      jobs: testJobs(clock),
     };
     new RemoteEndpoints(fake as RemoteEndpointsInit).check(); // enough for endpoint removals
     await time.run(5000);
@@ -113,7 +84,7 @@ test("applies endpoint updates sequentially, in batches of at most 50 ms or 1024
   }
 });
 
-test("applies endpoint updates from each node in round-robin order", async () => {
+test("coalesces queued changes and applies them node by node", async () => {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
   const applied: string[] = [];
@@ -127,15 +98,33 @@ test("applies endpoint updates from each node in round-robin order", async () =>
   const fake: unknown = {
     clock,
     controller,
-    records: { networks: [{ id: network }], shutdownNotices: new Map(), node: () => undefined },
-    gossip: () => ({ endpoints: () => [] }),
-    jobs: testJobs(),
+    records: { networks: [{ id: network }], get: () => ({}), node: () => undefined },
+    gossip: () => ({ hasJoined: () => false }),
+    jobs: testJobs(clock),
   };
   const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // enough for endpoint removals
   remotes.check();
   remotes.check();
   await time.run(5000);
-  assert.deepEqual(applied.splice(0), ["a", "b", "c", "a"]);
+  assert.deepEqual(applied.splice(0), ["a", "b", "c"]);
   remotes.check(network); // as on container start
   assert.deepEqual(applied, ["abc"]);
+});
+
+test("keeps a node's backends while its daemon restarts without a shutdown notice", async () => {
+  const fixture = await ServiceFixture.create();
+  await fixture.serve("web", { Constraints: ["node.hostname==host3"] });
+  await fixture.run(2, "client");
+  const watch = async (seconds: number) => {
+    for (let step = 0; step < seconds * 100; step++) {
+      await fixture.pass(0.01);
+      assert.equal(fixture.remotes(2).filter(({ backend, silent }) => backend && !silent).length, 1);
+    }
+  };
+  await fixture.host(1).kill(); // gossip must resume without a manager
+  await fixture.host(3).kill();
+  await watch(20);
+  await fixture.cluster.during(fixture.host(3).start());
+  await watch(3);
+  assert.deepEqual(fixture.backends(2), ["192.0.2.3 1"]);
 });

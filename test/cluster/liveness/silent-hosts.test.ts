@@ -6,10 +6,10 @@ import type { NodeRecord } from "../../../src/cluster/records/records.ts";
 const node = { id: "node", address: "host" } as NodeRecord; // SilentHosts reads only these fields, as plain strings
 
 /**
- * Returns the seconds until an unresponsive node is declared dead. `replies` sets how its host and container
- * respond to probes.
+ * Returns the first state after `up` of an unresponsive node's host, and when it is reached. `replies` sets how
+ * the host and its container respond to probes.
  */
-function secondsUntilDead(replies: Readonly<Record<string, string>>, Reason?: string): number {
+function verdict(replies: Readonly<Record<string, string>>, Reason?: string, intervalMs = 500): string {
   let now = 0;
   const since = (happened: boolean) => (happened ? now : Number.NEGATIVE_INFINITY);
   const fake: unknown = {
@@ -29,24 +29,29 @@ function secondsUntilDead(replies: Readonly<Record<string, string>>, Reason?: st
     },
   };
   const hosts = new SilentHosts(fake as SilentHostsInit); // as above
-  while (!hosts.check([node])) now += 1000;
-  assert.ok(hosts.isDead(node.id) && !hosts.check([node]));
+  while (!hosts.check([node])) now += intervalMs;
+  const state = hosts.stateOf(node.id);
+  assert.ok(!hosts.check([node]));
   hosts.check([]);
-  assert.ok(!hosts.isDead(node.id), "the node is alive in gossip again");
-  return now / 1000;
+  assert.equal(hosts.stateOf(node.id), "up", "the node is alive in gossip again");
+  return `${state} after ${now / 1000} s`;
 }
 
-test("delays removing an unresponsive node's DNS names if the node's containers appear to be running", () => {
+test("considers a host down only if it ignores probes or its grace period expires", () => {
   const cases = [
-    [{}, undefined, 3],
-    [{}, "restart", 3],
-    [{ host: "accepts" }, undefined, 61],
-    [{ host: "refuses" }, "restart", 61],
-    [{ host: "refuses" }, "shutdown", 3],
-    [{ host: "refuses" }, undefined, 3],
-    [{ host: "refuses", container: "refuses" }, undefined, 61],
-    [{ container: "refuses" }, undefined, 3],
+    [{}, undefined, "down after 3 s"],
+    [{}, "restart", "down after 3 s"],
+    [{ host: "accepts" }, undefined, "down after 60.5 s"],
+    [{ host: "refuses" }, "restart", "down after 60.5 s"],
+    [{ host: "refuses" }, "shutdown", "unconfirmed after 3 s"],
+    [{ host: "refuses" }, undefined, "unconfirmed after 3 s"],
+    [{ host: "refuses", container: "refuses" }, undefined, "down after 60.5 s"],
+    [{ container: "refuses" }, undefined, "down after 3 s"],
   ] as const;
-  for (const [replies, reason, seconds] of cases)
-    assert.equal(secondsUntilDead(replies, reason), seconds, JSON.stringify([replies, reason]));
+  for (const [replies, reason, expected] of cases)
+    assert.equal(verdict(replies, reason), expected, JSON.stringify([replies, reason]));
+});
+
+test("a slow observer sends as many probes as a fast one before giving up on a host", () => {
+  assert.equal(verdict({}, undefined, 5000), "down after 30 s");
 });

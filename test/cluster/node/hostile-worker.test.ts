@@ -1,11 +1,11 @@
 // host3 is compromised: the attacker has root, and therefore the node certificate and the gossip key.
 
 import assert from "node:assert/strict";
-import { hkdfSync } from "node:crypto";
 import { test } from "node:test";
 import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
-import { databaseOptions, membershipProfile } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
-import { Keyring, Membership, NetworkDb } from "../../../src/cluster/gossip/index.ts";
+import { gossipKeyOf } from "../../../src/cluster/endpoints/gossip-controller.ts";
+import { Gossip } from "../../../src/cluster/gossip/index.ts";
+import { nodeTable } from "../../../src/cluster/index.ts";
 import { assignedTo, freeAll } from "../../../src/cluster/records/addresses.ts";
 import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/records/cluster-records.ts";
 import { ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
@@ -26,33 +26,26 @@ async function hostileGossip(fixture: ServiceFixture, end: "stop" | "kill" = "st
   const { cluster } = fixture;
   const { node, address, controller } = fixture.host(3);
   const network = controller.network("front").id;
-  const [secret = ""] = node.records.fabric?.keyring.keys ?? [];
-  const name = node.records.joined.node;
+  const { joined, fabric } = node.records;
+  const members = node.records.all(nodeTable);
   await fixture.host(3)[end]();
-  const environment = {
-    timers: cluster.time,
-    random: cluster.random,
-    log: { warn: () => {}, info: () => {} },
-  };
-  const database = new NetworkDb(environment, {
-    ...databaseOptions,
-    maxKeyLength: 1024,
-    maxValueBytes: 65_536,
-  });
-  const membership = new Membership({
-    name,
-    environment,
+  const gossip = new Gossip({
+    node: joined.node,
+    signingKey: joined.signingKey,
+    environment: {
+      timers: cluster.time,
+      random: cluster.random,
+      log: { warn: () => {} },
+      wallClock: () => 0,
+    },
     transport: cluster.network.transport({ address, port: 7946 }),
-    keyring: new Keyring([
-      new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32)),
-    ]),
-    delegate: database,
-    profile: membershipProfile,
+    keys: fabric?.keyring.keys.map(gossipKeyOf) ?? [],
+    members: () => members,
+    onChange: () => {},
   });
-  membership.start();
-  database.start(membership);
-  await cluster.during(membership.join([{ address: fixture.host(1).address, port: 7946 }]));
-  await cluster.during(database.joinNetwork(network));
+  gossip.start();
+  await cluster.during(gossip.syncMembers());
+  await cluster.during(gossip.joinNetwork(network));
   await fixture.pass(2);
   const write = (at: string, fields: object) => {
     const valid = {
@@ -62,12 +55,9 @@ async function hostileGossip(fixture: ServiceFixture, end: "stop" | "kill" = "st
       vtep: address,
       epoch: "0".repeat(28),
     };
-    const value = Buffer.from(JSON.stringify({ ...valid, ...fields }));
-    if (database.get(network, "endpoints", at) === undefined)
-      database.create(network, "endpoints", at, value);
-    else database.update(network, "endpoints", at, value);
+    gossip.set(network, at, JSON.stringify({ ...valid, ...fields }));
   };
-  return { write, entries: () => database.list(network, "endpoints") };
+  return { write, keys: () => gossip.replica.states(network).flatMap(({ entries }) => [...entries.keys()]) };
 }
 
 test("ignores forged container addresses that a malicious worker sends via gossip", async () => {
@@ -90,7 +80,6 @@ test("ignores forged container addresses that a malicious worker sends via gossi
   ];
   for (const round of [0, 1])
     for (const [i, forged] of forgeries.entries()) write(key(round * 16 + i), forged);
-  write("k".repeat(600), {});
   await fixture.pass(12);
   assert.equal(fixture.resolves(1, "evil"), false);
   assert.equal(fixture.host(1).node.droppedEntries, forgeries.length * 2);
@@ -124,13 +113,13 @@ test("keeps the most recently active load balancer backend when a worker adverti
   assert.deepEqual(await publish(2, 0), ["10.0.0.202"]);
 });
 
-test("a node republishes its gossip entry after another node overwrites it", async () => {
+test("a worker cannot overwrite another node's endpoint by reusing its key", async () => {
   const fixture = await ServiceFixture.create();
   await fixture.run(1, "client");
   await fixture.run(2, "box");
-  const { write, entries } = await hostileGossip(fixture);
-  for (const entry of entries()) write(entry.key, { vtep: "none" });
-  await fixture.pass(30);
+  const { write, keys } = await hostileGossip(fixture);
+  for (const stolen of keys()) write(stolen, { vtep: "none" });
+  await fixture.pass(1);
   assert.ok(fixture.resolves(1, "box") && fixture.resolves(2, "client"));
 });
 

@@ -215,6 +215,7 @@ export class AgentFixture {
     const fixture = new AgentFixture();
     const credentials = { certificate: "", key: "", ca: "" };
     await fixture.records.putMember({
+      signingKey: "",
       cluster: nodeId,
       node: nodeId,
       credentials,

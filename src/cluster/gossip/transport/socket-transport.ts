@@ -12,10 +12,7 @@ import {
   type TransportEvents,
 } from "./transport.ts";
 
-/**
- * Requested size of the UDP receive buffer in bytes, as in memberlist (net_transport.go, udpRecvBufSize). The
- * kernel may grant less.
- */
+/** Requested size of the UDP receive buffer. The kernel may grant less. */
 const receiveBufferBytes = 2 << 20;
 /** Maximum number of concurrent inbound connections. Additional ones are rejected. */
 const maxConnections = 512;

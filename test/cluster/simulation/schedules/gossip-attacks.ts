@@ -1,11 +1,12 @@
 // Attacks that a compromised worker can mount with the gossip key.
 
+import assert from "node:assert/strict";
 import { writeEntry } from "../../../../src/cluster/endpoints/endpoint-entry.ts";
 import { addressFromBigInt, type Id, parseMac, rangeOf } from "../../../../src/core/index.ts";
 import type { Announcement } from "../../../../src/network/drivers/index.ts";
 import { virtualIdOf, virtualTable } from "../../../../src/services/model/records.ts";
 import { type Fixture, fixedNetworks, type ScheduleStep } from "./fixture.ts";
-import { forgeDeath, forgeEntry } from "./forger.ts";
+import { forgeDeath, forgedVersion, forgeEntry, replicaOf } from "./forger.ts";
 
 /** The MAC address prefix of forged endpoints. */
 const forgedMac = "02:66:00:00:00:";
@@ -90,14 +91,13 @@ async function sendMalformed(fixture: Fixture): Promise<void> {
       ...forged,
     });
     forgeEntry(fixture, {
-      change: "create",
       node: fixture.idOf(attacker),
       network,
       key: String(forged.key ?? id),
       value,
     });
+    await fixture.wait(10);
   }
-  await fixture.wait(10);
 }
 
 /** Forges gossip that deletes, modifies, takes over or duplicates another node's endpoint. */
@@ -109,7 +109,7 @@ async function forgeAuthor(fixture: Fixture): Promise<void> {
   const { host, endpoint } = real;
   const author = { vtep: host.address, epoch: host.node.overlay.peers.epoch };
   const [what, forged] = dice.pick([
-    ["deletes", { change: "delete" }],
+    ["deletes", { value: null }],
     ["renames", { value: writeEntry({ ...endpoint, names: ["ghost"] }, author) }],
     ["forges the epoch of", { value: writeEntry(endpoint, { ...author, epoch: "f".repeat(28) }) }],
     ["takes over", { node: fixture.idOf(attacker) }],
@@ -118,8 +118,15 @@ async function forgeAuthor(fixture: Fixture): Promise<void> {
   fixture.note(`attacker ${what} the entry of ${endpoint.addresses} on ${host.name}`);
   const entry = { node: fixture.idOf(host), network, key: endpoint.id, value: writeEntry(endpoint, author) };
   for (let left = dice.between(1, 3); left > 0; left--) {
-    forgeEntry(fixture, { change: "update", ...entry, ...forged });
+    forgeEntry(fixture, { ...entry, ...forged });
     await fixture.wait(300);
+    for (const observer of fixture.up) {
+      const version = replicaOf(observer)?.get(network, entry.node)?.head.version ?? 0;
+      assert.ok(
+        version < forgedVersion,
+        `${observer.name} accepted a state forged in the name of ${host.name}`,
+      );
+    }
   }
 }
 

@@ -1,4 +1,0 @@
-export type { MemberRecord } from "./member-record.ts";
-export * from "./membership.ts";
-export type { MembershipHooks, MembershipInit } from "./membership-init.ts";
-export * from "./profile.ts";
