@@ -5,13 +5,15 @@
 import { type Id, type IpAddress, shortId } from "../../core/index.ts";
 import type { Request, Response } from "./messages.ts";
 import type { Member, Peer, Peers, PeersInit } from "./peers.ts";
-import { sample } from "./random.ts";
+import { sample, shuffled } from "./random.ts";
 import type { TimerGroup } from "./timer-group.ts";
 
 const probeIntervalMs = 1000;
 /** The timeout for each of a probe's two stages. */
 const pingTimeoutMs = 500;
 const indirectPings = 3;
+/** Retries in the second stage. A false suspicion costs two broadcasts, so packet loss must rarely cause one. */
+const retries = 5;
 /** Probe intervals until a suspect fails. Grows logarithmically in clusters of more than ten nodes. */
 const suspicionIntervals = 4;
 const maxBackoff = 8;
@@ -121,7 +123,7 @@ export class FailureDetector {
       if (timers.monotonic() - started < pingTimeoutMs) this.#backoff = Math.max(1, this.#backoff - 1);
       return;
     }
-    if (await timers.anySucceeds(timeoutMs, [direct, ...this.#pingOtherPaths({ id, address })])) return;
+    if (await this.#retry({ id, address }, direct, timeoutMs)) return;
     this.counters.failedProbes++;
     // If the timers fired late, this process was stalled and may not have read the response yet.
     const wasStalled = timers.monotonic() - started > 3 * timeoutMs;
@@ -133,19 +135,22 @@ export class FailureDetector {
   #nextTarget(): Id | undefined {
     const { node, replica, peers, random } = this.#init;
     const isTarget = (id: Id) => id !== node && peers.healthOf(id) === "alive";
-    if (!this.#round.some(isTarget))
-      this.#round = sample(random, replica.participants("cluster"), Number.POSITIVE_INFINITY);
+    if (!this.#round.some(isTarget)) this.#round = [...shuffled(random, replica.participants("cluster"))];
     return this.#round.splice(0, this.#round.findIndex(isTarget) + 1).at(-1);
   }
 
-  #pingOtherPaths(target: Peer): readonly Promise<boolean>[] {
-    const relays = this.#init.peers.pick("cluster", indirectPings).filter(({ id }) => id !== target.id);
-    return [
-      ...relays.map(({ address }) =>
-        this.#isAcked("udp", address, { type: "indirect-ping", node: target.id }),
-      ),
-      this.ping(target, "tcp"),
-    ];
+  /** Pings a peer over every path until `timeoutMs` has passed. A late response to `first` also counts. */
+  async #retry(target: Peer, first: Promise<boolean>, timeoutMs: number): Promise<boolean> {
+    const { peers, timers } = this.#init;
+    const attempts = [first, this.ping(target, "tcp")];
+    for (let retry = 0; retry < retries; retry++) {
+      attempts.push(this.ping(target));
+      for (const { id, address } of peers.pick("cluster", indirectPings))
+        if (id !== target.id)
+          attempts.push(this.#isAcked("udp", address, { type: "indirect-ping", node: target.id }));
+      if (await timers.anySucceeds(timeoutMs / retries, attempts)) return true;
+    }
+    return false;
   }
 
   async #contact(peer: Peer): Promise<void> {

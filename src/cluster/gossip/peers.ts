@@ -2,7 +2,7 @@ import type { Id, IpAddress } from "../../core/index.ts";
 import type { GossipEnv } from "./environment.ts";
 import type { Request, Scope } from "./messages.ts";
 import type { Messenger } from "./messenger.ts";
-import { sample } from "./random.ts";
+import { shuffled } from "./random.ts";
 import type { Replica } from "./replica.ts";
 
 /** Each round of a broadcast goes to this many random peers. */
@@ -56,11 +56,16 @@ export class Peers {
   /** Returns up to `count` random participants of a scope, preferring those that are alive. */
   pick(scope: Scope, count: number): readonly Peer[] {
     const { node, replica, random } = this.#init;
-    const others = replica.participants(scope).filter((id) => id !== node);
-    const withHealth = (health: Health) => others.filter((id) => this.healthOf(id) === health);
-    const picked = sample(random, withHealth("alive"), count);
-    if (picked.length < count) picked.push(...sample(random, withHealth("suspect"), count - picked.length));
-    return picked.flatMap((id) => {
+    const picked: Id[] = [];
+    const suspects: Id[] = [];
+    for (const id of shuffled(random, replica.participants(scope))) {
+      if (id === node) continue;
+      const health = this.healthOf(id);
+      if (health === "alive") picked.push(id);
+      if (health === "suspect") suspects.push(id);
+      if (picked.length === count) break;
+    }
+    return [...picked, ...suspects].slice(0, count).flatMap((id) => {
       const address = replica.addressOf(id);
       return address === undefined ? [] : [{ id, address }];
     });

@@ -11,14 +11,18 @@ export function randomBelow(random: Random, limit: number): number {
   return Math.floor(randomFraction(random) * limit);
 }
 
-/** Returns up to `count` randomly chosen elements of `items`, in random order. */
-export function sample<T>(random: Random, items: Iterable<T>, count: number): T[] {
+/** Yields `items` in random order. Lazy, so taking a few of them is cheap. */
+export function* shuffled<T>(random: Random, items: readonly T[]): Iterable<T> {
   const rest = [...items];
-  const size = Math.min(count, rest.length);
-  for (let i = 0; i < size; i++) {
-    const j = i + randomBelow(random, rest.length - i);
-    const [a, b] = [rest[i], rest[j]];
-    if (a !== undefined && b !== undefined) [rest[i], rest[j]] = [b, a];
+  while (rest.length > 0) yield* rest.splice(randomBelow(random, rest.length), 1);
+}
+
+/** Returns up to `count` randomly chosen elements of `items`, in random order. */
+export function sample<T>(random: Random, items: readonly T[], count: number): T[] {
+  const chosen: T[] = [];
+  for (const item of shuffled(random, items)) {
+    if (chosen.length >= count) break;
+    chosen.push(item);
   }
-  return rest.slice(0, size);
+  return chosen;
 }

@@ -18,6 +18,8 @@ export function presenceOf(address: IpAddress, networks: Iterable<Id>): Entries 
 /** The latest verified state of every node, including this one, in each scope that this node has joined. */
 export class Replica {
   readonly #scopes = new Map<Scope, Map<Id, SignedState>>([["cluster", new Map()]]);
+  /** Caches, because both values take linear time to compute. */
+  readonly #participants = new Map<Scope, readonly Id[]>();
   readonly #digests = new Map<Scope, string>();
 
   /** The joined scopes, starting with the cluster scope. */
@@ -77,7 +79,11 @@ export class Replica {
   }
 
   participants(scope: Scope): readonly Id[] {
-    return [...(this.#scopes.get("cluster")?.keys() ?? [])].filter((node) => this.participates(scope, node));
+    const nodes =
+      this.#participants.get(scope) ??
+      [...(this.#scopes.get("cluster")?.keys() ?? [])].filter((node) => this.participates(scope, node));
+    if (this.has(scope)) this.#participants.set(scope, nodes);
+    return nodes;
   }
 
   sharedWith(node: Id): readonly Scope[] {
@@ -102,8 +108,10 @@ export class Replica {
   }
 
   #invalidate(scope: Scope): void {
+    this.#digests.delete(scope);
+    if (scope !== "cluster") return;
     // A presence determines which states count in the other scopes.
-    if (scope === "cluster") this.#digests.clear();
-    else this.#digests.delete(scope);
+    this.#digests.clear();
+    this.#participants.clear();
   }
 }

@@ -48,3 +48,19 @@ test("ignores a ping meant for a previous owner of its address", async () => {
   await cluster.time.run(5000);
   assert.deepEqual(await Promise.all(pings), [true, false]);
 });
+
+test("suspects nobody at 25% packet loss", async () => {
+  const cluster = await GossipCluster.running(6);
+  cluster.wire.conditions.loss = 0.25;
+  await cluster.time.run(30_000);
+  for (let number = 0; number < 6; number++) assert.equal(cluster.node(number).counters.failedProbes, 0);
+});
+
+test("a node whose own timers are late suspects nobody", async () => {
+  const cluster = await GossipCluster.running(2);
+  const after = cluster.time.after.bind(cluster.time);
+  cluster.time.after = (delay, task) => after(delay + 500, task);
+  cluster.isolate(1);
+  while (cluster.node(0).counters.failedProbes === 0) await cluster.time.run(100);
+  assert.ok(cluster.node(0).isAlive(idOf(1)));
+});
