@@ -7,7 +7,7 @@ import { npmEnvironment } from "../../support/npm-environment.ts";
 import { cacheDir, cachedDir } from "../../support/vm/cached-dir.ts";
 
 /** The commit that upgrades are tested from. Update it after each release. */
-const commit = "8e0b2e885dd35f47e809a9c3bc8aa367264d7904";
+const commit = "f87607093350508b5eb7bbd1741949d6bece97e1";
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
