@@ -27,10 +27,7 @@ export type {
   UpgradeHandler,
   VolumeOperations,
 } from "./host-service.ts";
-export type {
-  HttpLog,
-  HttpOptions,
-} from "./http/http-options.ts";
+export type { HttpOptions } from "./http/http-options.ts";
 export { check } from "./http/request-validation.ts";
 export { errorBody, statusOf } from "./http/responses.ts";
 
