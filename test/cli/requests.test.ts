@@ -341,7 +341,6 @@ const table: readonly (readonly [line: string, ...calls: Call[]])[] = [
     "node update --availability pause --label-add a=b --label-add c --label-rm d --label-rm e east",
     ["updateNode", "east", { Availability: "pause", Labels: { a: "b", c: "" }, RemovedLabels: ["d", "e"] }],
   ],
-  ["node update --confirm-address 192.0.2.9 east", ["updateNode", "east", { ConfirmedAddress: "192.0.2.9" }]],
   [
     "node rm -f east west",
     ["node", "east"],

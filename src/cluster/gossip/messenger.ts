@@ -160,7 +160,7 @@ export class Messenger {
     return plain;
   }
 
-  /** All nodes use the same port. Source ports are ignored, so peers can't direct traffic at other services. */
+  /** All nodes use the same port. Source ports are ignored, so peers can't direct traffic at other ports. */
   #gossipPortOf(address: IpAddress): SocketAddress {
     return { address, port: this.#init.transport.socketAddress.port };
   }

@@ -1,5 +1,5 @@
 // One request does three things, in order: it reports the addresses that the node already has, claims the
-// ones that a user chose, and allocates more. Services get their VIPs the same way.
+// ones that a user chose, and allocates more. VIPs are assigned the same way.
 
 import { deepEqual, type Id, type IpAddress, type Prefix, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
