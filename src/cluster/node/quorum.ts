@@ -42,15 +42,29 @@ export async function quorumOf({ session, records }: QuorumDeps): Promise<Quorum
   // A busy manager can time out calling itself.
   const reachable = [records.own?.id, ...(await session.managers.reachable())];
   const voters = votersAmong(records.nodes);
+  const needed = majorityOf(voters.length);
+  const silent = voters.filter(({ id }) => !reachable.includes(id)).map(({ hostname }) => hostname);
+  // The other managers are either slow or have just failed, which the election takes seconds to notice.
+  const isLost = voters.length - silent.length < needed && !(await confirmQuorum(session));
+  const leadership = isLost ? "no quorum" : session.role.leadership;
   return {
     voters: voters.length,
-    needed: majorityOf(voters.length),
-    silent: voters.filter(({ id }) => !reachable.includes(id)).map(({ hostname }) => hostname),
+    needed,
+    silent,
     joining: records.nodes
       .filter((node) => node.role === "manager" && !voters.includes(node))
       .map(({ hostname }) => hostname),
-    leadership: records.own?.role === "manager" ? session.role.leadership : undefined,
+    leadership: records.own?.role === "manager" ? leadership : undefined,
   };
+}
+
+/** Whether the local manager can complete a read that requires quorum. */
+async function confirmQuorum({ role: { manager, leadership } }: Session): Promise<boolean> {
+  if (manager === undefined || leadership === "no quorum") return false;
+  return manager.catchUp().then(
+    () => true,
+    () => false,
+  );
 }
 
 /**
