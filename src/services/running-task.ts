@@ -1,4 +1,4 @@
-import { isResponsive, type ManagerDeps, statusOf } from "../cluster/index.ts";
+import { isResponsive, type ManagerDeps, type NodeStatus } from "../cluster/index.ts";
 import { type Id, shortId, WeftError } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { serviceNameOf, type TaskRecord } from "./model/records.ts";
@@ -9,7 +9,10 @@ import { matchTasks } from "./task-names.ts";
  * service. Prefers reachable nodes, then healthy tasks, then the lowest slot. Throws SERVICE_NOT_FOUND or
  * TASK_NOT_RUNNING.
  */
-export function runningTask(manager: ManagerDeps, reference: string): TaskRecord & { readonly node: Id } {
+export function runningTask(
+  manager: ManagerDeps & { statusOf(node: Id): NodeStatus },
+  reference: string,
+): TaskRecord & { readonly node: Id } {
   const services = Services.of(manager);
   const service = services
     .all()
@@ -22,7 +25,7 @@ export function runningTask(manager: ManagerDeps, reference: string): TaskRecord
   if (service === undefined && matching.length === 0)
     throw new WeftError("SERVICE_NOT_FOUND", `no such service or task: ${reference}`);
   const rank = ({ node, status }: TaskRecord & { readonly node: Id }) =>
-    (isResponsive(statusOf(manager.store, node)) ? 0 : 2) + (status.state === "running" ? 0 : 1);
+    (isResponsive(manager.statusOf(node)) ? 0 : 2) + (status.state === "running" ? 0 : 1);
   const [best] = matching
     .filter(
       ({ spec, status }) =>

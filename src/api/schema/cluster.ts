@@ -207,6 +207,7 @@ export const NodeStatusCode = z.enum([
   "shutdown",
   "daemon-stopped",
   "awaiting-reconnect",
+  "unconfirmed",
   "manager-isolated",
   "daemon-exited",
   "no-heartbeat",
@@ -234,7 +235,7 @@ export const Node = z
     Status: NodeState,
     StatusCode: NodeStatusCode,
     Message: z.string().meta({
-      description: "Why the node is not ready, is skipped by constraints, or is blocking CA rotation.",
+      description: "Why the node is not ready, is skipped by constraints, or has its requests rejected.",
     }),
     Address: z.string().meta({ description: "Address advertised to other nodes." }),
     DataAddress: z.string().meta({ description: "The node's tunnel endpoint address." }),

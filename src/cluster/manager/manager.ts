@@ -45,8 +45,10 @@ import { newKeyring } from "../records/keyring.ts";
 import {
   changesStatus,
   defaultTimes,
+  isResponsive,
   type LivenessTimes,
   type NodeStatus,
+  nodeStatus,
   recordHeartbeat,
   shutdownNoticeTable,
   statusOf,
@@ -242,8 +244,11 @@ export class Manager implements ManagerDeps {
     });
   }
 
+  /** Returns a node's status. Without quorum the stored one is frozen, so recent heartbeats override it. */
   statusOf(id: Id): NodeStatus {
     const status = statusOf(this.store, id);
+    if (!this.hasQuorum() && this.liveness.isAlive(id) !== isResponsive(status))
+      return nodeStatus(isResponsive(status) ? "unconfirmed" : "ready");
     const flag = this.#flags.get(id);
     return flag !== undefined && this.clock.monotonic() - flag.time < flagMs
       ? { ...status, reason: flag.reason }

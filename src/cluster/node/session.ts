@@ -6,6 +6,7 @@ import {
   type Jobs,
   KeyedLock,
   type WeftError,
+  within,
 } from "../../core/index.ts";
 import { freeBytes } from "../../core/store/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
@@ -37,6 +38,8 @@ import { RecordFollower, type RecordUpdate } from "./record-follower.ts";
 const resyncIntervalMs = 5000;
 /** How often a node checks its manager's liveness in gossip. */
 const managerCheckMs = 1000;
+/** How long a path check waits to report its result. Without quorum, an update can block much longer. */
+const mtuReportMs = 2000;
 
 export interface SessionInit
   extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
@@ -233,7 +236,7 @@ export class Session {
     await this.#jobs.paths.attempt(async () => {
       const { signal } = this.#stop;
       const isNew = await this.paths.check(({ node }) => this.#isAlive(node.id), { again, signal });
-      if (isNew) await this.update();
+      if (isNew) await within(this.#init.clock, mtuReportMs, this.update());
     });
   }
 

@@ -23,6 +23,7 @@ const statuses: Readonly<Record<NodeStatusCode, readonly [state: NodeState, reas
   shutdown: ["down", "host was shut down"],
   "daemon-stopped": ["away", "daemon was stopped, but containers are still running"],
   "awaiting-reconnect": ["disconnected", "has not reconnected since the cluster was restored"],
+  unconfirmed: ["disconnected", "no recent heartbeat"],
   "manager-isolated": [
     "disconnected",
     "the manager is not receiving any heartbeats and may itself be isolated",

@@ -37,7 +37,6 @@ export interface NodeRpcInit {
     /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER or NO_QUORUM if no manager is running on this host. */
     readonly manager: Pick<Manager, "store" | "statusOf" | "connections">;
     readonly isManager: boolean;
-    readonly hasQuorum: boolean;
   };
 }
 
@@ -173,7 +172,7 @@ export class NodeRpc {
   }
 
   /**
-   * Opens a two-way stream to another node. It closes when the node stops responding or is removed, or when
+   * Opens a two-way stream to another node. It closes when the node goes down or is removed, or when
    * `signal` aborts. Throws NODE_UNREACHABLE or `signal.reason`.
    */
   async openStream(node: Id, name: string, body: unknown, signal: AbortSignal): Promise<Duplex> {
@@ -300,7 +299,7 @@ export class NodeRpc {
     try {
       for (; ; await clock.sleep(pollMs, call.signal)) {
         signal.throwIfAborted();
-        if (node !== this.own) this.#checkAvailable(node);
+        if (node !== this.own) this.#checkAvailable(node, timer.since !== paused);
         if (clock.monotonic() - timer.since >= timer.ms)
           throw new Error(`no response within ${timer.ms / 1000}s`);
       }
@@ -311,13 +310,13 @@ export class NodeRpc {
     }
   }
 
-  #checkAvailable(node: Id): void {
-    const { manager, hasQuorum } = this.#init.node;
+  /** Unless the caller `isWaiting` for it, a node may miss heartbeats, so overload doesn't end exec sessions. */
+  #checkAvailable(node: Id, isWaiting: boolean): void {
+    const { manager } = this.#init.node;
     if (!nodeTable.has(manager.store, node))
       throw new WeftError("NODE_REMOVED", "node was removed from the cluster");
     const status = manager.statusOf(node);
-    // Without quorum, the status cannot be updated, so the node may be back.
-    if (hasQuorum && !isResponsive(status))
+    if (status.state === "down" || (isWaiting && !isResponsive(status)))
       throw new WeftError("NODE_UNREACHABLE", `node is ${status.state} (${status.reason})`);
   }
 }

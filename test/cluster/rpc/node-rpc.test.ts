@@ -212,3 +212,25 @@ test("a follower forwards writes to the leader, and commits them itself if it ca
   await fixture.cluster.during(follower.call(managerRoutes.subscribe, undefined, id));
   assert.deepEqual(hops, ["host4 > host2"]);
 });
+
+test("without quorum, calls skip dead nodes and reach a node that has restarted", async () => {
+  const fixture = await withWorker();
+  await fixture.host(4).stop();
+  await Promise.all([fixture.host(2).powerOff(), fixture.host(3).powerOff()]);
+  await fixture.cluster.during(fixture.host(4).start());
+  fixture.host(4).node.nodeRpc.handle(count, upTo);
+  await fixture.pass(20);
+  assert.deepEqual(summary(await call(fixture, 1)).slice(2), [
+    "host3: node is disconnected (no recent heartbeat)",
+    "host4: 2",
+  ]);
+});
+
+test("a stream stays open while its node is too slow to send heartbeats", async () => {
+  const fixture = await withWorker();
+  const stream = await openEcho(fixture, 4);
+  fixture.host(4).throttle(1_000_000);
+  await fixture.pass(20);
+  assert.match(fixture.statusOf(4), /^disconnected/);
+  assert.equal(stream.destroyed, false);
+});

@@ -158,7 +158,6 @@ export class AgentFixture {
     hostname: () => "",
     node: {
       isManager: false,
-      hasQuorum: false,
       get manager() {
         return assert.fail();
       },
