@@ -2,12 +2,13 @@ import type { X509Certificate } from "node:crypto";
 import type { Duplex } from "node:stream";
 import type * as z from "zod";
 import { check } from "../../api/index.ts";
-import { type Id, isWeftError, WeftError } from "../../core/index.ts";
+import { type Id, isWeftError, WeftError, within } from "../../core/index.ts";
 import type { TlsPeer } from "../certificates/index.ts";
 import { type DaemonInstance, instanceOf, rejectClone } from "../membership/clones.ts";
 import { nodeOf } from "../membership/nodes.ts";
 import type { NodeLog } from "../node-log.ts";
 import { JoinRequest, RecordsRequest } from "../protocol.ts";
+import { nodeTable } from "../records/records.ts";
 import { RpcConnection, type RpcReply, type RpcRequest } from "../rpc/connection.ts";
 import type { ManagerClient } from "../rpc/manager-client.ts";
 import { isManagerUnavailable, type ManagerRoute } from "../rpc/manager-route.ts";
@@ -51,6 +52,9 @@ export const maxRequestBytes = 131_072;
 
 /** How long a refused connection stays open, so that the client can read the reason. */
 const lingerMs = 1000;
+
+/** How often a forwarded request checks whether the leader has changed. */
+const leaderCheckMs = 500;
 
 export function createSessionDeps(options: SessionOptions): SessionDeps {
   const { features, clock } = options.manager;
@@ -109,7 +113,8 @@ export class NodeSession {
     const isForwarded = request.node !== undefined && route?.prefersLeader === true;
     this.#daemon ??= request.daemon;
     // A follower has already charged the node whose request it forwards.
-    if (!isForwarded) limitRate(this.#deps, this.#client, 1 + bytes / bytesPerToken);
+    const isManager = nodeTable.get(manager.store, this.#client.node ?? "")?.role === "manager";
+    if (!(isForwarded && isManager)) limitRate(this.#deps, this.#client, 1 + bytes / bytesPerToken);
 
     if (name === "join") {
       const { Token, ...join } = parseBody(JoinRequest, request);
@@ -133,13 +138,8 @@ export class NodeSession {
     if (bytes > maxBytes)
       throw new WeftError("BODY_TOO_LARGE", `request body is too large: the limit is ${maxBytes} bytes`);
     const body = route.body && parseBody(route.body, request);
-    const leader = route.prefersLeader && !isForwarded ? this.#deps.leader() : undefined;
-    try {
-      if (leader !== undefined)
-        return { kind: "result", value: await leader.call(route, request.body, reference, peer.id) };
-    } catch (error) {
-      if (!isManagerUnavailable(error)) throw error; // committing here is slower, but just as safe
-    }
+    const forwarded = route.prefersLeader && !isForwarded && (await this.#forward(route, request, peer.id));
+    if (forwarded) return forwarded;
     const node = (isForwarded && request.node) || peer.id;
     const context = {
       manager,
@@ -153,6 +153,31 @@ export class NodeSession {
     return { kind: "result", value: route.response && result };
   }
 
+  /**
+   * Passes a node's request to the leader. Returns undefined if this manager should handle it after all, which
+   * is just as safe: the leader is unavailable, has been replaced, or does not accept this manager.
+   */
+  async #forward(
+    route: ManagerRoute<never>,
+    { body, reference }: RpcRequest,
+    node: Id,
+  ): Promise<RpcReply | undefined> {
+    const leader = this.#deps.leader();
+    if (leader === undefined) return undefined;
+    const replying = leader
+      .call(route, body, reference, node)
+      .then((value): RpcReply => ({ kind: "result", value }));
+    try {
+      let reply: RpcReply | undefined;
+      do reply = await within(this.#deps.manager.clock, leaderCheckMs, replying);
+      while (reply === undefined && this.#deps.leader() === leader);
+      return reply;
+    } catch (error) {
+      if (isManagerUnavailable(error) || (isWeftError(error) && error.kind === "Forbidden")) return undefined;
+      throw error;
+    }
+  }
+
   /** Authenticates the client, and disconnects it on failure unless renewing its certificate could help. */
   async #admit(route: ManagerRoute<never> | undefined, needsManager: boolean): Promise<TlsPeer> {
     const { manager } = this.#deps;
@@ -161,7 +186,7 @@ export class NodeSession {
       return this.#authenticate(access);
     } catch {
       // The node may have just joined, renewed or been promoted through another manager.
-      if (this.#client.node !== undefined) await manager.catchUp();
+      if (this.#client.certificate !== undefined) await manager.catchUp();
     }
     try {
       return this.#authenticate(access);

@@ -234,3 +234,11 @@ test("a stream stays open while its node is too slow to send heartbeats", async 
   assert.match(fixture.statusOf(4), /^disconnected/);
   assert.equal(stream.destroyed, false);
 });
+
+test("a follower stops waiting for a hung leader once it is replaced", async () => {
+  const fixture = await withWorker();
+  const { id } = fixture.manager.networks()[0] ?? assert.fail();
+  fixture.host(1).throttle(1_000_000);
+  const follower = fixture.host(4).node.managers.at(fixture.idOf(2));
+  await assert.doesNotReject(fixture.cluster.during(follower.call(managerRoutes.subscribe, undefined, id)));
+});
