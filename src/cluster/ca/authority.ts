@@ -196,7 +196,7 @@ export class Authority {
   }
 
   async #certify(identity: NodeIdentity, signingRequest: string, source: string) {
-    const { cas, certificateExpiry } = this.#cluster;
+    const { cas, certificateExpiry, created } = this.#cluster;
     const Certificate = await signRequest(
       cas.keys[0],
       signingRequest,
@@ -209,7 +209,7 @@ export class Authority {
       key: keyFingerprint(Certificate),
       source,
       issued,
-      renewableUntil: issued + certificateExpiry,
+      renewableUntil: Math.max(issued, created) + certificateExpiry,
     };
     return { Certificate, certified };
   }

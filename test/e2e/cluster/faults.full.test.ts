@@ -194,7 +194,7 @@ faultTest("converges after all daemons restart", async ({ nodes, lab }, churn) =
 });
 
 clusterTest(
-  "a node reports a 40-day clock skew and resyncs with the manager once it is fixed",
+  "a node keeps working while its clock is 40 days behind, and after it is corrected",
   async ({ lab, nodes: [one, , three] }) => {
     await one.ok("network", "create", "-d", "overlay", "app");
     const far = await one.run("far", "--network", "app");
@@ -210,11 +210,7 @@ clusterTest(
       (await three.client.doctor()).filter(
         ({ Check, Level }) => Check.startsWith("cluster:") && Level !== "ok",
       );
-    await until("doctor reports the clock skew", async () =>
-      (await problems()).some(({ Found }) =>
-        /not yet valid.*\. Check that the clocks on both hosts are correct$/.test(Found),
-      ),
-    );
+    await until("the node is healthy", async () => (await problems()).length === 0);
     const young = await three.run("young", "--network", "app");
     await until(
       "the new container resolves the remote one",
