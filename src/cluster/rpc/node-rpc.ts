@@ -58,10 +58,12 @@ export interface ResponsePart<Item> {
   readonly items: readonly Item[];
   readonly isLast: boolean;
   readonly failure?: string | undefined;
+  /** Set once when an endless call starts waiting for an unresponsive node. */
+  readonly outage?: string;
 }
 
 /** One node's whole response. */
-export interface NodeResponse<Item> extends Omit<ResponsePart<Item>, "isLast"> {
+export interface NodeResponse<Item> extends Omit<ResponsePart<Item>, "isLast" | "outage"> {
   readonly hostname: string;
 }
 
@@ -237,9 +239,11 @@ export class NodeRpc {
     const { clock } = this.#init;
     const timer = { ms: idleMs, since: clock.monotonic() };
     let body = first;
+    let isOutageReported = false;
     while (!signal.aborted) {
       try {
         const stream = await this.#open({ node, name: method.name, body }, timer, signal);
+        isOutageReported = false;
         for await (const item of readResponse(stream, method.item, limits)) {
           body = method.resume?.(body, item) ?? body;
           if (limits === undefined) timer.since = paused; // a slow reader is not the node's fault
@@ -252,6 +256,10 @@ export class NodeRpc {
         if (isEndless && isWeftError(error, "NODE_REMOVED")) return yield { node, items: [], isLast: true };
         if (!isEndless || !isDisconnected(error))
           return yield { node, items: [], isLast: true, failure: failureOf(error) };
+        if (isWeftError(error, "NODE_UNREACHABLE") && !isOutageReported) {
+          isOutageReported = true;
+          yield { node, items: [], isLast: false, outage: failureOf(error) };
+        }
       }
       await clock.sleep(pollMs);
     }

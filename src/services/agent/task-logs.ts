@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import type { MethodHandler, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import { type LogLine, type LogRequest, maxLineLength } from "../model/protocol.ts";
+import { type LogItem, type LogLine, type LogRequest, maxLineLength } from "../model/protocol.ts";
 import { isBeingPrepared } from "../model/records.ts";
 import { type Executors, executorFor } from "./executor.ts";
 import { localTasks } from "./local-tasks.ts";
@@ -14,10 +14,11 @@ export interface TaskLogsDeps {
 }
 
 /** RPC handler for `weft service logs` on this node. Follow mode also picks up tasks started later. */
-export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogLine> {
+export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem> {
   const { records } = deps;
   return async (request, signal, send) => {
     setMaxListeners(0, signal);
+    if (request.follow && request.tail !== undefined) await send({ Started: deps.clock.now() });
     const sending = new Map<string, Promise<void>>();
     const sendOutput = async (task: FilledTask) => {
       const cursor = request.cursors?.[task.id];

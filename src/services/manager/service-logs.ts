@@ -18,9 +18,12 @@ export async function* serviceLogs(
   const targets = request.follow
     ? ({ nodes: "all", idleMs: Number.POSITIVE_INFINITY } as const)
     : { nodes: tasks.flatMap(({ node }) => node ?? []), idleMs: waitForNodeMs };
-  for await (const { node, items, failure } of nodeRpc.stream(logsRpc, request, { ...targets, signal })) {
+  for await (const { node, items, outage, failure = outage } of nodeRpc.stream(logsRpc, request, {
+    ...targets,
+    signal,
+  })) {
     const Node = nodeRpc.hostnameOf(node);
-    for (const { Task: id, ...line } of items) {
+    for (const { Task: id, ...line } of items.filter((item) => "Task" in item)) {
       // Only accept logs for the node's own tasks.
       const task = known.get(taskKey({ id, node })) ?? taskTable.get(store, taskKey({ id, node }));
       if (task?.service === request.service) yield { ...line, Task: task.name, Node };

@@ -89,12 +89,19 @@ const LogLine = z.object({
 });
 export type LogLine = z.infer<typeof LogLine>;
 
+/** In follow mode, a node first sends its current time in Unix ms, so that `tail` isn't reapplied on resume. */
+const LogItem = z.union([LogLine, z.object({ Started: z.number() })]);
+export type LogItem = z.infer<typeof LogItem>;
+
 /** RPC that streams the logs of a service's tasks from a node. */
 export const logsRpc = nodeMethod({
   name: "logs",
   body: LogRequest,
-  item: LogLine,
-  resume(request, { Task, Time }) {
+  item: LogItem,
+  resume(request, item) {
+    if ("Started" in item)
+      return { ...request, tail: undefined, since: Math.max(item.Started, request.since ?? 0) };
+    const { Task, Time } = item;
     const since = Date.parse(Time);
     const cursor = request.cursors?.[Task];
     if (!request.follow || Number.isNaN(since)) return request;

@@ -97,7 +97,9 @@ test("an endless call resumes after a partition without losing or repeating item
   const seen: (number | string)[] = [];
   const read = async () => {
     const options = { nodes: [fixture.host(2).node.nodeRpc.own], idleMs: Number.POSITIVE_INFINITY };
-    for await (const { items, failure } of fixture.host(1).node.nodeRpc.stream(countFrom, 0, options))
+    for await (const { items, outage, failure = outage } of fixture
+      .host(1)
+      .node.nodeRpc.stream(countFrom, 0, options))
       seen.push(...items, ...(failure === undefined ? [] : [failure]));
   };
   const reading = read();
@@ -106,7 +108,8 @@ test("an endless call resumes after a partition without losing or repeating item
   await fixture.pass(30);
   fixture.cluster.heal();
   await fixture.cluster.during(reading);
-  assert.deepEqual(seen, upTo(50));
+  assert.deepEqual(seen.filter(Number.isInteger), upTo(50));
+  assert.match(seen.filter((one) => typeof one === "string").join(), /^node is down \([\w ]+\)$/);
 });
 
 test("limits the total size of a response", async () => {

@@ -16,7 +16,7 @@ async function withOutput(lines: readonly string[]) {
   const read = async (request: LogRequest) => {
     const options = { nodes: [ids.node], idleMs: Number.POSITIVE_INFINITY, signal: reader.signal };
     for await (const { items, isLast } of fixture.nodeRpc.stream(logsRpc, request, options))
-      texts.push(...items.map(({ Text }) => Text), ...(isLast ? ["(end)"] : []));
+      texts.push(...items.flatMap((item) => ("Text" in item ? item.Text : [])), ...(isLast ? ["(end)"] : []));
   };
   const ask = async (fields: Partial<LogRequest> = {}) => {
     void read({ service: ids.service, follow: false, ...fields });
@@ -66,8 +66,10 @@ test("follow mode resumes after every line without losing or repeating any", asy
       items: [line],
     } of fixture.nodeRpc.stream(logsRpc, request, { nodes: [ids.node], idleMs: 500 })) {
       if (line === undefined) return;
-      texts.push(line.Text);
       request = logsRpc.resume?.(request, line) ?? assert.fail();
+      assert.equal(request.tail, undefined); // even before the first line
+      if (!("Text" in line)) continue;
+      texts.push(line.Text);
       return;
     }
   };
