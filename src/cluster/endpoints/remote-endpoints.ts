@@ -16,7 +16,7 @@ import { SilentHosts } from "../liveness/silent-hosts.ts";
 import type { NodeOverlay } from "../overlay/node-overlay.ts";
 import type { EntryText } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { type ClusterNetwork, networkTable } from "../records/records.ts";
+import { type ClusterNetwork, type NodeRecord, networkTable } from "../records/records.ts";
 import { desiredEndpoints, endpointUpdates, type NodeView } from "./desired-endpoints.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
 import { validEndpoints } from "./endpoint-claims.ts";
@@ -56,6 +56,8 @@ export class RemoteEndpoints {
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
   /** Cache of the endpoints parsed from other nodes' shutdown notices. */
   readonly #parsed = new WeakMap<EntryText, RemoteRecord | string>();
+  /** See `#mayBeReplayed`. */
+  readonly #freshness = new Map<string, "refreshing" | "fresh">();
   /** Set by {@link preinstallSpares}, whose entries another pass would remove. */
   #isStopping = false;
 
@@ -94,9 +96,10 @@ export class RemoteEndpoints {
   /** Probes hosts that gossip can't reach, and removes dead ones from DNS. Call twice per second. */
   probe(): void {
     const { records, gossip, overlay } = this.#init;
-    const silent = overlay.isOnAnyNetwork
-      ? records.nodes.filter(({ id }) => gossip()?.isAlive(id) === false)
-      : [];
+    // A failed node's last list is still relayed, so its host must be checked before this node joins a network.
+    const silent = records.nodes.filter(({ id }) =>
+      overlay.isOnAnyNetwork ? gossip()?.isAlive(id) === false : gossip()?.hasFailed(id),
+    );
     if (this.#hosts.check(silent)) this.check();
   }
 
@@ -215,6 +218,7 @@ export class RemoteEndpoints {
       return endpointUpdates(installed, []);
 
     const view = { ...this.#viewOf(network, id, (entry) => this.#withLocalId(entry)), installed };
+    if (this.#mayBeReplayed(gossip, network, node, view)) view.gossiped = undefined;
     const reject = (endpoint: RemoteRecord, why: string) => {
       this.#rejected.set(`${network} ${id}`, [network, id]);
       // An unreachable node can't withdraw entries that were valid when it published them.
@@ -223,6 +227,25 @@ export class RemoteEndpoints {
     const validate = (endpoints: readonly RemoteRecord[]) =>
       this.#validate(record, { node, endpoints, previous: installed, reject });
     return endpointUpdates(installed, desiredEndpoints(view, validate));
+  }
+
+  /**
+   * Installed endpoints survive a restart, but gossip versions don't, so a peer could remove them by relaying
+   * an old list. The first removal after a restart therefore waits until the list has been fetched again.
+   */
+  #mayBeReplayed(gossip: EndpointGossip, network: Id, node: NodeRecord, view: NodeView): boolean {
+    const key = `${network} ${node.id}`;
+    if (view.installed.length === 0) this.#freshness.set(key, "fresh");
+    if (this.#freshness.has(key)) return this.#freshness.get(key) === "refreshing";
+    const listed = new Set((view.gossiped ?? view.installed).map(({ id }) => id));
+    const isSpare = ({ names, backend }: RemoteRecord) => names.length === 0 && backend === undefined;
+    if (view.installed.every((one) => listed.has(one.id) || isSpare(one))) return false;
+    this.#freshness.set(key, "refreshing");
+    void gossip.refresh(network, node).then(() => {
+      this.#freshness.set(key, "fresh");
+      this.handleChange(network, node.id);
+    });
+    return true;
   }
 
   /** Collects the inputs of {@link desiredEndpoints}, passing each published endpoint through `convert`. */

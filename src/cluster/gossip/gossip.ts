@@ -205,6 +205,21 @@ export class Gossip {
     return this.replica.participates("cluster", node) ? new Map() : undefined;
   }
 
+  /** Fetches a node's latest states for a network from that node, or else from several peers. Never rejects. */
+  async refresh(network: Id, { id, address }: Peer): Promise<void> {
+    const fetchFrom = (source: IpAddress) => {
+      const syncs = [
+        this.#replicator.sync(source, "cluster", id),
+        this.#replicator.sync(source, network, id),
+      ];
+      return this.#timers.anySucceeds(syncTimeoutMs, [
+        Promise.all(syncs).then((done) => done.every(Boolean)),
+      ]);
+    };
+    if (await fetchFrom(address)) return;
+    await Promise.all(this.#peers.pick("cluster", syncPeers).map((peer) => fetchFrom(peer.address)));
+  }
+
   /** Announces that this node is leaving the cluster, then stops. Peers drop its entries immediately. */
   async leave(): Promise<void> {
     this.#phase = "leaving";
