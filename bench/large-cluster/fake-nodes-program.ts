@@ -20,7 +20,7 @@ import { maxReports, type TaskReport } from "../../src/services/model/protocol.t
 import { addressOf, type FakeNodesCommand, heartbeatTimeout, managerAddressFor } from "./fake-nodes.ts";
 
 const clientDeps = { dial: dialManager, clock: systemClock };
-const never = new AbortController().signal;
+
 /** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
 const common = new Map<string, StoreEntry>();
 const nodes: FakeNode[] = [];
@@ -76,7 +76,10 @@ class FakeNode {
     for (let [isFirst, failures] = [true, 0]; ; await setTimeout(backoffMs(++failures))) {
       const known = isFirst ? [] : [...common.values(), ...this.#own.values()];
       try {
-        for await (const message of this.#client.records(never, known.map(digestOf).join(""))) {
+        for await (const message of this.#client.records(
+          new AbortController().signal,
+          known.map(digestOf).join(""),
+        )) {
           for (const at of message.Gone ?? []) this.#own.delete(known[at]?.key ?? "");
           known.length = 0;
           this.#apply(message);
