@@ -196,7 +196,7 @@ export class Authority {
   }
 
   async #certify(identity: NodeIdentity, signingRequest: string, source: string) {
-    const { cas, certificateExpiry, created } = this.#cluster;
+    const { cas, certificateExpiry } = this.#cluster;
     const Certificate = await signRequest(
       cas.keys[0],
       signingRequest,
@@ -209,7 +209,7 @@ export class Authority {
       key: keyFingerprint(Certificate),
       source,
       issued,
-      renewableUntil: Math.max(issued, created) + certificateExpiry,
+      renewableUntil: issued + certificateExpiry,
     };
     return { Certificate, certified };
   }

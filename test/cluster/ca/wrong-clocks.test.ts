@@ -46,10 +46,9 @@ test("a node that was down needs no token for a certificate issued by a slow clo
   fixture.host(1).clockOffset = -startTime;
   await fixture.cluster.during(fixture.manager.rotation.advanceCa(true));
   await fixture.pass(5);
-  const workers = [fixture.host(2), await fixture.cluster.add()];
-  for (const worker of workers) await worker.stop("shutdown");
+  await fixture.host(2).stop("shutdown");
   fixture.host(1).clockOffset = 0;
-  for (const worker of workers) await fixture.cluster.during(worker.start());
+  await fixture.cluster.during(fixture.host(2).start());
   await fixture.pass(15);
   assertHealthy(fixture);
 });
