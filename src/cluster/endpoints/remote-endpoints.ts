@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import {
   type Clock,
+  deepEqual,
   groupBy,
   type Id,
   type IpAddress,
@@ -231,15 +232,17 @@ export class RemoteEndpoints {
 
   /**
    * Installed endpoints survive a restart, but gossip versions don't, so a peer could remove them by relaying
-   * an old list. The first removal after a restart therefore waits until the list has been fetched again.
+   * an old list. The first change after a restart therefore waits until the list has been fetched again.
    */
   #mayBeReplayed(gossip: EndpointGossip, network: Id, node: NodeRecord, view: NodeView): boolean {
     const key = `${network} ${node.id}`;
     if (view.installed.length === 0) this.#freshness.set(key, "fresh");
     if (this.#freshness.has(key)) return this.#freshness.get(key) === "refreshing";
-    const listed = new Set((view.gossiped ?? view.installed).map(({ id }) => id));
+    const listed = new Map((view.gossiped ?? view.installed).map((one) => [one.id, one]));
+    const isKept = ({ id, names, backend }: RemoteRecord) =>
+      deepEqual([names, backend], [listed.get(id)?.names, listed.get(id)?.backend]);
     const isSpare = ({ names, backend }: RemoteRecord) => names.length === 0 && backend === undefined;
-    if (view.installed.every((one) => listed.has(one.id) || isSpare(one))) return false;
+    if (view.installed.every((one) => isKept(one) || isSpare(one))) return false;
     this.#freshness.set(key, "refreshing");
     void gossip.refresh(network, node).then(() => {
       this.#freshness.set(key, "fresh");

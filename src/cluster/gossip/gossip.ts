@@ -10,6 +10,7 @@ import { FailureDetector } from "./failure-detector.ts";
 import { maxEntries, type Request, type Response, type Scope } from "./messages.ts";
 import { Messenger } from "./messenger.ts";
 import { type Member, type Peer, Peers } from "./peers.ts";
+import { sample } from "./random.ts";
 import { presenceOf, Replica } from "./replica.ts";
 import { Replicator } from "./replicator.ts";
 import { type Entries, type Entry, entryOf, type SignedState, signState } from "./signed-state.ts";
@@ -217,7 +218,10 @@ export class Gossip {
       ]);
     };
     if (await fetchFrom(address)) return;
-    await Promise.all(this.#peers.pick("cluster", syncPeers).map((peer) => fetchFrom(peer.address)));
+    // Choose from the records, because the replica may still be nearly empty.
+    const { node, members, environment } = this.#init;
+    const others = [...members().values()].filter((member) => member.id !== id && member.id !== node);
+    await Promise.all(sample(environment.random, others, syncPeers).map((peer) => fetchFrom(peer.address)));
   }
 
   /** Announces that this node is leaving the cluster, then stops. Peers drop its entries immediately. */

@@ -91,6 +91,7 @@ export class SilentHosts {
       .filter(({ node, names }) => node === id && names.length > 0)
       .flatMap(({ addresses }) => addresses.slice(0, 1))
       .slice(0, maxProbed);
+    if (containers.length === 0 && !records.shutdownNotices.has(id)) return answered; // nothing to probe yet
     const replies = containers.map(
       (container, i) => probes.probe(`${id} ${i}`, { address: container, port }).answered,
     );

@@ -130,39 +130,45 @@ test("keeps a node's backends while its daemon restarts without a shutdown notic
   assert.deepEqual(fixture.backends(2), ["192.0.2.3 1"]);
 });
 
-test("a replayed old state does not remove endpoints from a node that has just restarted", async (t) => {
-  const { mock } = t.mock.method(Messenger.prototype, "notify");
-  const fixture = await ServiceFixture.create(3);
-  // host1 has relayed host2's first presence, which lists no networks.
-  const isPresence = ({ arguments: [, request] }: (typeof mock.calls)[number]) =>
-    request?.type === "push" && request.update.head.node === fixture.idOf(2);
-  const {
-    this: attacker,
-    arguments: [, replay],
-  } = mock.calls.find(isPresence) ?? assert.fail();
-  mock.restore();
-  assert.ok(attacker instanceof Messenger && replay !== undefined);
-  await fixture.run(2, "far");
-  await fixture.run(3, "near");
-  await fixture.pass(1);
-  await fixture.host(3).stop();
-  void fixture.host(3).start();
-  for (let ms = 0; ms < 500; ms += 2) {
-    attacker.notify(fixture.host(3).address, replay);
-    await fixture.cluster.time.run(2);
-    if (fixture.host(3).isUp) assert.ok(fixture.resolves(3, "far"), `after ${ms} ms`);
-  }
-  assert.ok(fixture.resolves(3, "far"));
-});
+for (const owner of ["running", "stopped"])
+  test(`after a restart, a replayed state does not remove the endpoints of a ${owner} daemon`, async (t) => {
+    const { mock } = t.mock.method(Messenger.prototype, "notify");
+    const fixture = await ServiceFixture.create(3);
+    // host1 has relayed host2's first presence, which lists no networks.
+    const isPresence = ({ arguments: [, request] }: (typeof mock.calls)[number]) =>
+      request?.type === "push" && request.update.head.node === fixture.idOf(2);
+    const {
+      this: attacker,
+      arguments: [, replay],
+    } = mock.calls.find(isPresence) ?? assert.fail();
+    mock.restore();
+    assert.ok(attacker instanceof Messenger && replay !== undefined);
+    await fixture.run(2, "far");
+    await fixture.run(3, "near");
+    await fixture.pass(1);
+    if (owner === "stopped") await fixture.host(2).stop();
+    await fixture.host(3).stop();
+    void fixture.host(3).start();
+    for (let ms = 0; ms < 500; ms += 2) {
+      attacker.notify(fixture.host(3).address, replay);
+      await fixture.cluster.time.run(2);
+      if (fixture.host(3).isUp) assert.ok(fixture.resolves(3, "far"), `after ${ms} ms`);
+    }
+    assert.ok(fixture.resolves(3, "far"));
+  });
 
-test("a node that joins a network does not resolve the containers of a dead host", async () => {
-  const fixture = await ServiceFixture.create(3);
-  await fixture.run(1, "alive");
-  await fixture.run(2, "dead");
-  await fixture.pass(1);
-  await fixture.host(2).powerOff();
-  await fixture.pass(15);
-  await fixture.run(3, "new");
-  await fixture.pass(0.5);
-  assert.deepEqual([fixture.resolves(3, "alive"), fixture.resolves(3, "dead")], [true, false]);
-});
+for (const [failure, isResolved] of [
+  ["powerOff", false],
+  ["kill", true],
+] as const)
+  test(`a node that joins a network resolves a failed node's containers only if its host is up (${failure})`, async () => {
+    const fixture = await ServiceFixture.create(3);
+    await fixture.run(1, "alive");
+    await fixture.run(2, "far");
+    await fixture.pass(1);
+    await fixture.host(2)[failure]();
+    await fixture.pass(15);
+    await fixture.run(3, "new");
+    await fixture.pass(0.5);
+    assert.deepEqual([fixture.resolves(3, "alive"), fixture.resolves(3, "far")], [true, isResolved]);
+  });
