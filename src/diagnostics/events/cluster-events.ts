@@ -76,11 +76,14 @@ async function* merged(
     wake();
   };
   const readRemote = async () => {
+    const connected = new Set<string>(); // the other nodes are reported when the stream starts
     const options = { nodes: "others", idleMs: Number.POSITIVE_INFINITY, signal } as const;
     const body = { since, filters };
-    for await (const { node: id, items, failure } of nodeRpc.stream(eventsRpc, body, options)) {
+    for await (const { node: id, items, failure, outage } of nodeRpc.stream(eventsRpc, body, options)) {
       const hostname = nodeRpc.hostnameOf(id);
       for (const event of filterRemote(items, hostname, { until, filters })) await add(event);
+      if (items.length > 0) connected.add(id);
+      if (outage !== undefined && connected.has(id)) await add(missingEvent(hostname, outage, clock));
       if (failure !== undefined) await add(missingEvent(hostname, failure, clock));
       if (failure !== undefined || items.includes(null)) awaited.delete(id);
     }

@@ -31,7 +31,8 @@ export async function* serviceLogs(
     if (failure === undefined) continue;
     const Time = new Date(clock.now()).toISOString();
     const Text = `weft: logs are incomplete because the node is not responding: ${failure}`;
-    for (const { name } of tasks.filter((task) => task.node === node))
+    const current = outage === undefined ? tasks : taskTable.list(store, `${node}/`);
+    for (const { name } of current.filter((task) => task.node === node && task.service === request.service))
       yield { Task: name, Node, Time, Stream: "stderr", Text };
   }
 }
