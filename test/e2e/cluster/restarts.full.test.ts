@@ -116,7 +116,10 @@ clusterTest(
     );
     try {
       await one.ok("service", "scale", "-d", "web=6");
-      const now = await settled(one, "web");
+      await until("the other nodes run the new tasks", async () =>
+        (await one.ok("service", "ls")).includes("5/6 (1 unknown)"),
+      );
+      const now = await one.client.clusterTasks({ filters: { "desired-state": ["running"] } });
       assert.deepEqual(
         idsOf(now.filter(({ Node }) => Node === two.name)),
         idsOf(tasks.filter(({ Node }) => Node === two.name)),
