@@ -16,7 +16,7 @@ export class Orchestrator {
   readonly #workQueue: WorkQueue;
   readonly #lock = new KeyedLock();
   #leadsSince: number;
-  /** The difference between the wall clock and the monotonic clock, which changes when the former jumps. */
+  /** The offset between the wall clock and the monotonic clock. It changes when the wall clock jumps. */
   #clockOffset: number;
   /** Whether the work queue's timers predate a clock jump. */
   #hasStaleTimers = false;
