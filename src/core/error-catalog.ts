@@ -251,7 +251,7 @@ export const errorCatalog = {
   ),
   ETCD_FULL: entry(
     "Unavailable",
-    "etcd has reached its storage quota, and automatic compaction has not freed enough space. Free up disk space on the managers. If the error persists, run `weft cluster backup` and `weft cluster restore` on one manager.",
+    "etcd has reached its storage quota, and automatic compaction has not freed enough space. Free up disk space on the managers. If the error persists, run `weft cluster backup`, stop weft on the other managers, and run `weft cluster restore`.",
   ),
   NODE_UNREACHABLE: entry(
     "Unavailable",

@@ -79,7 +79,7 @@ export function toEtcd(plain: string): string {
 export function etcdFull(cause?: unknown): WeftError {
   return new WeftError(
     "ETCD_FULL",
-    "etcd has reached its storage quota (NOSPACE), so the cluster cannot accept changes. Free up disk space on the managers so that weft can defragment it. If that does not help, run weft cluster backup and weft cluster restore on one manager",
+    "etcd has reached its storage quota (NOSPACE), so the cluster cannot accept changes. Free up disk space on the managers so that weft can defragment it. If that does not help, run weft cluster backup, stop weft on the other managers, and run weft cluster restore (see docs/guides/managers.md)",
     { cause },
   );
 }
