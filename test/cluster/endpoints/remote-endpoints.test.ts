@@ -5,6 +5,8 @@ import {
   type RemoteEndpointsInit,
 } from "../../../src/cluster/endpoints/remote-endpoints.ts";
 import { Messenger } from "../../../src/cluster/gossip/messenger.ts";
+import { Replica } from "../../../src/cluster/gossip/replica.ts";
+import { updateSince } from "../../../src/cluster/gossip/signed-state.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 import { ClusterTime } from "../simulation/cluster-time.ts";
@@ -156,6 +158,32 @@ for (const owner of ["running", "stopped"])
     }
     assert.ok(fixture.resolves(3, "far"));
   });
+
+test("after a restart, a replayed state does not take a backend out of load balancing", async (t) => {
+  const started = t.mock.method(Messenger.prototype, "start").mock;
+  const stored = t.mock.method(Replica.prototype, "put").mock;
+  const fixture = await ServiceFixture.create(3);
+  await fixture.serve("web", { Constraints: ["node.hostname==host2"] });
+  await fixture.run(3, "client");
+  await fixture.pass(1);
+  const states = stored.calls
+    .flatMap(({ arguments: [state] }) => state ?? [])
+    .filter(({ head }) => head.node === fixture.idOf(2));
+  const presence = states.findLast(({ head }) => head.scope === "cluster");
+  // This list has the task's endpoint, but is from before the task was ready.
+  const starting = states.find(({ head, entries }) => head.scope !== "cluster" && entries.size > 0);
+  const attacker = started.calls[0]?.this;
+  assert.ok(attacker instanceof Messenger && presence !== undefined && starting !== undefined);
+  await fixture.host(3).stop();
+  void fixture.host(3).start();
+  for (let ms = 0; ms < 300; ms += 2) {
+    for (const state of [presence, starting])
+      attacker.notify(fixture.host(3).address, { type: "push", update: updateSince(state, undefined) });
+    await fixture.cluster.time.run(2);
+    if (fixture.host(3).isUp) assert.deepEqual(fixture.backends(3), ["192.0.2.2 1"], `after ${ms} ms`);
+  }
+  assert.ok(fixture.host(3).isUp);
+});
 
 for (const [failure, isResolved] of [
   ["powerOff", false],
