@@ -146,6 +146,26 @@ test("neither repeats nor loses events when a node reconnects", async () => {
   assert.deepEqual(namesOf(await cluster.during(reading)), ["before on host2", "after on host2"]);
 });
 
+test("reports each outage of a node once, even if it began before the stream", async () => {
+  const { cluster, one, two, other, happen: emit, read, stop } = await twoLogs();
+  const readers = [read({})];
+  await cluster.time.run(1000);
+  for (const name of ["first", "second"]) {
+    cluster.cut(one, two);
+    await cluster.time.run(20_000);
+    if (name === "first") readers.push(read({}));
+    await emit(other, name);
+    cluster.heal();
+    await cluster.time.run(20_000);
+  }
+  stop.abort();
+  for (const events of await cluster.during(Promise.all(readers)))
+    assert.deepEqual(
+      events.map(({ Action, Actor }) => `${Action} ${Actor.Name}`),
+      ["events-missing host2", "start first", "events-missing host2", "start second"],
+    );
+});
+
 test("a slow reader applies backpressure to the nodes and loses no events", async () => {
   const { cluster, own, other, happen: emit, stop } = await twoLogs();
   let sent = 0;
