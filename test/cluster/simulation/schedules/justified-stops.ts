@@ -54,9 +54,10 @@ function hasReason(
     (fixture.lastEviction.get(host) ?? 0) >= created
   )
     return true;
-  // A task with a volume is stopped before it is replaced, so there may be no replacement yet.
+  // A task with a volume is stopped before it is replaced, so there may be no replacement yet. Even an
+  // isolated manager can't take that back, because the replacement may have written to the volume.
   const failsOver = fixture.services.some(({ kind }) => kind.name === name && kind.failover === "auto");
-  if (failsOver && liveness.wasLost(host, created)) return true;
+  if (failsOver && (liveness.wasLost(host, created) || liveness.wasIsolated(created))) return true;
   // Global service tasks all use slot 0 and replace each other only on the same host.
   const siblings = (slot === 0 ? [host] : fixture.hosts)
     .flatMap(({ containers }) => containers.history)
