@@ -46,4 +46,13 @@ export {
 } from "./listing-filters.ts";
 export type { NewEvent } from "./new-event.ts";
 export * from "./schema/index.ts";
-export { defineFindings, findingOf, listenAdvice, nodeFinding, serviceFindings } from "./status/index.ts";
+export {
+  defineFindings,
+  findingOf,
+  isGlobal,
+  isJob,
+  listenAdvice,
+  nodeFinding,
+  serviceFindings,
+  serviceModes,
+} from "./status/index.ts";

@@ -53,7 +53,7 @@ const service: Hints = {
     "rollbacks use the update options, such as --update-delay",
   "--update-max-failure-ratio": "the first task failure triggers --update-failure-action",
   "--restart-window": "a task is considered successful after running for 5 minutes",
-  "--max-concurrent": "jobs are not supported. Use --restart-condition none for one-off tasks",
+  "--max-concurrent": "a job's replicas run in parallel. Use --replicas-max-per-node to limit them",
   "--group --group-add --group-rm": "tasks can only have one group. Use --user USER:GROUP",
   "--log-driver": oneLogFormat,
   "--credential-spec --isolation": "this option only applies to Docker on Windows",

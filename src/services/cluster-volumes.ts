@@ -1,12 +1,13 @@
 // Volume operations that query every node. See model/storage.ts for how volumes are tied to nodes.
 
-import type {
-  ClusterVolume,
-  Filters,
-  NodeVolumes,
-  ServiceSpec,
-  VolumeMove,
-  VolumeRelease,
+import {
+  type ClusterVolume,
+  type Filters,
+  isGlobal,
+  type NodeVolumes,
+  type ServiceSpec,
+  type VolumeMove,
+  type VolumeRelease,
 } from "../api/index.ts";
 import { type ClusterNode, nodeTable } from "../cluster/index.ts";
 import { checkVolume, volumeFilter } from "../containers/volumes/index.ts";
@@ -134,8 +135,7 @@ export async function releaseVolume(
     .all()
     .filter(
       (service) =>
-        service.spec.Mode !== "global" &&
-        [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
+        !isGlobal(service.spec) && [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
     );
   const found = (await survey(node, new Map([[name, affected[0]?.spec]]))).get(name) ?? [];
   const claims = claimsAfterRelease(store, name, found, holder.id, move.to);

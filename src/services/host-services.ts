@@ -1,21 +1,26 @@
-import type {
-  Filters,
-  LogQuery,
-  NodeVolumes,
-  Service,
-  ServiceChange,
-  ServiceOperations,
-  ServiceProgress,
-  ServiceRequest,
-  ServiceSpec,
-  StackChange,
-  StackSpec,
-  Task,
-  TaskOutput,
-  VolumeMove,
-  VolumeRelease,
+import {
+  enumFilter,
+  type Filters,
+  filterBy,
+  hasLabel,
+  identityKeys,
+  type LogQuery,
+  type NodeVolumes,
+  RegistryAccess,
+  type Service,
+  type ServiceChange,
+  type ServiceOperations,
+  type ServiceProgress,
+  type ServiceRequest,
+  type ServiceSpec,
+  type StackChange,
+  type StackSpec,
+  serviceModes,
+  type Task,
+  type TaskOutput,
+  type VolumeMove,
+  type VolumeRelease,
 } from "../api/index.ts";
-import { enumFilter, filterBy, hasLabel, identityKeys, RegistryAccess } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { parseImageName } from "../containers/images/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
@@ -85,7 +90,7 @@ export class HostServices implements ServiceOperations {
     const passes = filterBy<ServiceRecord & { readonly name: string }>(filters, {
       ...identityKeys,
       label: ({ spec }, value) => hasLabel(spec.Labels, value),
-      mode: enumFilter("mode", ["replicated", "global"], ({ spec }) => spec.Mode),
+      mode: enumFilter("mode", serviceModes, ({ spec }) => spec.Mode),
     });
     const found = services
       .all()
@@ -316,7 +321,11 @@ export class HostServices implements ServiceOperations {
       Stable: service.isStable,
       Warnings: [...service.warnings],
       BoundNodes: boundNodes(manager.store, service),
-      ...compact({ FailedTask: service.failedTask, AllReplicasOn: service.crowdedNode }),
+      ...compact({
+        Completed: service.completed,
+        FailedTask: service.failedTask,
+        AllReplicasOn: service.crowdedNode,
+      }),
       ClosedPorts: [...service.closedPorts],
       Problems: [...service.problems],
       ...(update && {

@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { serviceModes } from "../status/service-mode.ts";
 import { CommandConfig, ContainerCreate, HealthCheck } from "./container.ts";
 import { Seconds, StringMap, Time } from "./fields.ts";
 import { RegistryAccess } from "./image.ts";
@@ -78,10 +79,9 @@ export const ServiceSpec = z
   .strictObject({
     Name: z.string(),
     Labels: StringMap.default({}),
-    Mode: z
-      .enum(["replicated", "global"])
-      .default("replicated")
-      .meta({ description: "global: one task on each node." }),
+    Mode: z.enum(serviceModes).default("replicated").meta({
+      description: "global: one task on each node. The tasks of a job run until they exit with code 0.",
+    }),
     Replicas: z
       .number()
       .int()
@@ -128,7 +128,12 @@ export const ServiceSpec = z
           description:
             "Seconds to wait before replacing a task. Doubles with each consecutive failure, up to 5 minutes.",
         }),
-        MaxAttempts: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
+        MaxAttempts: z
+          .number()
+          .int()
+          .min(0)
+          .default(0)
+          .meta({ description: "0 means no limit, or two restarts for a job." }),
       })
       .prefault({})
       .meta({ description: "Restart policy for tasks that exit." }),
@@ -185,12 +190,17 @@ export const Service = z
       description: "Number of tasks that were last seen running but are now in the unknown state, if any.",
     }),
     Desired: z.number().int().meta({ description: "Desired number of tasks." }),
+    Completed: z
+      .number()
+      .int()
+      .optional()
+      .meta({ description: "For a job, the number of tasks in the current run that exited with code 0." }),
     VirtualIPs: z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "Virtual IPs, keyed by network name." }),
-    Converged: z
-      .boolean()
-      .meta({ description: "Whether the latest change has been rolled out to all tasks." }),
+    Converged: z.boolean().meta({
+      description: "Whether the latest change has been rolled out to all tasks. A job must have completed.",
+    }),
     Stable: z
       .boolean()
       .meta({ description: "Whether every running task has been up for longer than the monitor period." }),

@@ -6,6 +6,7 @@ import { defineFindings } from "./findings.ts";
 
 export { isClusterCheck } from "./checks.ts";
 export { defineFindings, findingOf } from "./findings.ts";
+export { isGlobal, isJob, serviceModes } from "./service-mode.ts";
 
 const finding = defineFindings({
   "cluster-node-warning/reported": (a: { message: string }) => ["problem", a.message, nodeAdvice.ready],
@@ -42,8 +43,9 @@ export function hasEnded({ State }: Task): boolean {
 }
 
 /** Formats a service's task counts, such as `3/3` or `2/3 (1 unknown)`. `unit` follows the fraction. */
-export function replicasText({ Running, Desired, Unknown }: Service, unit = ""): string {
-  return `${Running}/${Desired}${unit}${Unknown === undefined ? "" : ` (${Unknown} unknown)`}`;
+export function replicasText({ Running, Desired, Unknown, Completed }: Service, unit = ""): string {
+  const completed = Completed === undefined ? "" : ` (${Completed}/${Desired} completed)`;
+  return `${Running}/${Desired}${unit}${completed}${Unknown === undefined ? "" : ` (${Unknown} unknown)`}`;
 }
 
 /** Strips the ID suffix from a task name, for display. */

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Service } from "../../api/index.ts";
-import { replicasText } from "../../api/status/index.ts";
+import { isGlobal, replicasText, serviceModes } from "../../api/status/index.ts";
 import { isWeftError, messageOf } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
@@ -51,7 +51,7 @@ export function serviceCommand(command: WeftCommand, context: CliContext): void 
 
 type CreateValues = ServiceValues &
   RegistryOptions &
-  WaitOptions & { readonly name?: string; readonly Mode?: "replicated" | "global" };
+  WaitOptions & { readonly name?: string; readonly Mode?: Service["Spec"]["Mode"] };
 
 function createCommand(command: Command, context: CliContext): void {
   const { environment } = context;
@@ -62,15 +62,15 @@ function createCommand(command: Command, context: CliContext): void {
     .passThroughOptions()
     .option("--name <name>", "Service name, also used as its DNS name");
   addFieldOptions(command, environment, "Options:", {
-    Mode: choice("--mode <mode>", "Service mode", ["replicated", "global"]),
+    Mode: choice("--mode <mode>", "Service mode", serviceModes),
   });
   addServiceOptions(command, environment)
     .addHelpText("after", examples)
     .action(async (args: readonly string[], given: CreateValues) => {
       const { name: Name, Mode = "replicated" } = given;
       if (Name === undefined) throw new UsageError("--name is required to create a service");
-      if (Mode === "global" && given.Replicas !== undefined)
-        throw new UsageError("conflicting options: --replicas has no effect with --mode global");
+      if (isGlobal({ Mode }) && given.Replicas !== undefined)
+        throw new UsageError(`conflicting options: --replicas has no effect with --mode ${Mode}`);
       const { Image, Args } = imageAndCommand(args, given.Rootfs);
       const spec = changedSpec({ Name, Mode }, Args, { ...given, ...(Image !== undefined && { Image }) });
       const explain = (problem: unknown) => withRootfsHint(problem, command, args, environment);
@@ -200,7 +200,7 @@ function scaleCommand(command: Command, context: CliContext): void {
       await context.forEach(args, async (text) => {
         const [name, number] = splitAtEquals(text);
         const { Spec, Version } = await context.client.service(name);
-        if (Spec.Mode === "global")
+        if (isGlobal(Spec))
           throw new UsageError(`cannot scale service ${name}: global services run one task per node`);
         const scaled = await context.client.updateService(
           name,

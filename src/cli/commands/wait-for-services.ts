@@ -33,7 +33,7 @@ type RolloutState =
 /** Number of log lines to print for a failed task. */
 const logLines = 10;
 
-/** Shows progress until all changes have rolled out and are stable. Throws ExitError if one fails. */
+/** Shows progress until all services are stable and all jobs have completed. Throws ExitError if one fails. */
 export async function waitForServices(
   context: CliContext,
   changes: readonly PendingChange[],
@@ -46,7 +46,8 @@ export async function waitForServices(
     changes.map(({ name }) => name),
   )) {
     const outcomes = services.map((service, at) => rolloutState(service, changes[at]?.version ?? 0));
-    const at = outcomes.findIndex(({ state }) => state !== "done");
+    const failedAt = outcomes.findIndex(({ state }) => state === "failed");
+    const at = failedAt >= 0 ? failedAt : outcomes.findIndex(({ state }) => state === "pending");
     const [service, outcome] = [services.at(at), outcomes[at]];
     if (service !== undefined) await showProgress(service, tasks);
     if (outcome?.state === "pending") continue;
@@ -162,7 +163,8 @@ function rowOf(task: Task): ProgressRow {
   return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message && `(${task.Message})`];
 }
 
-function summaryOf({ Converged, Stable, Spec, Running, Desired, UpdateStatus }: Service): string {
+function summaryOf({ Converged, Stable, Spec, Running, Desired, Completed, UpdateStatus }: Service): string {
+  if (Completed !== undefined) return `job ${Spec.Name}: ${Completed} of ${Desired} tasks completed`;
   const state = UpdateStatus?.State;
   const update = state === "updating" || state === "rolling-back" ? `, ${state}` : "";
   return `service ${Spec.Name}: ${Running} of ${Desired} tasks running${update}${Converged && !Stable ? ", verifying that they stay up" : ""}`;

@@ -1,6 +1,7 @@
 // Compose service keys for replicas, placement, restarts and rolling updates (compose-spec, deploy.md).
 
 import type { ServiceSpecInput } from "../../api/index.ts";
+import { serviceModes } from "../../api/status/index.ts";
 import type { ComposeValue } from "./compose-value.ts";
 
 /** Reads a service's `deploy` section and its legacy equivalents. */
@@ -9,9 +10,8 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
   const update = deploy?.get("update_config");
   const placement = deploy?.get("placement");
   const reservations = deploy?.get("resources")?.get("reservations");
-  const mode = deploy?.get("mode")?.oneOf("replicated", "global", "replicated-job", "global-job");
   return {
-    Mode: mode && (mode.startsWith("global") ? "global" : "replicated"),
+    Mode: deploy?.get("mode")?.oneOf(...serviceModes),
     Replicas: firstOf(deploy?.get("replicas"), service.get("scale"))?.count(),
     Labels: deploy?.get("labels")?.record(),
     EndpointMode: deploy?.get("endpoint_mode")?.oneOf("vip", "dnsrr"),
@@ -28,7 +28,7 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
       FailureAction: update.get("failure_action")?.oneOf("pause", "continue", "rollback"),
       Monitor: update.get("monitor")?.seconds(),
     },
-    Restart: restartOf(service, mode?.endsWith("-job") === true),
+    Restart: restartOf(service),
   };
 }
 
@@ -49,8 +49,8 @@ function platformOf(platform: ComposeValue | undefined): readonly string[] {
   ];
 }
 
-/** Reads the restart policy. Jobs are never restarted after a successful exit. */
-function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Restart"] {
+/** Reads the restart policy. */
+function restartOf(service: ComposeValue): ServiceSpecInput["Restart"] {
   const policy = service.get("deploy")?.get("restart_policy");
   const legacy = service.get("restart")?.parse((text) => {
     const [whole, word, attempts] =
@@ -59,13 +59,11 @@ function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Res
     if (word === "on-failure") return { Condition: word, MaxAttempts: Number(attempts ?? 0) } as const;
     return word === "no" || word === "false" ? ({ Condition: "none" } as const) : undefined;
   });
-  const restart =
-    policy === undefined
-      ? legacy
-      : {
-          Condition: policy.get("condition")?.oneOf("any", "on-failure", "none"),
-          Delay: policy.get("delay")?.seconds(),
-          MaxAttempts: policy.get("max_attempts")?.count(),
-        };
-  return isJob && restart?.Condition !== "none" ? { ...restart, Condition: "on-failure" } : restart;
+  return policy === undefined
+    ? legacy
+    : {
+        Condition: policy.get("condition")?.oneOf("any", "on-failure", "none"),
+        Delay: policy.get("delay")?.seconds(),
+        MaxAttempts: policy.get("max_attempts")?.count(),
+      };
 }

@@ -87,10 +87,10 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
     ),
     ...Services.of(manager)
       .status()
-      .flatMap(({ spec, desired, running, unknown, update, closedPorts }) => {
+      .flatMap(({ spec, desired, completed = 0, running, unknown, update, closedPorts }) => {
         const labels = { service: spec.Name };
         return [
-          gauge("service_tasks_desired", "Desired number of tasks per service.", desired, labels),
+          gauge("service_tasks_desired", "Desired number of tasks per service.", desired - completed, labels),
           gauge("service_tasks_running", "Number of running tasks per service.", running, labels),
           gauge(
             "service_tasks_unknown",

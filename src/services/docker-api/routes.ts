@@ -34,7 +34,10 @@ export async function handleRequest(
     return select(
       services.map((service) => withVipLabel(service, headers["user-agent"])),
       ({ ID, Spec }) => ({ id: ID, name: Spec.Name, labels: Spec.Labels }),
-      { mode: ({ Spec }, value) => Object.keys(Spec.Mode).some((mode) => mode.toLowerCase() === value) },
+      {
+        mode: ({ Spec }, value) =>
+          Object.keys(Spec.Mode).some((mode) => mode.toLowerCase() === value.replace("-", "")),
+      },
     );
   if (kind === "networks")
     return select(networks, ({ Id, Name, Labels }) => ({ id: Id, name: Name, labels: Labels }), {

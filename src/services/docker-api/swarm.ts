@@ -122,6 +122,12 @@ function serviceOf(
   VirtualIPs: readonly { readonly NetworkID: string; readonly Addr: string }[],
 ) {
   const { Name, Labels, Mode, Replicas, EndpointMode, Ports, Container } = spec;
+  const modes = {
+    replicated: { Replicated: { Replicas } },
+    global: { Global: {} },
+    "replicated-job": { ReplicatedJob: { MaxConcurrent: Replicas, TotalCompletions: Replicas } },
+    "global-job": { GlobalJob: {} },
+  };
   const EndpointSpec = { Mode: EndpointMode, Ports: Ports.map(portOf) };
   return {
     ID: id,
@@ -131,7 +137,7 @@ function serviceOf(
     Spec: {
       Name,
       Labels,
-      Mode: Mode === "global" ? { Global: {} } : { Replicated: { Replicas } },
+      Mode: modes[Mode],
       TaskTemplate: { ContainerSpec: containerOf(Container) },
       EndpointSpec,
     },

@@ -1,4 +1,4 @@
-import type { ServiceSpec } from "../../api/index.ts";
+import { isGlobal, type ServiceSpec } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.ts";
 import { checkHostname, checkName } from "../../network/cnm/index.ts";
@@ -24,16 +24,18 @@ export function checkServiceName(name: string): void {
  * or INVALID_REQUEST.
  */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
-  const { Name, Mode, Constraints, Container } = spec;
+  const { Name, Constraints, Container } = spec;
   checkServiceName(Name);
   for (const constraint of Constraints) parseConstraint(constraint);
   for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
   checkHostname("domain name", Container.Domainname);
-  if (Name !== previous.Name || Mode !== previous.Mode)
-    reject("cannot change the name or mode of a service. Remove and recreate it instead");
-  if (Mode === "global" && spec.Replicas !== 1)
+  if (Name !== previous.Name || isGlobal(spec) !== isGlobal(previous))
+    reject(
+      "cannot rename a service or switch it between replicated and global. Remove and recreate it instead",
+    );
+  if (isGlobal(spec) && spec.Replicas !== 1)
     reject("cannot set replicas on a global service, which runs one task per node");
-  if (Mode === "global" && spec.MaxReplicasPerNode > 0)
+  if (isGlobal(spec) && spec.MaxReplicasPerNode > 0)
     reject("cannot set max replicas per node on a global service, which runs one task per node");
   checkCommand(spec);
   checkNetworks(spec);
@@ -109,14 +111,14 @@ function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }
     );
   if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
     reject("conflicting options: --balance client has no effect on a service without a virtual IP");
-  if (Mode === "global" && has("host") && Update.Order === "start-first")
+  if (isGlobal({ Mode }) && has("host") && Update.Order === "start-first")
     reject(
       "a new task cannot start while the old task is using its host-mode port. Use --update-order stop-first",
     );
 }
 
 function checkAddresses(spec: ServiceSpec): void {
-  const { Container, Mode, Replicas, Update, EndpointMode } = spec;
+  const { Container, Replicas, Update, EndpointMode } = spec;
   if (Container.Networks.some(({ MacAddress, LinkLocalIPs }) => (MacAddress ?? LinkLocalIPs) !== undefined))
     reject("services do not support custom MAC addresses or link-local addresses");
   for (const { IPv4Address, IPv6Address } of Container.Networks)
@@ -127,7 +129,7 @@ function checkAddresses(spec: ServiceSpec): void {
       if (address !== undefined && familyOf(parseAddress(address)) !== family)
         reject(`${address} is not an IPv${family} address`);
   const [address] = taskAddresses(Container);
-  if (address !== undefined && (Mode === "global" || Replicas > 1))
+  if (address !== undefined && (isGlobal(spec) || Replicas > 1))
     reject(
       `multiple tasks cannot share address ${address}. Use a single replica, or a static virtual IP (--vip, x-weft-vip)`,
     );

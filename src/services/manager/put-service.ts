@@ -1,4 +1,4 @@
-import type { ServiceSpec, TaskContainer } from "../../api/index.ts";
+import { isJob, type ServiceSpec, type TaskContainer } from "../../api/index.ts";
 import {
   type Abort,
   type ClusterNetwork,
@@ -13,10 +13,13 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { overlayOption } from "../../network/drivers/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
 import { gatewayNetworkOf, hasDefaultRoute } from "../model/gateway-network.ts";
+import { jobProgress } from "../model/jobs.ts";
 import { checkTaskHostname } from "../model/placeholders.ts";
 import {
   type ServiceRecord,
   serviceTable,
+  taskKey,
+  taskTable,
   type UpdateProgress,
   virtualIdOf,
   virtualTable,
@@ -87,7 +90,10 @@ export function putService(
     Container: { ...desired.Container, Networks: networks.map(({ endpoint }) => endpoint) },
   };
   const now = deps.clock.now();
-  if (previous !== undefined && deepEqual(spec, previous.spec) && !hasFailedUpdate(previous)) return previous;
+  const isRetry =
+    previous !== undefined &&
+    (retryFailedSlots(transaction, deps.index, previous) || hasFailedUpdate(previous));
+  if (previous !== undefined && deepEqual(spec, previous.spec) && !isRetry) return previous;
   const service =
     previous === undefined
       ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
@@ -128,7 +134,7 @@ export function rollbackService(
     since: restored.version,
     changed: deps.clock.now(),
   } as const;
-  const rolledBack = { ...restored, taskVersion, update };
+  const rolledBack = isJob(spec) ? restored : { ...restored, taskVersion, update };
   serviceTable.put(transaction, service.id, rolledBack);
   return rolledBack;
 }
@@ -156,8 +162,20 @@ function hasFailedUpdate({ update }: ServiceRecord): boolean {
   return update?.state === "paused" || (update?.state === "completed" && update.failure !== undefined);
 }
 
+/** Gives a job's failed slots a new set of attempts. Returns whether there were any. */
+function retryFailedSlots(transaction: Transaction, index: TaskIndex, service: ServiceRecord): boolean {
+  if (!isJob(service.spec)) return false;
+  const failed = [...index.slotsOf(service.id).values()]
+    .map((tasks) => jobProgress(service, tasks))
+    .flatMap((progress) => (progress.state === "failed" ? progress.task : []));
+  for (const task of failed)
+    taskTable.put(transaction, taskKey(task), { ...task, spec: { ...task.spec, isRetryRequested: true } });
+  return failed.length > 0;
+}
+
 function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {
   return (
+    a.Mode === b.Mode &&
     a.ForceUpdate === b.ForceUpdate &&
     a.MaxReplicasPerNode === b.MaxReplicasPerNode &&
     deepEqual(taskSettings(a), taskSettings(b))
@@ -168,6 +186,11 @@ function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): Se
   const version = service.version + 1;
   const update = { state: "updating", message: "", since: version, changed: now } as const;
   const next = { ...service, version, updated: now, spec };
+  if (isJob(spec)) {
+    // A job has no rolling update and no rollback target. New task settings start a new run.
+    const { update: _, previous: __, ...job } = next;
+    return haveSameTasks(spec, service.spec) ? job : { ...job, taskVersion: version };
+  }
   if (deepEqual(spec, service.spec)) return { ...next, update }; // repeating a request resumes a paused update
   // Never make a partially rolled-out spec the rollback target.
   const isUnfinished = service.update?.state === "updating" || hasFailedUpdate(service);

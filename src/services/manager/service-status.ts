@@ -1,8 +1,9 @@
-import type { PortProblem } from "../../api/index.ts";
+import { isGlobal, isJob, type PortProblem } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { isReleased, type JobProgress, jobProgress } from "../model/jobs.ts";
 import type { ClosedPort } from "../model/protocol.ts";
 import {
   awaitsCheck,
@@ -32,6 +33,8 @@ export interface ServiceStatus extends ServiceRecord {
   /** Running and desired task counts. */
   readonly running: number;
   readonly desired: number;
+  /** For a job, the number of slots that have completed the current run. */
+  readonly completed?: number;
   /** Tasks that were last seen running but whose state is now unknown. Not included in `running`. */
   readonly unknown: number;
   /** Whether all tasks have converged on the latest spec. */
@@ -48,6 +51,9 @@ export interface ServiceStatus extends ServiceRecord {
   /** Reasons why published ports are unreachable on some nodes or tasks. */
   readonly closedPorts: readonly PortProblem[];
 }
+
+/** How long the scheduler may take to hand the capacity of a finished task to a waiting one. */
+const rescheduleMs = 5000;
 
 /** Node state shared by all service status computations. */
 interface NodesView {
@@ -120,9 +126,9 @@ function statusOfService(
   } = summarizeTasks(service, virtuals, index, nodes.ready);
   const isAwaited = (node: NodeRecord) =>
     (nodes.ready.has(node.id) && acceptsTasks(service, node)) || served.has(node.id);
-  const desired = spec.Mode === "global" ? nodes.notDown.filter(isAwaited).length : spec.Replicas;
+  const desired = isGlobal(spec) ? nodes.notDown.filter(isAwaited).length : spec.Replicas;
   const isIdle = !isUpdating(service) && !isConverging;
-  const fitsNowhere = spec.Mode === "global" && !nodes.all.some((node) => mayRunOn(service, node));
+  const fitsNowhere = isGlobal(spec) && !nodes.all.some((node) => mayRunOn(service, node));
   const ports = nodes.closedPorts
     .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
     .map(({ Code, Message }) => [Message, { Code, Message }] as const);
@@ -168,6 +174,48 @@ function statusOfService(
         ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]
         : problems,
     closedPorts: [...new Map(ports).values(), ...unreachableTasks(spec.Name, running)],
+    ...(isJob(spec) && statusOfJob(service, index, nodes, now)),
+  };
+}
+
+/** Returns the status fields that differ for a job. A failed attempt is only a problem if it was the last. */
+function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView, now: number) {
+  const { spec } = service;
+  const slots = index.slotsOf(service.id);
+  const progressAt = (key: SlotKey) => jobProgress(service, slots.get(key) ?? []);
+  const takesPart = (node: NodeRecord) =>
+    (nodes.ready.has(node.id) && acceptsTasks(service, node)) ||
+    !["due", "retrying"].includes(progressAt(node.id).state);
+  const progress = isGlobal(spec)
+    ? nodes.all.filter(takesPart).map(({ id }) => progressAt(id))
+    : Array.from({ length: spec.Replicas }, (_, at) => progressAt(at + 1));
+  const tasksIn = (state: JobProgress["state"]) =>
+    progress.flatMap((slot) => (slot.state === state && "task" in slot ? slot.task : []));
+  const [active, failed, completed] = [tasksIn("active"), tasksIn("failed"), tasksIn("completed").length];
+
+  // As long as other tasks make progress, a blocked task may just be waiting for their capacity.
+  const hasJustEnded = (task: TaskRecord) =>
+    hasEnded(task) && Math.abs(now - task.status.changed) < rescheduleMs;
+  const isBlocked =
+    !index.tasksOf(service.id).some(hasJustEnded) &&
+    active.every(({ status }) => status.blockedVersion === service.version);
+  const problems = [
+    ...failed.map(
+      ({ name, status }) => `task ${name} failed: ${status.message || "stopped before it completed"}`,
+    ),
+    ...(isBlocked ? active.map(({ name, status }) => `task ${name} is not running: ${status.message}`) : []),
+  ];
+  if (isGlobal(spec) && progress.length === 0)
+    problems.push(`job ${spec.Name} has no tasks: no ready node satisfies the placement constraints`);
+  const isStopping = index.tasksOf(service.id).some((task) => isReleased(task) && !hasEnded(task));
+  return {
+    desired: progress.length,
+    completed,
+    isSettled: completed === progress.length && problems.length === 0 && !isStopping,
+    isStable: true,
+    failedTask: failed[0]?.name,
+    crowdedNode: undefined,
+    problems,
   };
 }
 

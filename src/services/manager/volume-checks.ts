@@ -1,6 +1,6 @@
 // Volume validation and notices for commands that create or update a service.
 
-import type { ServiceSpec } from "../../api/index.ts";
+import { isGlobal, type ServiceSpec } from "../../api/index.ts";
 import { nodeTable } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
@@ -89,8 +89,8 @@ export function checkRenamedWriter(
 
 /** Returns user-facing notices about how volumes affect a service's placement. */
 export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
-  const { Name, Mode, Constraints } = service.spec;
-  if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
+  const { Name, Constraints } = service.spec;
+  if (isGlobal(service.spec) || localVolumes(service, 1).length === 0) return [];
   const slots = new Set([1, ...statefulSlots(service)]); // keeps notices stable when scaled to zero
   const locations = [...slots].flatMap((slot) => locateVolumes(reader, service, slot));
   const notices = locations

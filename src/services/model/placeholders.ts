@@ -1,4 +1,4 @@
-import type { ServiceSpec, TaskContainer } from "../../api/index.ts";
+import { isGlobal, type ServiceSpec, type TaskContainer } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import {
   type Id,
@@ -64,7 +64,7 @@ function valueFor(expression: string, placed: PlacedTask): string | undefined {
  */
 export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContainer {
   const id = "0".repeat(64) as Id; // only its length matters
-  const slot = spec.Mode === "global" ? 0 : spec.Replicas;
+  const slot = isGlobal(spec) ? 0 : spec.Replicas;
   const task = { id, slot, name: taskName(spec.Name, slot, id), service: id };
   const container = filledContainer({
     task,

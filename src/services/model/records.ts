@@ -111,6 +111,8 @@ const TaskSpec = recordOf({
   requiredVolumes: arrayOf(z.string()).optional(),
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
+  /** Set on a job's last failed attempt when the user deploys the job again. */
+  isRetryRequested: z.literal(true).optional(),
   /** How many nodes in a row were given this replica but did not start it. */
   moves: z.number().optional(),
   /**

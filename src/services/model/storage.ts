@@ -6,7 +6,7 @@
 // Claims only affect placement until there is a binding.
 
 import { z } from "zod";
-import type { Mount } from "../../api/index.ts";
+import { isGlobal, type Mount } from "../../api/index.ts";
 import { ClusterTable, type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
 import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
@@ -120,7 +120,6 @@ export function localVolumes(
 
 /** Returns the replica numbers of a replicated service with local volumes, or an empty list. */
 export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): readonly number[] {
-  const { Mode, Replicas } = service.spec;
-  if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
-  return Array.from({ length: Replicas }, (_, index) => index + 1);
+  if (isGlobal(service.spec) || localVolumes(service, 1).length === 0) return [];
+  return Array.from({ length: service.spec.Replicas }, (_, index) => index + 1);
 }

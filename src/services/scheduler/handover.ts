@@ -5,6 +5,7 @@
 // stopped, and `isHeld` is cleared once it has exited. All replacements go through this module, which is what
 // prevents two tasks from writing to the same data.
 
+import { isJob } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
@@ -69,13 +70,14 @@ export function awaitsOrphan({ cluster, tasks }: Slot): boolean {
 
 /** Whether a task must be confirmed stopped before it is replaced. */
 export function isExclusive(slot: Slot, task: TaskRecord): boolean {
-  return isWriter(task) || (slot instanceof ServiceSlot && slot.service.spec.Failover === "manual");
+  if (isWriter(task)) return true;
+  return slot instanceof ServiceSlot && (slot.service.spec.Failover === "manual" || isJob(slot.service.spec));
 }
 
 /** Returns the tasks of a slot that must stop before `task` starts. */
 export function predecessorsOf(slot: ServiceSlot, task: TaskRecord): readonly TaskRecord[] {
   const { cluster, service } = slot;
-  const isStopFirst = service.spec.Update.Order === "stop-first";
+  const isStopFirst = isJob(service.spec) || service.spec.Update.Order === "stop-first";
   return slot.tasks.filter((old) => {
     if (old.id === task.id || !mayBeRunning(old)) return false;
     // start-first permits a brief overlap, but not with a task that cannot be stopped.
@@ -132,7 +134,8 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
 
   const { Replicas, Failover } = service.spec;
   const failover = Failover ?? (Replicas === 1 && storage.includes("network") ? "manual" : "auto");
-  if (failover === "auto" && (isUnreachable || !writesSharedStorage(old))) return { kind: "clear" };
+  const mayOverlap = !writesSharedStorage(old) && !isJob(service.spec);
+  if (failover === "auto" && (isUnreachable || mayOverlap)) return { kind: "clear" };
   return blocked(
     `is ${state} (${reason}). Bring the node back, or power it off and run weft node rm --force ${node.hostname}`,
   );

@@ -1,3 +1,5 @@
+import { isGlobal, isJob } from "../../api/index.ts";
+import { isReleased, jobProgress } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
 import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { handOver, isExclusive } from "./handover.ts";
@@ -24,9 +26,14 @@ export function orchestrate(board: TaskBoard): void {
   for (const slot of board.serviceSlots) {
     cancelPausedStep(slot);
     settleOrphans(slot);
-    moveFromDrained(slot);
-    replaceEnded(slot);
-    scaleSlot(slot);
+    if (isJob(slot.service.spec)) {
+      cancelJobTasks(slot);
+      startJobTask(slot);
+    } else {
+      moveFromDrained(slot);
+      replaceEnded(slot);
+      scaleSlot(slot);
+    }
   }
   for (const service of board.completeServices) continueUpdate(board, service);
   for (const slot of board.serviceSlots) {
@@ -64,7 +71,7 @@ function moveFromDrained(slot: ServiceSlot): void {
 
 /** Applies the restart policy to a task that exited, backing off on repeated failures. */
 function replaceEnded(slot: ServiceSlot): void {
-  const { Condition, Delay, MaxAttempts } = slot.service.spec.Restart;
+  const { Condition, MaxAttempts } = slot.service.spec.Restart;
   const task = slot.wanted.at(-1);
   if (task === undefined || !hasEnded(task)) return;
   const endedAt = slot.cluster.timeOf(task.status.changed);
@@ -80,12 +87,44 @@ function replaceEnded(slot: ServiceSlot): void {
   const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > maxDelay;
   const failures = hasFailed && !ranLong ? task.spec.failures + 1 : 0;
   if (MaxAttempts > 0 && failures > MaxAttempts) return;
+  slot.stop(task);
+  restartWithBackoff(slot, task, failures);
+}
+
+function restartWithBackoff(slot: ServiceSlot, task: TaskRecord, failures: number): void {
+  const { Delay } = slot.service.spec.Restart;
   const delay = Math.min(
     Math.max(Delay * 1000, minDelay) * 2 ** Math.max(0, failures - 1),
     Math.max(Delay * 1000, maxDelay),
   );
-  slot.stop(task);
-  slot.add(task, { failures, notBefore: endedAt + delay });
+  slot.add(task, { failures, notBefore: slot.cluster.timeOf(task.status.changed) + delay });
+}
+
+/** Stops a job's obsolete tasks. A task that has started may finish, even if its node is drained. */
+function cancelJobTasks(slot: ServiceSlot): void {
+  const { cluster, service } = slot;
+  const progress = jobProgress(service, slot.tasks);
+  for (const task of slot.tasks) {
+    const node = cluster.node(task.node);
+    const isObsolete = task.spec.version !== service.taskVersion || !slotExists(slot);
+    const isRedundant = progress.state === "completed" && task.id !== progress.task.id;
+    const isMisplaced = node === undefined ? !needsTask(slot) : !mayRunOn(service, node);
+    if (isObsolete || isRedundant || (isMisplaced && !isReleased(task))) slot.stop(task);
+  }
+}
+
+/** Adds a job's first attempt, or the next one after a failure. */
+function startJobTask(slot: ServiceSlot): void {
+  const progress = jobProgress(slot.service, slot.tasks);
+  if (progress.state !== "due" && progress.state !== "retrying") return;
+  for (const task of slot.wanted) slot.stop(task);
+  if (!needsTask(slot)) return;
+  if (progress.state === "due") slot.add();
+  else restartWithBackoff(slot, progress.task, progress.task.spec.failures + 1);
+}
+
+function slotExists({ cluster, service, key }: ServiceSlot): boolean {
+  return typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;
 }
 
 /** Adds a task to an empty slot, or stops the tasks in a slot that is no longer needed. */
@@ -96,8 +135,7 @@ function scaleSlot(slot: ServiceSlot): void {
 }
 
 function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
-  if (typeof key === "number")
-    return service.spec.Mode !== "global" && key >= 1 && key <= service.spec.Replicas;
+  if (typeof key === "number") return !isGlobal(service.spec) && key >= 1 && key <= service.spec.Replicas;
   const [node, { state }] = [cluster.node(key), cluster.statusOf(key)];
   if (node === undefined) return false;
   const hasTask = wanted.some((task) => task.node !== undefined);
@@ -122,12 +160,10 @@ function stopRemoved(slot: Slot): void {
 
 /** Deletes finished tasks, keeping recent history for slots that still exist. */
 function pruneHistory(slot: ServiceSlot): void {
-  const { cluster, service, key } = slot;
   const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
   for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
   const ended = stopped.filter((task) => isPrunable(slot, task));
-  const exists = typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;
-  for (const task of exists ? ended.slice(0, -historyLimit) : ended) slot.remove(task);
+  for (const task of slotExists(slot) ? ended.slice(0, -historyLimit) : ended) slot.remove(task);
 }
 
 /**

@@ -1,3 +1,4 @@
+import { isJob } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { Heap, type Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord } from "../model/records.ts";
@@ -61,6 +62,7 @@ export function place(board: TaskBoard): void {
     const assigned = slot.assign(placed, node, {
       hasLogin: board.hasLogin(service.id) || undefined,
       isHeld:
+        isJob(service.spec) ||
         predecessorsOf(slot, placed).length > 0 ||
         template.container.Command.Mounts.some(mayPersistWrites) ||
         undefined,

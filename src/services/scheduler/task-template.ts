@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import type { ServiceSpec } from "../../api/index.ts";
+import { HealthCheck, isJob, type ServiceSpec } from "../../api/index.ts";
 import type { ClusterNetwork } from "../../cluster/index.ts";
 import { canonicalJson, type Id } from "../../core/index.ts";
 import { referencedLabels } from "../model/placeholders.ts";
@@ -8,6 +8,7 @@ import { SecretFile } from "../secrets/index.ts";
 
 /** Returns the fields of a service spec that require replacing tasks when they change. */
 export function taskSettings({
+  Mode,
   Container,
   Ports,
   Secrets,
@@ -19,13 +20,15 @@ export function taskSettings({
   const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
     SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
   );
+  // Jobs often inherit the health check of a server that they never start. Only their exit code counts.
+  const health = isJob({ Mode }) ? HealthCheck.parse({ Args: [] }) : Health;
   return {
     container: { ...Container, Networks: Container.Networks.map(({ Aliases: _, ...endpoint }) => endpoint) },
     ports: Ports.filter(({ Mode }) => Mode === "host"),
     constraints: Constraints,
     ...(secrets.length > 0 && { secrets }),
     ...(Reservations.Memory + Reservations.NanoCpus > 0 && { reserved: Reservations }),
-    ...(Health && { health: Health }),
+    ...(health && { health }),
   };
 }
 

@@ -1,5 +1,8 @@
 // The orchestrate() steps that handle tasks on unresponsive nodes.
+
+import { isJob } from "../../api/index.ts";
 import { resolveCheck } from "../../containers/index.ts";
+import { isReleased } from "../model/jobs.ts";
 import {
   hasEnded,
   isBeingPrepared,
@@ -64,11 +67,12 @@ export function settleOrphans(slot: ServiceSlot): void {
  * Returns why a task should move off a node that is not starting it, or undefined if it should stay. Each move
  * doubles the wait, because moving adds work to a cluster that may just be slow.
  */
-export function whyStuck(slot: Slot, task: TaskRecord): string | undefined {
+export function whyStuck(slot: ServiceSlot, task: TaskRecord): string | undefined {
   const { cluster } = slot;
   const node = cluster.node(task.node);
   if (node === undefined || task.onlyNode !== undefined) return undefined;
   if (!isBeingPrepared(task) || task !== slot.wanted.at(-1)) return undefined;
+  if (isJob(slot.service.spec) && isReleased(task)) return undefined; // it may have run already
   const { state, reason } = cluster.statusOf(node.id);
   if (state === "ready" && task.status.state !== "assigned") return undefined;
 

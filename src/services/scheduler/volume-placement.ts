@@ -1,5 +1,6 @@
 // Places tasks on the nodes that have their volumes. See ../model/storage.ts for the data model.
 
+import { isGlobal } from "../../api/index.ts";
 import { nodeTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
@@ -146,7 +147,7 @@ function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly Ser
   const volumesOf = (member: ServiceRecord) =>
     localVolumes(member, 1).filter(({ name }) => claimants(reader, name, "network").length === 0);
   const fitsOneNode = (member: ServiceRecord) =>
-    member.spec.Mode === "replicated" &&
+    !isGlobal(member.spec) &&
     (member.spec.Replicas <= 1 || !volumesOf(member).some(({ isWritable }) => isWritable));
   const share = (a: ServiceRecord, b: ServiceRecord) =>
     volumesOf(a).some((one) =>

@@ -1,3 +1,4 @@
+import { isGlobal } from "../../api/index.ts";
 import { fabricTable } from "../../cluster/index.ts";
 import { Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
@@ -196,10 +197,10 @@ export class WorkQueue {
 
   #onService(id: Id): void {
     const spec = serviceTable.get(this.#store, id)?.spec;
-    if (spec?.Mode === "global") this.#globalServices.add(id);
+    if (spec !== undefined && isGlobal(spec)) this.#globalServices.add(id);
     else this.#globalServices.delete(id);
     const wanted =
-      spec?.Mode === "global"
+      spec !== undefined && isGlobal(spec)
         ? this.#index.nodes.all.keys()
         : Array.from({ length: spec?.Replicas ?? 0 }, (_, i) => i + 1);
     for (const key of [...wanted, ...this.#index.slotsOf(id).keys(), wholeService])

@@ -98,7 +98,7 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     { Memory: 1024, NanoCpus: 1e8 },
   ],
   ["deploy: { placement: { max_replicas_per_node: 2 } }", "Services.0.MaxReplicasPerNode", 2],
-  ["deploy: { mode: global-job }", "Services.0.Restart.Condition", "on-failure"],
+  ["deploy: { mode: global-job }", "Services.0.Mode", "global-job"],
   ["networks: [a]\nnetworks: { a: { external: true, driver_opts: { b: c } } }", "Networks", []],
   [
     "networks: [a]\nnetworks: { a: { driver_opts: { encrypted: 'yes' } } }",
