@@ -265,15 +265,14 @@ export class HostServices implements ServiceOperations {
       services: pinned.map(({ spec }) => spec),
       logins: sharedLogins(Registries),
       prune: Prune,
+      step: stack.Step,
     };
-    const changes = await services.deploy(request, volumes.claims);
+    const changes = stack.DryRun
+      ? await services.plan(request, volumes.claims)
+      : await services.deploy(request, volumes.claims);
     const notices = specs.map(({ Name }) => volumes.warningsFor(Name));
-    await prunePolicies(this.#node, name, changes, signal);
-    this.#policies.emitChanges(changes.filter(({ Kind }) => Kind === "policy"));
-    const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
-    const unenforced = unreached.map(
-      ({ Node, Reason }) => `${Node} may still enforce the previous policies: ${Reason}`,
-    );
+    const unenforced =
+      stack.DryRun || networks.length === 0 ? [] : await this.#enforcePolicies(name, changes, signal);
     return changes.map((change) => {
       if (change === changes.find(({ Kind }) => Kind === "policy") && unenforced.length > 0)
         return { ...change, Warnings: [...(change.Warnings ?? []), ...unenforced] };
@@ -283,6 +282,18 @@ export class HostServices implements ServiceOperations {
       );
       return Warnings.length === 0 ? change : { ...change, Warnings };
     });
+  }
+
+  /** Completes a deploy's policy changes, and returns a warning for each node that did not confirm them. */
+  async #enforcePolicies(
+    stack: string,
+    changes: readonly StackChange[],
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    await prunePolicies(this.#node, stack, changes, signal);
+    this.#policies.emitChanges(changes.filter(({ Kind }) => Kind === "policy"));
+    const unreached = await this.#policies.untilEnforced();
+    return unreached.map(({ Node, Reason }) => `${Node} may still enforce the previous policies: ${Reason}`);
   }
 
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]> {

@@ -13,7 +13,7 @@ import {
   templateTable,
   virtualTable,
 } from "./model/records.ts";
-import { bindingTable, claimTable } from "./model/storage.ts";
+import { bindingTable, claimTable, pendingServiceTable } from "./model/storage.ts";
 
 /**
  * The cluster feature for services. The daemon starts the TaskAgent separately, because the agent must also
@@ -29,6 +29,7 @@ export const serviceFeature: ClusterFeature = {
     closedPortTable,
     bindingTable,
     claimTable,
+    pendingServiceTable,
   ],
   routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained],
   leaderJobs: (manager, signal) => [Services.of(manager).orchestratorJob(signal)],

@@ -25,6 +25,19 @@ export const StackSpec = z
       .boolean()
       .default(false)
       .meta({ description: "Remove services and policies that are no longer part of the stack." }),
+    DryRun: z
+      .boolean()
+      .optional()
+      .meta({ description: "Validate the stack and report the changes without applying them." }),
+    Step: z
+      .strictObject({
+        Services: z.array(z.string()).meta({ description: "The services to create or update now." }),
+        Pending: z.array(z.string()).meta({
+          description: "The services that later steps will deploy. Pruning waits until there are none.",
+        }),
+      })
+      .optional()
+      .meta({ description: "Deploy only some of the services, to start them in dependency order." }),
   })
   .meta({ id: "StackSpec" });
 export type StackSpec = z.infer<typeof StackSpec>;
@@ -41,6 +54,15 @@ export const StackChange = z
       .int()
       .optional()
       .meta({ description: "A deployed service's version after the request." }),
+    Image: z.string().optional().meta({ description: "The image that a deployed service is pinned to." }),
+    Fields: z
+      .array(z.string())
+      .optional()
+      .meta({ description: "The settings that changed in an updated service." }),
+    Restarts: z
+      .boolean()
+      .optional()
+      .meta({ description: "Whether an updated service's tasks are replaced." }),
     FieldWarnings: z.array(PolicyWarning).optional(),
     Warnings: z.array(z.string()).optional(),
   })

@@ -1,6 +1,6 @@
-import type { AuthConfig, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
+import type { AuthConfig, SecretCreate, ServiceSpec, StackChange, StackSpec } from "../../api/index.ts";
 import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
-import { deepEqual, lengthOf, stackLabel, WeftError, withErrorContext } from "../../core/index.ts";
+import { compact, deepEqual, lengthOf, stackLabel, WeftError, withErrorContext } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
@@ -9,9 +9,11 @@ import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import { putSecret } from "../secrets/index.ts";
 import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
 import { releaseStaticIps } from "./service-addresses.ts";
+import { diffServices } from "./service-diff.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
+import { putPendingServices, takesOver } from "./stack-steps.ts";
 import { checkRenamedWriter, checkVolumePlacement } from "./volume-checks.ts";
 
 /** The desired state of a stack. */
@@ -27,6 +29,8 @@ export interface StackRequest {
   readonly logins?: readonly AuthConfig[];
   /** Whether to remove services and policies that are no longer listed. */
   readonly prune: boolean;
+  /** If omitted, all services are deployed together. */
+  readonly step?: StackSpec["Step"];
 }
 
 /**
@@ -48,7 +52,21 @@ export function putStack(
     .filter(({ spec }) => spec.Labels[stackLabel] === stack.name);
   const stays = ({ spec }: ServiceRecord) => names.includes(spec.Name);
 
-  const removed = deployed.filter((service) => stack.prune && !stays(service));
+  const deployedAs = (name: string) => deployed.find(({ spec }) => spec.Name === name);
+
+  const step = stack.step ?? { Services: names, Pending: [] };
+  const selected = stack.services.filter(({ Name }) => step.Services.includes(Name));
+  const pending = stack.services.filter(({ Name }) => step.Pending.includes(Name));
+  const updated = selected.flatMap(({ Name }) => deployedAs(Name) ?? []);
+  putPendingServices(transaction, stack.name, pending, deps.newId);
+
+  // The previous version may need its obsolete services and policies until the last step replaces it.
+  const isLastStep = pending.length === 0;
+  const isInTheWay = (obsolete: ServiceRecord) =>
+    selected.some((spec) => takesOver(obsolete.spec, spec, deployedAs(spec.Name)?.spec));
+  const removed = deployed.filter(
+    (service) => stack.prune && !stays(service) && (isLastStep || isInTheWay(service)),
+  );
   for (const service of removed) deleteService(transaction, service);
 
   // Create networks with explicit subnets first, so those subnets aren't auto-allocated to others.
@@ -68,7 +86,7 @@ export function putStack(
   );
 
   // Release static addresses up front, since an address may move to a service that is deployed earlier.
-  for (const service of deployed.filter(stays))
+  for (const service of updated)
     releaseStaticIps(
       transaction,
       service,
@@ -76,11 +94,11 @@ export function putStack(
       deps.chosenAddresses,
     );
   // A published port may move between services. Temporarily delete its current owner to avoid a conflict.
-  const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
+  const holders = updated.filter((service) => holdsPortOfOther(service, selected));
   for (const { id } of holders) serviceTable.delete(transaction, id);
-  const services = stack.services.map((spec) =>
+  const services = selected.map((spec) =>
     changeOf("service", spec.Name, () => {
-      const previous = deployed.find((service) => service.spec.Name === spec.Name);
+      const previous = deployedAs(spec.Name);
       if (previous === undefined && !stack.prune)
         checkRenamedWriter(
           spec,
@@ -98,8 +116,8 @@ export function putStack(
     ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
     ...networks,
     ...secrets,
-    ...policies,
-    ...services.map((change) => withWarnings(transaction, change)),
+    ...policies.filter(({ Action }) => isLastStep || Action !== "removed"),
+    ...services.map((change) => withDetails(transaction, change, deployedAs(change.Name))),
   ];
 }
 
@@ -107,10 +125,21 @@ function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChan
   return { Kind, Name, Action: withErrorContext(Kind, Name, work) };
 }
 
-function withWarnings(reader: StoreReader, change: StackChange): StackChange {
+function withDetails(
+  reader: StoreReader,
+  change: StackChange,
+  previous: ServiceRecord | undefined,
+): StackChange {
   const [service] = serviceTable.find(reader, "name", change.Name.toLowerCase());
-  const Warnings = service === undefined ? [] : serviceWarnings(reader, service);
-  return { ...change, Version: service?.version, ...(Warnings.length > 0 && { Warnings }) };
+  if (service === undefined) return change;
+  const Warnings = serviceWarnings(reader, service);
+  return {
+    ...change,
+    Version: service.version,
+    ...compact({ Image: service.spec.Container.Command.Image }),
+    ...(change.Action === "updated" && previous && diffServices(previous, service)),
+    ...(Warnings.length > 0 && { Warnings }),
+  };
 }
 
 function withStackLabels(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {

@@ -185,6 +185,20 @@ export class Services {
     });
   }
 
+  /** Returns or throws what {@link deploy} would, by running its transaction and discarding the writes. */
+  async plan(stack: StackRequest, claims: VolumeClaims = new Map()): Promise<readonly StackChange[]> {
+    const discard = new WeftError("ABORTED", "dry run");
+    let changes: readonly StackChange[] = [];
+    await this.#change((transaction, abort) => {
+      putClaims(transaction, claims);
+      changes = putStack(transaction, this.#depsFor(stack.services, abort), stack);
+      throw discard;
+    }).catch((error: unknown) => {
+      if (error !== discard) throw error;
+    });
+    return changes;
+  }
+
   /** Records a node's task and port status reports. Terminal task states are final. */
   report(node: Id, { Tasks, ClosedPorts }: TaskReports): Promise<void> {
     return this.#store.transact((transaction) => {

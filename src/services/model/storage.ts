@@ -6,7 +6,8 @@
 // Claims only affect placement until there is a binding.
 
 import { z } from "zod";
-import { isGlobal, type Mount } from "../../api/index.ts";
+import { isGlobal, type Mount, ServiceSpec } from "../../api/index.ts";
+
 import { ClusterTable, type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
 import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
@@ -123,3 +124,13 @@ export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): read
   if (isGlobal(service.spec) || localVolumes(service, 1).length === 0) return [];
   return Array.from({ length: service.spec.Replicas }, (_, index) => index + 1);
 }
+
+/**
+ * Services with local volumes that an ordered deploy has not reached yet, keyed by `STACK/SERVICE`. The first
+ * service to use a shared volume decides where it lives, so placement has to consider the later ones too.
+ */
+export const pendingServiceTable = new ClusterTable({
+  name: "pending-services",
+  schema: recordOf({ id: IdText, spec: ServiceSpec }),
+  audience: "managers",
+});

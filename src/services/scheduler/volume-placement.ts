@@ -13,11 +13,14 @@ import {
   claimants,
   type LocalVolume,
   localVolumes,
+  pendingServiceTable,
   statefulSlots,
 } from "../model/storage.ts";
 import { matches } from "./constraints.ts";
 import { isWanted, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
+
+type VolumeUser = Pick<ServiceRecord, "id" | "spec">;
 
 /** The nodes that have one of a slot's volumes. */
 export interface VolumeLocation extends LocalVolume {
@@ -115,7 +118,7 @@ export function nodesForVolumes(
   const prefer = (isPreferred: (node: (typeof nodes)[number]) => boolean) => {
     if (nodes.some(isPreferred)) nodes = nodes.filter(isPreferred);
   };
-  const nodesOf = ({ id }: ServiceRecord) => {
+  const nodesOf = ({ id }: VolumeUser) => {
     const others = board
       .tasksBySlot(id)
       .filter((tasks) => tasks !== slot.tasks)
@@ -143,18 +146,20 @@ export function nodesForVolumes(
  * Returns the services that should run on the same node because they share local volumes, directly or
  * indirectly. Includes `service`. Excludes services in which several replicas write to the volume.
  */
-function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly ServiceRecord[] {
-  const volumesOf = (member: ServiceRecord) =>
+function sharingGroup(reader: StoreReader, service: VolumeUser): readonly VolumeUser[] {
+  const volumesOf = (member: VolumeUser) =>
     localVolumes(member, 1).filter(({ name }) => claimants(reader, name, "network").length === 0);
-  const fitsOneNode = (member: ServiceRecord) =>
+  const fitsOneNode = (member: VolumeUser) =>
     !isGlobal(member.spec) &&
     (member.spec.Replicas <= 1 || !volumesOf(member).some(({ isWritable }) => isWritable));
-  const share = (a: ServiceRecord, b: ServiceRecord) =>
+  const share = (a: VolumeUser, b: VolumeUser) =>
     volumesOf(a).some((one) =>
       volumesOf(b).some((other) => one.name === other.name && (one.isWritable || other.isWritable)),
     );
   if (!fitsOneNode(service)) return [];
-  const others = serviceTable.list(reader).filter((other) => other.id !== service.id && fitsOneNode(other));
+  const others = [...serviceTable.list(reader), ...pendingServiceTable.list(reader)].filter(
+    (other) => other.id !== service.id && fitsOneNode(other),
+  );
   const group = new Set([service]);
   for (const member of group) for (const other of others) if (share(member, other)) group.add(other);
   return group.size > 1 ? [...group] : [];

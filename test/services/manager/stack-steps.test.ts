@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ServiceSpec, StackChange } from "../../../src/api/index.ts";
+import { pendingServiceTable } from "../../../src/services/model/storage.ts";
+import { ServiceWorld } from "./service-world.ts";
+import { nodeAt, placementOf, specWith, volume } from "./stateful-world.ts";
+
+const stackOf = (...services: ServiceSpec[]) => ({ name: "app", networks: [], services, prune: true });
+const summaryOf = (changes: readonly StackChange[]) => changes.map(({ Name, Action }) => `${Name} ${Action}`);
+const port = { Ports: [{ Published: 80, Target: 80 }] };
+
+async function worldWith(...services: ServiceSpec[]) {
+  const world = new ServiceWorld();
+  for (let count = 0; count < 3; count++) await world.addNode();
+  await world.services.deploy(stackOf(...services));
+  return world;
+}
+
+test("a dry run reports the same changes as the deploy and writes nothing", async () => {
+  const { services, store } = await worldWith(...["a", "b", "c", "d"].map((name) => specWith(name, [])));
+  const next = stackOf(
+    specWith("a", []),
+    specWith("b", [], { Replicas: 2 }),
+    specWith("c", [volume()]),
+    specWith("e", []),
+  );
+  const before = [...store.range("")];
+  const plan = await services.plan(next);
+  await assert.rejects(services.plan(stackOf(specWith("a", [], port), specWith("b", [], port))), {
+    code: "PORT_IN_USE",
+  });
+  assert.deepEqual([...store.range("")], before);
+  assert.deepEqual(summaryOf(plan), ["d removed", "a unchanged", "b updated", "c updated", "e created"]);
+  assert.deepEqual(
+    plan.slice(2, 4).map(({ Fields, Restarts }) => [Fields, Restarts]),
+    [
+      [["Replicas"], false],
+      [["Mounts"], true],
+    ],
+  );
+  assert.deepEqual(await services.deploy(next), plan);
+});
+
+test("a step leaves the other services alone, and only the last step prunes", async () => {
+  const { services } = await worldWith(
+    specWith("db", [volume()]),
+    specWith("web", []),
+    specWith("old", [volume()]),
+  );
+  const next = stackOf(specWith("db", [volume()]), specWith("web", [], { Replicas: 2 }));
+  const first = await services.deploy({ ...next, step: { Services: ["db"], Pending: ["web"] } });
+  assert.deepEqual(summaryOf(first), ["db unchanged"]);
+  assert.equal(services.find("web").spec.Replicas, 1);
+  const last = await services.deploy({ ...next, step: { Services: ["web"], Pending: [] } });
+  assert.deepEqual(summaryOf(last), ["old removed", "web updated"]);
+});
+
+for (const [resource, mounts, fields] of [
+  ["volume", [volume()], {}],
+  ["port", [], port],
+] as const)
+  test(`a renamed service is pruned in the step that takes over its ${resource}`, async () => {
+    const { services } = await worldWith(specWith("old", mounts, fields));
+    const next = stackOf(specWith("new", mounts, fields), specWith("web", []));
+    const changes = await services.deploy({ ...next, step: { Services: ["new"], Pending: ["web"] } });
+    assert.deepEqual(summaryOf(changes), ["old removed", "new created"]);
+  });
+
+for (const number of [1, 2, 3])
+  test(`a shared volume starts on node ${number} if a later step needs it there`, async () => {
+    const world = await worldWith();
+    const Constraints = [`node.id==${nodeAt(world, number).id}`];
+    const stack = stackOf(specWith("app", [volume()]), specWith("proxy", [volume()], { Constraints }));
+    await world.services.deploy({ ...stack, step: { Services: ["app"], Pending: ["proxy"] } });
+    await world.run(5000);
+    assert.equal(placementOf(world), `app.1@${number}`);
+    await world.services.deploy(stackOf());
+    assert.deepEqual(pendingServiceTable.list(world.store), []);
+  });
