@@ -1,8 +1,9 @@
 import { type Command, Option } from "commander";
-import type { Filters, Service, ServiceSpecInput, StackChange } from "../../api/index.ts";
+import type { Filters, Service, ServiceSpecInput, StackChange, StackSpecInput } from "../../api/index.ts";
 import { discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
+import { deployInOrder } from "../deploy/deploy-in-order.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import {
@@ -19,7 +20,7 @@ import { collect } from "../weft-command.ts";
 import { serviceListing } from "./service.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
-import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
+import { addWaitOptions, type WaitOptions } from "./wait-for-services.ts";
 
 export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);
@@ -32,6 +33,7 @@ export function stackCommand(command: Command, context: CliContext): void {
 }
 
 interface DeployOptions extends ProjectOptions, RegistryOptions, WaitOptions {
+  readonly dryRun?: boolean;
   readonly prune?: boolean;
   readonly discoverySocket?: boolean;
 }
@@ -40,13 +42,14 @@ function deployCommand(command: Command, context: CliContext): void {
   addWaitOptions(addRegistryOptions(addProjectOptions(command), "stack"))
     .description("Deploy or update services, networks, secrets and configs from Compose files")
     .argument("<stack>", "Stack name, used as a prefix for service names")
+    .option("--dry-run", "Show what would be created, changed, restarted and removed")
     .option("--prune", "Remove services and policies that are no longer in the Compose files")
     .option(
       "--discovery-socket",
       "Replace Docker socket mounts with weft's read-only Docker API socket (for Traefik and Prometheus)",
     )
     .action(async (name: string, options: DeployOptions) => {
-      const { spec, locations } = await translate(context, name, options);
+      const { spec, dependencies, locations } = await translate(context, name, options);
       if (options.discoverySocket === true)
         spec.Services = spec.Services.map(
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
@@ -57,17 +60,14 @@ function deployCommand(command: Command, context: CliContext): void {
         Registries: await registryAccess(context, images, options),
         Prune: options.prune,
       };
-      const changes = await context.client
-        .deployStack(name, request)
-        .catch((error: unknown) => failWithLocations(context, locations, error));
-      await printChanges(context, changes, locations);
-      await waitForServices(
-        context,
-        changes.flatMap(({ Name, Version }) =>
-          Version === undefined ? [] : { name: Name, version: Version },
-        ),
-        options,
-      );
+      const send = (body: StackSpecInput) =>
+        context.client
+          .deployStack(name, body)
+          .catch((error: unknown) => failWithLocations(context, locations, error));
+      if (options.dryRun)
+        return printChanges(context, await send({ ...request, DryRun: true }), locations, describePlanned);
+      const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
+      await deployInOrder(context, { stack: request, dependencies, send, print }, options);
     });
 }
 
@@ -216,12 +216,21 @@ function removeCommand(command: Command, context: CliContext): void {
     });
 }
 
+function describePlanned({ Action, Fields = [], Restarts }: StackChange): string {
+  if (Action === "unchanged") return Action;
+  if (Fields.length === 0) return `would be ${Restarts ? "retried" : Action}`;
+  return `would be updated ${Restarts ? "and restarted" : "in place"} (${Fields.join(", ")})`;
+}
+
 async function printChanges(
   context: CliContext,
   changes: readonly StackChange[],
   locations: ReadonlyMap<string, string> = new Map(),
+  describe = ({ Action }: StackChange): string => Action,
 ): Promise<void> {
-  await context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
+  await context.print(
+    changes.map((change) => `${change.Kind} ${change.Name} ${describe(change)}\n`).join(""),
+  );
   await context.printWarnings(
     changes.flatMap(({ FieldWarnings = [], Warnings = [] }) => [
       ...FieldWarnings.map((warning) => withLocation(locations, warning)),

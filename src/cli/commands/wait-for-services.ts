@@ -26,7 +26,7 @@ export interface PendingChange {
 }
 
 /** The current state of a rollout. If it failed, the logs of `task` may explain why. */
-type RolloutState =
+export type RolloutState =
   | { readonly state: "pending" | "done" }
   | { readonly state: "failed"; readonly message: string; readonly task?: string | undefined };
 
@@ -66,7 +66,7 @@ export async function waitForServices(
   }
 }
 
-async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<void> {
+export async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<void> {
   const lines: string[] = [];
   try {
     for await (const { Text } of client.serviceLogs(task, { tail: logLines }))
@@ -82,7 +82,7 @@ async function printLastLogLines({ client, environment }: CliContext, task: stri
  * Yields the services and their tasks on each change. If the stream ends, opens a new one so that any
  * underlying error is thrown.
  */
-async function* follow({ client }: CliContext, names: readonly string[]) {
+export async function* follow({ client }: CliContext, names: readonly string[]) {
   for (;;) {
     const tasks = new Map<string, Task>();
     for await (const { Services, Tasks, RemovedTasks } of client.serviceProgress({ Services: [...names] })) {
@@ -101,7 +101,7 @@ function compareTasks(a: Task, b: Task): number {
 }
 
 /** Reports whether the rollout of `version` is pending, done or failed. */
-function rolloutState(service: Service, version: number): RolloutState {
+export function rolloutState(service: Service, version: number): RolloutState {
   const {
     Converged,
     Stable,
@@ -140,7 +140,7 @@ function rolloutState(service: Service, version: number): RolloutState {
 }
 
 /** Returns a callback that shows all tasks and a summary line for the service being waited on. */
-function progressOf(context: CliContext): (service: Service, all: readonly Task[]) => Promise<void> {
+export function progressOf(context: CliContext): (service: Service, all: readonly Task[]) => Promise<void> {
   const progress = new Progress(context.environment);
   let endedBefore: ReadonlySet<string> | undefined;
   return async (service, all) => {

@@ -3,6 +3,7 @@ import type { CliEnvironment } from "../context.ts";
 import { composeText, type Diagnostic, formatDiagnostics, formatLocation } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
 import { declarationsOf, type StackContext } from "./declarations.ts";
+import { asJobIfAwaited, type Dependency, dependenciesOf } from "./depends-on.ts";
 import { policyOf, scopeToStack } from "./policies.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { serviceOf } from "./service.ts";
@@ -12,6 +13,7 @@ import { reportUnsupported } from "./unsupported-keys.ts";
 export interface ComposeResult {
   /** Incomplete if there are errors. */
   readonly spec: StackSpecInput;
+  readonly dependencies: readonly Dependency[];
   readonly warnings: readonly string[];
   readonly errors: readonly string[];
   /** Maps a daemon error prefix, such as `service shop_db`, to that resource's `FILE:LINE`. */
@@ -34,21 +36,27 @@ export async function readComposeFiles(
   const declare = (part: string, value: ComposeValue) =>
     void locations.set(part, formatLocation(value.place));
   const name = stack ?? file.get("name")?.text() ?? "stack";
-  const spec = diagnostics.length > 0 ? { Services: [] } : stackOf(file, { stack: name, variables, declare });
+  const isParsed = diagnostics.length === 0;
+  const dependencies = isParsed ? dependenciesOf(name, new Map(file.get("services")?.entries())) : [];
+  const spec = isParsed ? stackOf(file, { stack: name, variables, declare }, dependencies) : { Services: [] };
   const [warnings, errors] = [
     formatDiagnostics(diagnostics, "warning"),
     formatDiagnostics(diagnostics, "error"),
   ];
-  return { spec, warnings, errors, locations, text: () => composeText(root) };
+  return { spec, dependencies, warnings, errors, locations, text: () => composeText(root) };
 }
 
-function stackOf(file: ComposeValue, origin: StackContext): StackSpecInput {
+function stackOf(
+  file: ComposeValue,
+  origin: StackContext,
+  dependencies: readonly Dependency[],
+): StackSpecInput {
   file.get("version"); // obsolete (compose-spec, 04-version-and-name.md)
   const name = file.get("name");
   if (name?.text() !== origin.stack) name?.warn(`key ignored. Using stack name ${origin.stack}`);
   const declarations = declarationsOf(file, origin);
   const Services = (file.get("services")?.entries() ?? []).map(([key, service]) => {
-    const spec = serviceOf(key, service, declarations);
+    const spec = asJobIfAwaited(serviceOf(key, service, declarations), dependencies);
     origin.declare(`service ${spec.Name}`, service);
     const [issue] = ServiceSpec.safeParse(spec).error?.issues ?? []; // the daemon's check has no line numbers
     if (issue !== undefined) service.reject(`${issue.path.join(".")}: ${issue.message}`);

@@ -10,7 +10,6 @@ const noOpKeys = ["expose", "ports.name", "ports.app_protocol"];
 const ignored = new Map(
   Object.entries({
     build: "A prebuilt image must be available to every node",
-    depends_on: "All services start in parallel",
     cgroup_parent: likeDocker,
     external_links: likeDocker,
     ipc: likeDocker,

@@ -206,8 +206,8 @@ const diagnosticCases: readonly (readonly [line: string, remark: RegExp, isAccep
   ["networks: [a]\nnetworks: { a: { driver: bridge } }", /an overlay network instead/, true],
   ["links: ['db:sql']", /ignoring link alias sql/, true],
   [
-    "depends_on: [a]\n  a: { image: a, depends_on: [] }",
-    /^a.yml:4: .* here and in 1 other service\. All services start in parallel$/,
+    "oom_score_adj: 1\n  a: { image: a, oom_score_adj: 1 }",
+    /^a.yml:4: .* here and in 1 other service\. Tasks always use the kernel default$/,
     true,
   ],
   ["volumes: [a:/b]\nvolumes: { a: { driver_opts: { size: 1 } } }", /the size option is ignored/, true],

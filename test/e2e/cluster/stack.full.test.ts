@@ -33,7 +33,7 @@ clusterTest("deploys, updates and removes the voting app stack", async ({ lab, n
     (await one.ok("stack", "ps", "--format", "{{.Name}} {{.DesiredState}}", "poll")).split("\n");
   const [vote, result] = [`http://${two.ipv4}:8080/cgi-bin/app`, `http://${three.ipv4}:8081/cgi-bin/app`];
 
-  assert.match(await deploy(), /warning: compose.yaml:15: services.vote.depends_on: key ignored/);
+  assert.match(await deploy(), /service poll_redis created.*service poll_vote created/s);
   assert.match(await one.ok("stack", "ls"), /^poll +5$/m);
   assert.match(await one.ok("stack", "services", "poll"), /poll_vote +replicated +2\/2/);
   await untilPage(outside, `${vote}?tea`, "tea or coffee");

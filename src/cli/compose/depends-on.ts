@@ -1,0 +1,84 @@
+// The `depends_on` key (compose-spec, 05-services.md). Swarm ignores the short syntax, so existing files may
+// contain cycles and unknown names there. Those only produce warnings.
+import type { ServiceSpecInput } from "../../api/index.ts";
+import type { ComposeValue } from "./compose-value.ts";
+
+const conditions = ["service_started", "service_healthy", "service_completed_successfully"] as const;
+
+/** `service` is deployed once `on` meets the condition. Both names include the stack prefix. */
+export interface Dependency {
+  readonly service: string;
+  readonly on: string;
+  readonly condition: (typeof conditions)[number];
+  /** Whether the deploy stops if `on` fails to meet the condition. */
+  readonly isRequired: boolean;
+}
+
+/** Reads the dependencies between a stack's services. The result has no cycles or unknown services. */
+export function dependenciesOf(
+  stack: string,
+  services: ReadonlyMap<string, ComposeValue>,
+): readonly Dependency[] {
+  const declared = [...services].flatMap(([service, value]) =>
+    entriesOf(value.get("depends_on")).map((entry) => ({ service, ...entry })),
+  );
+  const accepted: Dependency[] = [];
+  // Required dependencies go first, so that a cycle is broken at an optional one.
+  for (const { source, ...dependency } of declared.sort(
+    (a, b) => Number(b.isRequired) - Number(a.isRequired),
+  )) {
+    const problem = services.has(dependency.on)
+      ? cycleOf(dependency, accepted)
+      : `service ${dependency.on} is not defined, or its profile is not enabled`;
+    if (problem === undefined) accepted.push(dependency);
+    else if (dependency.isRequired) source.reject(problem);
+    else source.warn(`dependency ignored: ${problem}`);
+  }
+  return accepted.map((one) => ({ ...one, service: `${stack}_${one.service}`, on: `${stack}_${one.on}` }));
+}
+
+/** Turns a service into a job if another one waits for it to complete. By default it runs once, as in Compose. */
+export function asJobIfAwaited(
+  spec: ServiceSpecInput,
+  dependencies: readonly Dependency[],
+): ServiceSpecInput {
+  const { Name, Mode = "replicated", Restart = { Condition: "none" } } = spec;
+  const isAwaited = dependencies.some(
+    ({ on, condition }) => on === Name && condition === "service_completed_successfully",
+  );
+  return isAwaited && (Mode === "replicated" || Mode === "global")
+    ? { ...spec, Mode: `${Mode}-job`, Restart }
+    : spec;
+}
+
+function entriesOf(dependsOn: ComposeValue | undefined) {
+  if (dependsOn === undefined) return [];
+  const entries =
+    dependsOn.form === "mapping"
+      ? dependsOn.entries()
+      : dependsOn.items().map((item) => [item.text(), item] as const);
+  return entries.map(([on, source]) => {
+    // Merging files turns the short syntax into a mapping without values.
+    const long = dependsOn.form === "mapping" && source.form !== "nothing" ? source : undefined;
+    if (long?.get("restart")?.flag())
+      long
+        .get("restart")
+        ?.warn("key ignored. Updating a service never restarts the services that depend on it");
+    const condition = long?.get("condition")?.oneOf(...conditions) ?? "service_started";
+    return {
+      on,
+      source,
+      condition,
+      isRequired: long !== undefined && (long.get("required")?.flag() ?? true),
+    };
+  });
+}
+
+/** Describes the cycle that adding a dependency would create, if any. */
+function cycleOf({ service, on }: Dependency, others: readonly Dependency[]): string | undefined {
+  const paths = new Map([[on, `${service} -> ${on}`]]);
+  for (const [reached, path] of paths)
+    for (const next of others)
+      if (next.service === reached && !paths.has(next.on)) paths.set(next.on, `${path} -> ${next.on}`);
+  return paths.has(service) ? `${paths.get(service)} is a cycle` : undefined;
+}

@@ -1,0 +1,135 @@
+// Deploys each service once its dependencies are ready. The managers don't store dependencies, so they never
+// affect restarts or rescheduling. If the command is interrupted, running it again finishes the deploy.
+import type { Service, StackChange, StackSpecInput, Task } from "../../api/index.ts";
+import {
+  follow,
+  type PendingChange,
+  printLastLogLines,
+  progressOf,
+  type RolloutState,
+  rolloutState,
+  type WaitOptions,
+  waitForServices,
+} from "../commands/wait-for-services.ts";
+import type { Dependency } from "../compose/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError } from "../failures.ts";
+
+export interface Deployment {
+  readonly stack: StackSpecInput;
+  readonly dependencies: readonly Dependency[];
+  readonly send: (request: StackSpecInput) => Promise<readonly StackChange[]>;
+  readonly print: (changes: readonly StackChange[]) => Promise<void>;
+}
+
+/**
+ * Deploys a stack and waits for it. `detach` skips only the final wait. Throws ExitError if a service fails.
+ * The services that require it are then left as they were.
+ */
+export async function deployInOrder(
+  context: CliContext,
+  { stack, dependencies, send, print }: Deployment,
+  options: WaitOptions,
+): Promise<void> {
+  // Validate everything first, so that an error in a later service doesn't leave the stack half deployed.
+  const plan = dependencies.length === 0 ? undefined : await send({ ...stack, DryRun: true });
+  const applied: StackChange[] = [];
+  let pending = stack.Services.map(({ Name }) => Name);
+  let unmet = dependencies;
+
+  while (pending.length > 0) {
+    const ready = pending.filter((name) => !unmet.some(({ service }) => service === name));
+    if (ready.length === 0) {
+      unmet = await waitForDependency(context, unmet, rolloutsOf(applied), options);
+      continue;
+    }
+    pending = pending.filter((name) => !ready.includes(name));
+    const response = await send(
+      plan ? { ...pinnedAs(plan, stack), Step: { Services: ready, Pending: pending } } : stack,
+    );
+    const changes = response.filter((change) => findChange(applied, change) === undefined);
+    applied.push(...changes);
+    await print(changes.map((change) => withPlanWarnings(change, plan ?? [])));
+  }
+  await waitForServices(context, rolloutsOf(applied), options);
+}
+
+/** Decides whether a service that was deployed as `version` meets a condition. */
+export function conditionState(
+  condition: Dependency["condition"],
+  service: Service,
+  tasks: readonly Task[],
+  version: number,
+): RolloutState {
+  // Tasks only count as running once they are healthy. The final wait checks that they stay up.
+  const rollout = rolloutState({ ...service, Stable: true }, version);
+  if (condition !== "service_started") return rollout;
+  if (service.Version < version || service.UpdateStatus?.State === "updating") return rollout;
+  const hasStarted = tasks.some(
+    ({ Service: name, State }) =>
+      name === service.Spec.Name && ["starting", "running", "failed"].includes(State),
+  );
+  return hasStarted ? { state: "done" } : rollout;
+}
+
+/** Waits until at least one dependency is settled, and returns the others. */
+async function waitForDependency(
+  context: CliContext,
+  unmet: readonly Dependency[],
+  rollouts: readonly PendingChange[],
+  { quiet }: WaitOptions,
+): Promise<readonly Dependency[]> {
+  const awaited = rollouts.filter(({ name }) => unmet.some(({ on }) => on === name));
+  const showProgress = quiet ? undefined : progressOf(context);
+  const remaining = new Set(unmet);
+  for await (const { services, tasks } of follow(
+    context,
+    awaited.map(({ name }) => name),
+  )) {
+    for (const [at, service] of services.entries())
+      for (const dependency of unmet.filter(({ on }) => on === service.Spec.Name)) {
+        const outcome = conditionState(dependency.condition, service, tasks, awaited[at]?.version ?? 0);
+        if (outcome.state === "failed" && dependency.isRequired) {
+          if (outcome.task !== undefined) await printLastLogLines(context, outcome.task);
+          await context.printError(outcome.message);
+          const skipped = [...new Set(unmet.map((one) => one.service))].join(", ");
+          throw new ExitError(
+            1,
+            `the deploy stopped before changing ${skipped}. Fix ${dependency.on} and deploy again`,
+          );
+        }
+        if (outcome.state !== "pending") remaining.delete(dependency);
+      }
+    if (remaining.size < unmet.length) break;
+    if (services[0] !== undefined) await showProgress?.(services[0], tasks);
+  }
+  return [...remaining];
+}
+
+/** Reuses the plan's image digests, so that a migration and its app match even if their tag moves in between. */
+function pinnedAs(plan: readonly StackChange[], stack: StackSpecInput): StackSpecInput {
+  const Services = stack.Services.map((spec) => {
+    const { Image } = findChange(plan, { Kind: "service", Name: spec.Name }) ?? {};
+    return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container?.Command, Image } } };
+  });
+  return { ...stack, Services, Registries: { ...stack.Registries, Resolve: "never" } };
+}
+
+/** Only the plan has the warnings about resolving images. */
+function withPlanWarnings(change: StackChange, plan: readonly StackChange[]): StackChange {
+  const warnings = [findChange(plan, change), change].flatMap((one) => one?.Warnings ?? []);
+  return { ...change, Warnings: [...new Set(warnings)] };
+}
+
+function findChange(
+  changes: readonly StackChange[],
+  { Kind, Name }: Pick<StackChange, "Kind" | "Name">,
+): StackChange | undefined {
+  return changes.find((change) => change.Kind === Kind && change.Name === Name);
+}
+
+function rolloutsOf(changes: readonly StackChange[]): readonly PendingChange[] {
+  return changes.flatMap(({ Name, Version }) =>
+    Version === undefined ? [] : { name: Name, version: Version },
+  );
+}

@@ -1,0 +1,49 @@
+import assert from "node:assert/strict";
+import { Readable } from "node:stream";
+import { test } from "node:test";
+import { readComposeFiles } from "../../../src/cli/compose/index.ts";
+
+function read(a: string, b: string) {
+  const stdin = Readable.from([`services:\n  a: { image: x, ${a} }\n  b: { image: x, ${b} }`]);
+  return readComposeFiles("s", { composeFile: ["-"] }, { cwd: () => "/", env: {}, stdin });
+}
+
+const cases: readonly (readonly [a: string, b: string, order: string, report: RegExp])[] = [
+  ["[b]", "[]", "s_a s_b", /^$/],
+  ["[c]", "[]", "", /^warning stdin:2: .*service c is not defined/],
+  ["[a]", "[]", "", /^warning .*a -> a is a cycle/],
+  ["[b]", "[a]", "s_a s_b", /^warning stdin:3: .*b -> a -> b is a cycle/],
+  ["[b]", "{ a: { condition: service_healthy } }", "s_b s_a", /^warning stdin:2: .*cycle/],
+  [
+    "{ b: { condition: service_healthy } }",
+    "{ a: { condition: service_healthy } }",
+    "s_a s_b",
+    /^error .*cycle/,
+  ],
+  ["{ c: { condition: service_started } }", "[]", "", /^error .*not defined/],
+  ["{ c: { required: false } }", "[]", "", /^warning .*not defined/],
+  ["{ b: { condition: healthy } }", "[]", "s_a s_b", /^error .*must be service_started or/],
+  ["{ b: service_healthy }", "[]", "s_a s_b", /^error .*must be a mapping/],
+  ["{ b: { restart: true } }", "[]", "s_a s_b", /^warning .*never restarts/],
+];
+for (const [a, b, order, report] of cases)
+  test(`a depends on ${a} and b on ${b}`, async () => {
+    const { dependencies, errors, warnings } = await read(`depends_on: ${a}`, `depends_on: ${b}`);
+    assert.equal(dependencies.map(({ service, on }) => `${service} ${on}`).join(), order);
+    assert.match(
+      [...errors.map((text) => `error ${text}`), ...warnings.map((text) => `warning ${text}`)].join(),
+      report,
+    );
+  });
+
+test("a service that must complete becomes a job", async () => {
+  for (const [condition, b, mode, restart] of [
+    ["service_completed_successfully", "", "replicated-job", "none"],
+    ["service_completed_successfully", "restart: on-failure", "replicated-job", "on-failure"],
+    ["service_completed_successfully", "deploy: { mode: global }", "global-job", "none"],
+    ["service_healthy", "", undefined, undefined],
+  ] as const) {
+    const { spec } = await read(`depends_on: { b: { condition: ${condition} } }`, b);
+    assert.deepEqual([spec.Services[1]?.Mode, spec.Services[1]?.Restart?.Condition], [mode, restart]);
+  }
+});
