@@ -36,6 +36,8 @@ export interface Laptop {
    * root/, and the `ssh_config` and `known_hosts` files that ssh uses.
    */
   readonly dir: string;
+  /** The path to the laptop's network namespace. */
+  readonly netns: string;
   readonly hosts: Readonly<Record<"a" | "b" | "c", SystemdHost>>;
   start(command: string): RunningCommand;
   /** Runs a shell command, asserts that it exits with `status`, and returns its combined output. */
@@ -79,7 +81,7 @@ export async function withLaptop(
         netns.laptop.exec("ip", ...line.split(" "));
       try {
         const hosts = { a: await boot("a"), b: await boot("b"), c: await boot("c") };
-        await work({ dir, hosts, ...shellOf(netns.laptop, dir) });
+        await work({ dir, netns: netns.laptop.path, hosts, ...shellOf(netns.laptop, dir) });
       } finally {
         for (const host of booted) await host.close();
       }
