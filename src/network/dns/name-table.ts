@@ -12,6 +12,8 @@ export interface Publication {
   /** Service names shadow container names, even when the service has no address. */
   readonly isService?: boolean | undefined;
   readonly stack?: string | undefined;
+  /** Overrides existing service names in views that list `stack`, and is invisible to all others. */
+  readonly isPrivate?: boolean | undefined;
 }
 
 /** Reserved stack name under which every service's primary name is indexed. No real stack uses it. */
@@ -52,7 +54,7 @@ export class NameTable {
   readonly #networks = new Map<Id, NetworkRecord>();
 
   /** Publishes the names and addresses of `endpoint` in `network`, replacing any previous entry. */
-  publish(network: Id, endpoint: Id, { names, addresses, isService, stack }: Publication): void {
+  publish(network: Id, endpoint: Id, { names, addresses, isService, stack, isPrivate }: Publication): void {
     this.withdraw(network, endpoint);
     const record = this.#networks.get(network) ?? this.#add(network);
     const originalNames = new Map<NameKey, string>();
@@ -61,9 +63,9 @@ export class NameTable {
       if (key !== undefined && !originalNames.has(key)) originalNames.set(key, name);
     }
     const keys = [...originalNames.keys()].flatMap((key) =>
-      stack === undefined ? key : [key, inStack(stack, key)],
+      stack === undefined ? key : [...(isPrivate ? [] : [key]), inStack(stack, key)],
     );
-    const [firstKey, firstName] = [...originalNames][0] ?? [];
+    const [firstKey, firstName] = isPrivate ? [] : ([...originalNames][0] ?? []);
     if (isService === true && firstKey !== undefined) keys.push(inStack(primaryNames, firstKey));
     const index = isService === true ? record.services : record.names;
     record.endpoints.set(endpoint, { names: index, keys, addresses, firstName });

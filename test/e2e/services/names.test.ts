@@ -82,7 +82,12 @@ test("a service alias shared by two stacks resolves to the service in the caller
         return [...all.map((answer) => answer.trim()), /: 10\.88\.0\.9\b/.test(rules)];
       };
       await endpoint.setBackend({ service: shop.id, weight: 0, isStarting: true });
-      assert.deepEqual(await answers(), ["10.88.0.100", "", "10.88.0.9", false]);
+      assert.deepEqual(await answers(), ["10.88.0.9", "", "10.88.0.9", false]);
+      const client = await controller.createSandbox("my_shop_web", {
+        endpoints: [{ network, ipv4Address: "10.88.0.10" }],
+      });
+      const answer = await runProgram(client.key, "dig", ["+short", "@127.0.0.11", "my_shop_db"]);
+      assert.equal(answer.trim(), "10.88.0.100", "only the starting task resolves the service to itself");
       await endpoint.setBackend({ service: shop.id, weight: 1 });
       assert.deepEqual(await answers(), ["10.88.0.100", "10.88.0.9", "10.88.0.9", true]);
       await endpoint.setBackend({ service: shop.id, weight: 0 });

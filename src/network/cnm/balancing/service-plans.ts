@@ -122,7 +122,7 @@ export function sandboxPlans(
     return clients.map(
       (client): PlanChange => [
         serviceOwner(id, client.id),
-        service ? clientPlan(context, client, service, targets) : [],
+        service ? [...clientPlan(context, client, service, targets), ...selfPlan(client, service)] : [],
       ],
     );
   });
@@ -213,6 +213,20 @@ function namesPlan(
     { of: "service", names, addresses: vips.length === 0 ? tasks : vips },
   ] as const;
   return specs.map((spec) => ({ object: published({ network, endpoint: id, stack, ...spec }) }));
+}
+
+/**
+ * Resolves a service's names to a starting task, for that task only. A health check that calls the service by
+ * name would otherwise never pass or, during an update, check an old task.
+ */
+function selfPlan(client: EndpointRecord, { id, network, name, aliases }: VirtualService): readonly Wanted[] {
+  const [backend, sandbox] = [client.join?.backend, connectedSandbox(client)];
+  if (backend?.service !== id || !backend.isStarting || sandbox === undefined) return [];
+  const { addresses } = asServing(client);
+  const names = [name, ...aliases];
+  return [
+    { object: published({ of: "self", stack: sandbox, network, endpoint: client.id, names, addresses }) },
+  ];
 }
 
 function clientPlan(

@@ -52,7 +52,7 @@ export interface ForwardingSpec {
 /** The DNS names of an endpoint or service on one network. */
 export interface NameSpec {
   /** What the names refer to: a remote endpoint, a service or its tasks. Unset for a local endpoint. */
-  readonly of?: "remote" | "service" | "tasks" | "peers";
+  readonly of?: "remote" | "service" | "tasks" | "peers" | "self";
   readonly stack?: string | undefined;
   readonly network: Id;
   readonly endpoint: Id;
@@ -215,7 +215,8 @@ export function nameHandlers(
   // The resolver replaces views and names atomically, so `change` is the same as `acquire`.
   const setView = async ({ spec }: HeldObject) => {
     const { sandbox, ...config } = spec as ViewSpec; // always built by resolverPlan
-    dns.view(sandbox, config); // messages are applied in order, so the view takes effect before any later names
+    const stacks = [sandbox, ...(config.stacks ?? [])]; // "self" names use the sandbox ID as their stack
+    dns.view(sandbox, { ...config, stacks }); // messages are applied in order, so the view takes effect before any later names
   };
   const restrict = async ({ spec }: HeldObject) => {
     const { sandbox, ...rules } = spec as NameRulesSpec; // always built by restricted()
@@ -226,7 +227,13 @@ export function nameHandlers(
     const named = spec as NameSpec; // always built by published()
     const { of, network, names, addresses, stack } = named;
     const isService = of !== undefined && of !== "remote";
-    dns.publish(network, keyOf(named), { names, addresses, isService, stack });
+    dns.publish(network, keyOf(named), {
+      names,
+      addresses,
+      isService,
+      stack,
+      ...(of === "self" && { isPrivate: true }),
+    });
     await dns.flush();
   };
   return [
