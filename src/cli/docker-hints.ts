@@ -40,7 +40,7 @@ const run: Hints = {
     "the only supported memory limit is --memory",
   "--blkio-weight --blkio-weight-device --device-read-bps --device-read-iops --device-write-bps --device-write-iops --io-maxbandwidth --io-maxiops --storage-opt":
     "disk I/O and storage limits are not supported",
-  "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --gpus --group-add --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
+  "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --gpus --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
     unsupportedOption,
 };
 
@@ -54,7 +54,6 @@ const service: Hints = {
   "--update-max-failure-ratio": "the first task failure triggers --update-failure-action",
   "--restart-window": "a task is considered successful after running for 5 minutes",
   "--max-concurrent": "a job's replicas run in parallel. Use --replicas-max-per-node to limit them",
-  "--group --group-add --group-rm": "tasks can only have one group. Use --user USER:GROUP",
   "--log-driver": oneLogFormat,
   "--credential-spec --isolation": "this option only applies to Docker on Windows",
   "--oom-score-adj": unsupportedOption,

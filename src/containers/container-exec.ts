@@ -18,12 +18,13 @@ export function execCall(
   request: ExecCreate,
 ): ExecCall {
   requireCommand(record);
+  const groups = record.config.Command?.GroupAdd;
   return launcher.exec(record.id, requireProcess(record), {
     command: request.Args,
     environment: environmentOf(request.Env),
     terminal: request.Tty,
     privileged: request.Privileged,
-    ...(request.User !== "" && { user: request.User }),
+    ...(request.User !== "" && { user: request.User, ...(groups && { groups }) }),
     ...(request.WorkingDir !== "" && { cwd: request.WorkingDir }),
   });
 }

@@ -97,11 +97,16 @@ export async function listVolumes(
   }));
   return [...responses, ...removedNodes].map(({ node, hostname, items, failure }) => {
     const bound = bindings.filter((binding) => binding.node.id === node);
+    // Nodes don't report project directories.
+    const isChecked = (name: string) =>
+      failure === undefined &&
+      !removed.has(node) &&
+      !bound.some(({ volume, directory }) => volume === name && directory !== undefined);
     const row = (Name: string, found?: NodeVolume): ClusterVolume => ({
       Name,
       Labels: found?.Labels ?? {},
       Engine: found?.Engine ?? "",
-      Status: found ? "present" : failure !== undefined || removed.has(node) ? "unknown" : "missing",
+      Status: found ? "present" : isChecked(Name) ? "missing" : "unknown",
       UsedBy: found?.UsedBy ?? [],
       BoundTo: bound.filter(({ volume }) => volume === Name).map(({ service, slot }) => `${service}.${slot}`),
     });
@@ -129,6 +134,7 @@ export async function releaseVolume(
   const { store } = node.manager;
   const services = Services.of(node.manager);
   const holder = findHolder(store, name, move.node);
+  const Directory = bindingTable.find(store, "volume", name)[0]?.directory;
   const mounts = (service: ServiceRecord, slot: number) =>
     localVolumes(service, slot, holder).some((volume) => volume.name === name);
   const affected = services
@@ -180,12 +186,18 @@ export async function releaseVolume(
         }
       // Fail only if it is unclear which copy to use. Volumes are released one at a time, so other conflicts
       // may be temporary.
-      if (copies.length === 0) for (const service of affected) assertNodesChecked(transaction, service, name);
+      if (copies.length === 0 && Directory === undefined)
+        for (const service of affected) assertNodesChecked(transaction, service, name);
       if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
     },
     { afterWatchers: true },
   );
-  return { Node: holder.hostname, Copies: copies, ReleasedCopies: nodesWith("released") };
+  return {
+    Node: holder.hostname,
+    Copies: copies,
+    ReleasedCopies: nodesWith("released"),
+    ...(Directory && { Directory }),
+  };
 }
 
 /**

@@ -259,6 +259,7 @@ export class HostServices implements ServiceOperations {
     const request = {
       policies: { put, survey },
       name,
+      origin: this.#node.records.own,
       networks: Networks.map(clusterRequest),
       secrets: Secrets,
       configs: Configs,

@@ -22,6 +22,13 @@ export const Mount = z
     Volume: VolumeCreate.pick({ Labels: true, Options: true })
       .optional()
       .meta({ description: "Settings used to create the named volume if it does not exist." }),
+    Project: z
+      .strictObject({ Volume: z.string().max(255), Dir: z.string().max(4096) })
+      .optional()
+      .meta({
+        description:
+          "Marks a stack's relative bind mount. The project directory Dir pins the service to a node, like a local volume named Volume.",
+      }),
   })
   .meta({ id: "Mount" });
 export type Mount = z.infer<typeof Mount>;
@@ -92,6 +99,11 @@ export const CommandConfig = z
       .string()
       .default("")
       .meta({ description: "name, uid, name:group or uid:gid. Default: the image's user, or root." }),
+    GroupAdd: z
+      .array(z.string().min(1))
+      .max(128)
+      .optional()
+      .meta({ description: "Additional groups, by name or GID." }),
     Tty: z.boolean().default(false),
     OpenStdin: z.boolean().default(false),
     Rootfs: z.string().default("").meta({

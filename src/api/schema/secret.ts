@@ -41,6 +41,28 @@ const UnixId = z
   .max(2 ** 31 - 1)
   .default(0);
 
+/** Labels a config that holds a {@link FileBundle}. The value is the path in the Compose project. */
+export const bundleLabel = "weft.mount";
+
+/** A file or directory tree, stored in a config as JSON. Directories precede their contents. */
+export const FileBundle = z
+  .array(
+    z.strictObject({
+      /** Empty for the root. */
+      Path: z
+        .string()
+        .max(4096)
+        .refine((path) => !path.split("/").includes(".."), "must not contain .."),
+      Mode: z.number().int().min(0).max(0o777),
+      Uid: UnixId,
+      Gid: UnixId,
+      /** Base64. Absent for a directory. */
+      Data: z.string().optional(),
+    }),
+  )
+  .max(10_000);
+export type FileBundle = z.infer<typeof FileBundle>;
+
 /** Mounts a secret or config as a read-only file in each task. */
 export const SecretReference = z
   .strictObject({
@@ -53,6 +75,10 @@ export const SecretReference = z
     Uid: UnixId,
     Gid: UnixId,
     Mode: z.number().int().min(0).max(0o777).default(0o444),
+    Bundle: z.literal(true).optional().meta({
+      description:
+        "The data is a file or directory that weft stack deploy uploaded, with its own owners and modes.",
+    }),
   })
   .meta({ id: "SecretReference" });
 export type SecretReference = z.infer<typeof SecretReference>;

@@ -59,6 +59,10 @@ export const VolumeRelease = z
   .strictObject({
     Node: z.string().meta({ description: "The node that the volume was bound to." }),
     Copies: z.array(z.string()).meta({ description: "The nodes with a copy that tasks can use now." }),
+    Directory: z
+      .string()
+      .optional()
+      .meta({ description: "The path on Node, if the volume is a stack's project directory." }),
     ReleasedCopies: z
       .array(z.string())
       .meta({ description: "The nodes with a released copy, which tasks avoid." }),

@@ -6,6 +6,7 @@ import type { CliContext } from "../context.ts";
 import { deployInOrder } from "../deploy/deploy-in-order.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
+import { groupWarnings } from "../text/group-warnings.ts";
 import {
   addColumnFilter,
   addListingOptions,
@@ -231,10 +232,12 @@ async function printChanges(
   await context.print(
     changes.map((change) => `${change.Kind} ${change.Name} ${describe(change)}\n`).join(""),
   );
-  await context.printWarnings(
-    changes.flatMap(({ FieldWarnings = [], Warnings = [] }) => [
-      ...FieldWarnings.map((warning) => withLocation(locations, warning)),
-      ...Warnings,
-    ]),
+  const warnings = changes.flatMap(({ Name, FieldWarnings = [], Warnings = [] }) =>
+    [...FieldWarnings.map((warning) => withLocation(locations, warning)), ...Warnings].map((text) => ({
+      text,
+      resource: Name,
+      topic: text.replace(` ${Name} `, " "),
+    })),
   );
+  await context.printWarnings(groupWarnings(warnings));
 }

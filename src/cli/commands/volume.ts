@@ -130,7 +130,14 @@ function releaseCommand(command: Command, context: CliContext): void {
     .option("--to <node>", "Node whose copy of the volume to use, if there are several")
     .action((names: readonly string[], { node, to }: VolumeMove) =>
       context.forEach(names, async (name) => {
-        const { Node, Copies, ReleasedCopies } = await context.client.releaseVolume(name, { node, to });
+        const { Node, Copies, ReleasedCopies, Directory } = await context.client.releaseVolume(name, {
+          node,
+          to,
+        });
+        if (Directory !== undefined)
+          return context.print(
+            `Released ${Directory} on ${Node}. Copy it to a manager and run weft stack deploy there.\n`,
+          );
         const outcome =
           Copies.length === 0
             ? "Tasks will start with an empty volume on a node that has no copy"

@@ -6,6 +6,7 @@ import { declarationsOf, type StackContext } from "./declarations.ts";
 import { asJobIfAwaited, type Dependency, dependenciesOf } from "./depends-on.ts";
 import { policyOf, scopeToStack } from "./policies.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
+import { resolveRelativeMounts } from "./relative-mounts.ts";
 import { serviceOf } from "./service.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
@@ -36,9 +37,12 @@ export async function readComposeFiles(
   const declare = (part: string, value: ComposeValue) =>
     void locations.set(part, formatLocation(value.place));
   const name = stack ?? file.get("name")?.text() ?? "stack";
+  const { isRemote = false } = environment;
   const isParsed = diagnostics.length === 0;
   const dependencies = isParsed ? dependenciesOf(name, new Map(file.get("services")?.entries())) : [];
-  const spec = isParsed ? stackOf(file, { stack: name, variables, declare }, dependencies) : { Services: [] };
+  const spec = isParsed
+    ? stackOf(file, { stack: name, variables, declare, isRemote }, dependencies)
+    : { Services: [] };
   const [warnings, errors] = [
     formatDiagnostics(diagnostics, "warning"),
     formatDiagnostics(diagnostics, "error"),
@@ -74,13 +78,17 @@ function stackOf(
   const used = new Set(
     Services.flatMap(({ Container }) => Container?.Networks ?? []).map(({ Network }) => Network),
   );
-  for (const [key, network] of file.get("networks")?.entries() ?? [])
-    if (declarations.networks.get(key)?.request && !used.has(declarations.networks.get(key)?.name ?? ""))
-      network.warn("network skipped because no service uses it");
   const Networks = [...declarations.networks.values()].flatMap(({ request }) =>
     request && used.has(request.Name) ? request : [],
   );
   const Secrets = [...declarations.secrets.values()].flatMap(({ request }) => request ?? []);
   const Configs = [...declarations.configs.values()].flatMap(({ request }) => request ?? []);
-  return { Networks, Secrets, Configs, ...(Policies.length > 0 && { Policies }), Services };
+  const { services, configs } = resolveRelativeMounts(Services, file, origin);
+  return {
+    Networks,
+    Secrets,
+    Configs: [...Configs, ...configs],
+    ...(Policies.length > 0 && { Policies }),
+    Services: services,
+  };
 }

@@ -1,5 +1,6 @@
 import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, stringify } from "yaml";
 import { messageOf } from "../../core/index.ts";
+import { groupWarnings } from "../text/group-warnings.ts";
 import { interpolate, type Variables } from "./interpolate.ts";
 
 export interface SourceLocation {
@@ -11,20 +12,27 @@ export interface SourceLocation {
 export interface Diagnostic extends SourceLocation {
   readonly level: "error" | "warning";
   readonly text: string;
+  /** Set on warnings that may repeat across resources. See {@link groupWarnings}. */
+  readonly group?: { readonly resource: string; readonly topic: string };
 }
 
 export function formatLocation({ file, line }: SourceLocation): string {
   return `${file}:${line}`;
 }
 
-/** Formats the diagnostics of one level, sorted by location and deduplicated. */
+/** Formats the diagnostics of one level, sorted by location with repeats merged. */
 export function formatDiagnostics(
   remarks: readonly Diagnostic[],
   wanted: Diagnostic["level"],
 ): readonly string[] {
   const found = remarks.filter(({ level }) => level === wanted);
   found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
-  return [...new Set(found.map((one) => `${formatLocation(one)}: ${one.text}`))];
+  return groupWarnings(
+    found.map((one) => {
+      const text = `${formatLocation(one)}: ${one.text}`;
+      return { text, resource: "", topic: text, ...one.group };
+    }),
+  );
 }
 
 /** A Compose AST node with anchors and variables resolved. Merging ASTs preserves source locations. */

@@ -153,7 +153,10 @@ export class ComposeValue {
   }
 
   #emit(level: Diagnostic["level"], reason: string): void {
-    this.#report({ ...this.place, level, text: `${this.path.join(".") || "top level"}: ${reason}` });
+    const text = `${this.path.join(".") || "top level"}: ${reason}`;
+    const [section, resource = "", ...key] = this.path;
+    const group = { resource, topic: [section, ...key, reason].join() };
+    this.#report({ ...this.place, level, text, ...(level === "warning" && { group }) });
   }
 
   #mapping(): ReadonlyMap<string, ComposeValue> {

@@ -36,6 +36,8 @@ interface DeclaredSecret {
 export interface StackContext {
   readonly stack: string;
   readonly variables: Variables;
+  /** Whether the daemon is on a remote host, which can't see local paths. */
+  readonly isRemote: boolean;
   /** Records the source location of a stack resource, such as `network shop_back`. */
   readonly declare: (resource: string, value: ComposeValue) => void;
 }
@@ -136,9 +138,7 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
     ? { ...given?.record(), encrypted: "true" }
     : given?.record();
   if (isBridge)
-    driver?.warn(
-      `using an overlay network instead${Options ? " and ignoring driver_opts" : ""}, because tasks can run on any node`,
-    );
+    given?.warn("key ignored. Bridge networks become overlay networks, because tasks can run on any node");
   const attachable = network?.get("attachable");
   if (attachable?.flag() === false) attachable.warn("key ignored. Overlay networks are always attachable");
   const ipam = network?.get("ipam");

@@ -1,4 +1,4 @@
-import { interpolate, type Variables } from "./interpolate.ts";
+import { interpolate, type Variables, variableIn } from "./interpolate.ts";
 
 const assignment = String.raw`(?:export[ \t]+)?(?<name>[\w.-]+)(?:[ \t]*[=:](?:${[
   String.raw`[ \t]*'(?<single>(?:\\'|[^'])*)'`,
@@ -21,6 +21,7 @@ export function parseDotenv(
   source: string,
   file: string,
   outer: Variables,
+  earlierFiles: Variables = {},
 ): Readonly<Record<string, string>> {
   const text = source.replace(/^\uFEFF/, "").replaceAll("\r\n", "\n");
   const parsed: Record<string, string> = {};
@@ -37,9 +38,12 @@ export function parseDotenv(
         (whole, letter: string) => escapes[letter] ?? (/["\\]/.test(letter) ? letter : whole),
       ) ?? plain?.trim();
     if (name === undefined) continue;
+    const inherited = variableIn(outer, name);
     try {
       if (single !== undefined) parsed[name] = single.replaceAll("\\'", "'");
-      else if (raw !== undefined) parsed[name] = interpolate(raw, { ...parsed, ...outer }, () => {});
+      else if (raw !== undefined)
+        parsed[name] = interpolate(raw, { ...earlierFiles, ...parsed, ...outer }, () => {});
+      else if (inherited !== undefined) parsed[name] = inherited;
     } catch {
       throw syntaxError();
     }

@@ -20,6 +20,7 @@ import {
 import { parseDotenv } from "./dotenv.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 import { asMapping, merge, withoutReset } from "./merge.ts";
+import { formatProjectPath, parseProjectPath } from "./project-path.ts";
 
 /** Selects the files and profiles that make up a stack. */
 export interface ProjectOptions {
@@ -34,6 +35,7 @@ type Environment = Pick<CliEnvironment, "cwd" | "env" | "stdin" | "isRemote">;
 
 interface LoadContext {
   readonly cwd: string;
+  readonly projectDir: string;
   /** Whether the daemon is on a remote host, which can't see local paths. */
   readonly isRemote: boolean;
   readonly variables: Variables;
@@ -64,7 +66,7 @@ export async function readProject(
   for (const path of [first, ...others]) {
     const text =
       path === "-" ? await readStream(environment.stdin) : readUserFile(resolve(cwd, path)).toString();
-    const context = { cwd, variables, remark, isRemote: environment.isRemote ?? false };
+    const context = { cwd, projectDir: dir, variables, remark, isRemote: environment.isRemote ?? false };
     const file = withAbsolutePaths(
       parseCompose(text, path === "-" ? "stdin" : path, variables, remark),
       dir,
@@ -106,7 +108,11 @@ function variablesOf(files: readonly string[] | undefined, dir: string, shell: V
   return { ...found, ...shell };
 }
 
-function withAbsolutePaths(file: ComposeNode, dir: string, { isRemote }: LoadContext): ComposeNode {
+function withAbsolutePaths(
+  file: ComposeNode,
+  dir: string,
+  { isRemote, projectDir }: LoadContext,
+): ComposeNode {
   const absolute = (path: string) => path && resolve(dir, path.replace(/^~(?=\/|$)/, homedir));
   const path = (node: ComposeNode) => (node.form === "text" ? { ...node, text: absolute(node.text) } : node);
   /** Makes a mount source path absolute. `pattern` matches the path within the value. */
@@ -117,10 +123,19 @@ function withAbsolutePaths(file: ComposeNode, dir: string, { isRemote }: LoadCon
     const text = source.startsWith("/") ? node.text : node.text.replace(pattern, absolute);
     return { ...node, text, ...(remark && { remarks: [...(node.remarks ?? []), remark] }) };
   };
+  const bindSource = (node: ComposeNode, pattern: RegExp): ComposeNode => {
+    if (node.form !== "text") return node;
+    if (node.text.startsWith("/") && parseProjectPath(node.text) !== undefined) return node;
+    if (/^[/~]/.test(node.text)) return nodePath(node, pattern);
+    return {
+      ...node,
+      text: node.text.replace(pattern, (source) => formatProjectPath(projectDir, absolute(source))),
+    };
+  };
   const volume = (node: ComposeNode) => {
-    if (node.form === "text") return nodePath(node, /^[.~/][^:]*(?=:)/);
+    if (node.form === "text") return bindSource(node, /^[.~/][^:]*(?=:)/);
     const isBind = textOf(memberOf(node, "type")) === "bind";
-    return isBind ? changeAt(node, ["source"], (source) => nodePath(source, /^.+/)) : node;
+    return isBind ? changeAt(node, ["source"], (source) => bindSource(source, /^.+/)) : node;
   };
   const changes = [
     ["services * volumes []", volume],

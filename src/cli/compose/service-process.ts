@@ -1,14 +1,11 @@
 // Compose service keys that configure the container's process.
 
-import { existsSync } from "node:fs";
 import type { ServiceSpecInput } from "../../api/index.ts";
 import { shellSplit } from "../options/shell-words.ts";
-import { readUserFile } from "../options/user-file.ts";
-import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
-import { parseDotenv } from "./dotenv.ts";
-import { type Variables, variableIn } from "./interpolate.ts";
+import { readEnvFiles } from "./env-file.ts";
+import { variableIn } from "./interpolate.ts";
 import { firstOf } from "./service-deploy.ts";
 import { devicesOf } from "./service-volumes.ts";
 
@@ -23,6 +20,7 @@ export function processOf(service: ComposeValue, origin: StackContext) {
     Env: environmentOf(service, origin),
     WorkingDir: service.get("working_dir")?.text(),
     User: service.get("user")?.text(),
+    GroupAdd: service.get("group_add")?.texts(),
     Tty: service.get("tty")?.flag(),
     OpenStdin: service.get("stdin_open")?.flag(),
     ReadonlyRootfs: service.get("read_only")?.flag(),
@@ -75,39 +73,10 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
 
 /** Sorts the variables so that reordering them in the file doesn't trigger a rolling update. */
 function environmentOf(service: ComposeValue, { variables }: StackContext): string[] {
-  const inFiles = (service.get("env_file")?.items() ?? []).flatMap((item) =>
-    variablesInFile(item, variables),
-  );
+  const inFiles = Object.entries(readEnvFiles(service.get("env_file"), variables));
   return [...new Map([...inFiles, ...(service.get("environment")?.pairs() ?? [])])]
     .flatMap(([name, value = variableIn(variables, name)]) => (value === undefined ? [] : `${name}=${value}`))
     .sort();
-}
-
-function variablesInFile(
-  item: ComposeValue,
-  variables: Variables,
-): readonly (readonly [string, string | undefined])[] {
-  const long = item.form === "mapping" ? item : undefined;
-  const isRequired = long?.get("required")?.flag() ?? true;
-  const isRaw = long?.get("format")?.oneOf("raw") === "raw";
-  const read = (path: string) => {
-    const text = isRequired || existsSync(path) ? readUserFile(path).toString() : "";
-    // As in `docker stack deploy` and `--env-file`, the value is the rest of the line, verbatim.
-    const pairs = text
-      .split(/\r?\n/)
-      .map((line) => line.trimStart())
-      .filter((line) => line !== "" && !line.startsWith("#"))
-      .map(splitAtEquals);
-    // `docker stack deploy` rejects lines like `export A=b`, so this file must use Compose's dotenv syntax.
-    if (pairs.some(([name]) => /\s/.test(name))) return Object.entries(parseDotenv(text, path, variables));
-    const [quoted] = pairs.find(([, value = ""]) => /^(["']).*\1$/.test(value)) ?? [];
-    if (quoted !== undefined && !isRaw)
-      item.warn(`quotes are not stripped from the value of ${quoted} (same as docker stack deploy)`);
-    return pairs;
-  };
-  return (
-    (long === undefined ? item : (long.get("path") ?? long.reject("path is required")))?.parse(read) ?? []
-  );
 }
 
 function ulimitOf([Name, limit]: readonly [string, ComposeValue]) {

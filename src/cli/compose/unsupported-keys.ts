@@ -1,10 +1,19 @@
 import type { ComposeValue } from "./compose-value.ts";
 
 const likeDocker = "Docker stacks also ignore it";
-const onlyWindows = "It only applies to Docker on Windows";
 
 /** Keys that are accepted silently because they are informational or match the default behavior. */
-const noOpKeys = ["expose", "ports.name", "ports.app_protocol"];
+const noOpKeys = [
+  "expose",
+  "ports.name",
+  "ports.app_protocol",
+  // These only configure the docker compose command.
+  "attach",
+  "develop",
+  // These only apply to Windows containers.
+  "credential_spec",
+  "isolation",
+];
 
 /** Service keys that are safe to ignore, with the explanation to show in the warning. */
 const ignored = new Map(
@@ -17,8 +26,6 @@ const ignored = new Map(
     pid: likeDocker,
     userns_mode: likeDocker,
     cgroupns_mode: likeDocker,
-    credential_spec: onlyWindows,
-    isolation: onlyWindows,
     oom_score_adj: "Tasks always use the kernel default",
     pull_policy: "Images are pinned by digest on each deploy and pulled if missing",
     "deploy.resources.reservations.generic_resources":
@@ -38,7 +45,6 @@ const hints = new Map(
     include: "Pass each file to stack deploy with a separate -c",
     runtime: "Tasks always use the node's default runtime",
     volumes_from: "Mount the same named volume in both services",
-    group_add: "Tasks can only have one group. Set it with user: USER:GROUP",
     template_driver:
       "Templates are not expanded. Read environment variables and secrets in your application instead",
   }),
@@ -46,24 +52,17 @@ const hints = new Map(
 
 /**
  * Reports keys that the translation never read. `x-` extension keys are allowed (compose-spec,
- * 11-extension.md), except for unknown `x-weft-` keys. An ignored key produces a single warning, however many
- * services use it.
+ * 11-extension.md), except for unknown `x-weft-` keys.
  */
 export function reportUnsupported(unread: readonly ComposeValue[]): void {
   const keyOf = ({ path }: ComposeValue) => (path[0] === "services" ? path.slice(2).join(".") : "");
   const values = unread.filter(
     (value) => !/^x-(?!weft-)/.test(value.path.at(-1) ?? "") && !noOpKeys.includes(keyOf(value)),
   );
-  for (const value of values.filter((one) => !ignored.has(keyOf(one))))
-    value.reject(
-      `unsupported key. ${hints.get(value.path.at(-1) ?? "") ?? "Check the spelling or remove it"}`,
-    );
-  for (const [key, reason] of ignored) {
-    const [first, ...others] = values.filter((value) => keyOf(value) === key);
-    const more =
-      others.length === 0
-        ? ""
-        : ` here and in ${others.length} other service${others.length === 1 ? "" : "s"}`;
-    first?.warn(`key ignored${more}. ${reason}`);
+  for (const value of values) {
+    const reason = ignored.get(keyOf(value));
+    const hint = hints.get(value.path.at(-1) ?? "") ?? "Check the spelling or remove it";
+    if (reason === undefined) value.reject(`unsupported key. ${hint}`);
+    else value.warn(`key ignored. ${reason}`);
   }
 }

@@ -149,6 +149,7 @@ const limitOptions = {
   NanoCpus: { flags: "--cpus <number>", help: "Number of CPUs, such as 1.5", parse: nanoCpus },
   PidsLimit: { flags: "--pids-limit <count>", help: "Maximum number of processes", parse: count },
   Ulimits: listOf("--ulimit <limit>", "Set a ulimit, such as nofile=1024:4096", ulimit),
+  GroupAdd: list("--group-add <group>", "Add a supplementary group by name or GID"),
   CapAdd: list("--cap-add <capability>", "Add a capability, such as NET_ADMIN"),
   CapDrop: list("--cap-drop <capability>", "Drop a capability"),
   SecurityOpt: listOf(

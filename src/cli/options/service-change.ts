@@ -157,6 +157,7 @@ function changedCommand({ Container }: BaseSpec, args: readonly string[], given:
     throw new UsageError("conflicting options: --image cannot be combined with --rootfs");
   const previous = Container?.Command;
   const { EnvFile = [], Env = [], CapAdd = [], CapDrop = [], ...fields } = givenFields(commandOptions, given);
+  const groups = merged("group", previous?.GroupAdd, given.GroupAdd, given.RemovedGroups);
   const named = [...CapAdd, ...CapDrop].map(capabilityKey);
   const unnamed = (names: readonly string[] = []) =>
     names.filter((one) => !named.includes(capabilityKey(one)));
@@ -174,6 +175,7 @@ function changedCommand({ Container }: BaseSpec, args: readonly string[], given:
       text,
     ]),
     Ulimits: merged("ulimit", previous?.Ulimits, given.Ulimits, given.RemovedUlimits, ({ Name }) => [Name]),
+    GroupAdd: groups.length > 0 ? groups : undefined,
     CapAdd: [...unnamed(previous?.CapAdd), ...CapAdd],
     CapDrop: [...unnamed(previous?.CapDrop), ...CapDrop],
   };

@@ -98,12 +98,13 @@ export const containerOptions = {
   LogConfig,
 };
 
-const { Memory, NanoCpus, PidsLimit } = commandOptions;
+const { Memory, NanoCpus, PidsLimit, GroupAdd } = commandOptions;
 
 const taskCommandOptions = {
   ...commandOptions,
   // As in Docker, a service's entrypoint is split into arguments, while `weft run` takes a single executable.
   Entrypoint: { flags: "--entrypoint <args>", help: "Override the image's entrypoint", parse: commandArgs },
+  GroupAdd: [GroupAdd, renamed("--group", GroupAdd)],
   Memory: [Memory, renamed("--limit-memory", Memory)],
   NanoCpus: [NanoCpus, renamed("--limit-cpu", { ...NanoCpus, parse: cpusOrNone })],
   PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
@@ -132,6 +133,7 @@ const removalOptions = {
   RemovedDnsOptions: list("--dns-option-rm <option>", "Remove a resolv.conf option"),
   RemovedHosts: list("--host-rm <name>", "Remove /etc/hosts entries: NAME[:IP]"),
   RemovedSysctls: list("--sysctl-rm <key>", "Remove a sysctl"),
+  RemovedGroups: list("--group-rm <group>", "Remove a supplementary group"),
   RemovedUlimits: list("--ulimit-rm <name>", "Remove a ulimit"),
 };
 

@@ -84,6 +84,8 @@ export interface ContainerInit {
    * given, the user also gets its supplementary groups. Default: root.
    */
   readonly user?: string;
+  /** Additional groups, by name or GID. */
+  readonly groups?: readonly string[];
   /**
    * The working directory. Default: `/`. Without `rootfs`, the host's files are visible in this directory,
    * even if it is under /tmp or /run, which are otherwise private to the container.

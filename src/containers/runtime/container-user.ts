@@ -41,9 +41,10 @@ const maxGroups = 256;
 
 /**
  * Resolves `NAME|UID[:GROUP|GID]` using Docker's rules (moby/sys: user/user.go, GetExecUser). A numeric user
- * without a passwd entry gets GID 0. An explicit group replaces all other groups. Throws INVALID_COMMAND.
+ * without a passwd entry gets GID 0. An explicit group replaces all other groups except those in `added`.
+ * Throws INVALID_COMMAND.
  */
-export function findUser(text: string, files: UserFiles): ResolvedUser {
+export function findUser(text: string, files: UserFiles, added: readonly string[] = []): ResolvedUser {
   const [userText = "", groupText = ""] = text.split(":");
   const wanted = userText === "" ? "0" : userText;
   // Fields of passwd(5): name, password, uid, gid, comment, home, shell.
@@ -56,7 +57,7 @@ export function findUser(text: string, files: UserFiles): ResolvedUser {
   // Skip any GID that another group uses as its name. runc before 1.3 matches GIDs against group names, so an
   // entry such as `1000:x:0:` would grant group 0.
   const misleading = new Set(entriesOf(files.group).flatMap(([name, , id]) => (name === id ? [] : name)));
-  const groups = [...new Set([gid, ...others])]
+  const groups = [...new Set([gid, ...added.map((group) => findGroup(group, files)), ...others])]
     .slice(0, maxGroups)
     .filter((id) => !misleading.has(String(id)));
   return { uid, gid, groups, home };

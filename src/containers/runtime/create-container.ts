@@ -60,7 +60,7 @@ export async function createContainer(
   });
   mountRoot(layers, rootPath);
   try {
-    const user = findUser(init.user ?? "", readUserFiles(rootPath));
+    const user = findUser(init.user ?? "", readUserFiles(rootPath), init.groups);
     const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
     const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices, appArmorProfile };
     await resolveMounts(rootPath, mountsOf(init, facts)); // rejects malicious symlinks before populating volumes

@@ -7,6 +7,8 @@ export interface ExecInit {
   readonly command: readonly string[];
   readonly environment?: Readonly<Record<string, string>>;
   readonly user?: string;
+  /** Additional groups for `user`, by name or GID. */
+  readonly groups?: readonly string[];
   readonly cwd?: string;
   readonly terminal?: boolean;
   /** Grants the process all of weft's capabilities. */
@@ -29,7 +31,7 @@ export interface ExecCall {
 export function execProcess(config: string, pid: number, init: ExecInit): object {
   const { process } = JSON.parse(config) as ReturnType<typeof ociConfig>; // written by the launcher
   const files = readUserFiles(`/proc/${pid}/root`); // checked even without a user, because the runtime reads them
-  const user = init.user === undefined ? undefined : findUser(init.user, files);
+  const user = init.user === undefined ? undefined : findUser(init.user, files, init.groups);
   const { terminal = false, environment = {} } = init;
   const env = Object.entries({ ...(terminal && { TERM: "xterm" }), ...environment });
   const names =

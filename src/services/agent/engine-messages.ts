@@ -33,6 +33,7 @@ export function containerConfig({ container, ports }: FilledTask) {
     Env,
     WorkingDir,
     User,
+    GroupAdd,
     Tty,
     OpenStdin,
     Mounts,
@@ -80,6 +81,7 @@ export function containerConfig({ container, ports }: FilledTask) {
     HostConfig: {
       ...{ Dns, DnsSearch, DnsOptions, ExtraHosts, Sysctls },
       ...{ ReadonlyRootfs, CapAdd, CapDrop, Privileged, SecurityOpt, Init },
+      ...(GroupAdd && { GroupAdd }),
       ...{ Memory, NanoCpus, PidsLimit, Ulimits },
       NetworkMode: Networks[0]?.Network ?? NetworkMode,
       PortBindings,

@@ -6,7 +6,9 @@ import { checkName } from "../../network/cnm/index.ts";
 import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
+import type { Binding } from "../model/storage.ts";
 import { putSecret } from "../secrets/index.ts";
+import { bindProject, pruneBundles } from "./project-files.ts";
 import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
 import { releaseStaticIps } from "./service-addresses.ts";
 import { diffServices } from "./service-diff.ts";
@@ -19,6 +21,8 @@ import { checkRenamedWriter, checkVolumePlacement } from "./volume-checks.ts";
 /** The desired state of a stack. */
 export interface StackRequest {
   readonly name: string;
+  /** The manager that received the request. Relative bind mounts refer to its files. */
+  readonly origin?: Binding["node"] | undefined;
   readonly networks: readonly ClusterNetworkRequest[];
   readonly secrets?: readonly SecretCreate[];
   readonly configs?: readonly SecretCreate[];
@@ -104,7 +108,8 @@ export function putStack(
           spec,
           deployed.filter((other) => !stays(other)),
         );
-      const service = putService(transaction, deps, withStackLabels(stack.name, spec, previous), previous);
+      const bound = bindProject(transaction, spec, stack.origin);
+      const service = putService(transaction, deps, withStackLabels(stack.name, bound, previous), previous);
       checkVolumePlacement(transaction, service);
       shareLogin(transaction, deps.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
@@ -116,6 +121,7 @@ export function putStack(
     ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
     ...networks,
     ...secrets,
+    ...pruneBundles(transaction, stack.name, stack.configs ?? []),
     ...policies.filter(({ Action }) => isLastStep || Action !== "removed"),
     ...services.map((change) => withDetails(transaction, change, deployedAs(change.Name))),
   ];

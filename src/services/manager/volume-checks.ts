@@ -11,6 +11,7 @@ import {
   disposableLabel,
   localVolumes,
   mayPersistWrites,
+  projectOf,
   statefulSlots,
 } from "../model/storage.ts";
 import { matches, mayRunOn } from "../scheduler/constraints.ts";
@@ -100,6 +101,13 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
         `service ${Name} uses the existing volume ${location.name} on ${nodeNames(reader, location)}`,
     );
 
+  const project = projectOf(service.spec);
+  const home = locations.find(({ name }) => name === project?.Volume);
+  if (project !== undefined && home !== undefined)
+    notices.push(
+      `service ${Name} stays on ${nodeNames(reader, home)} and will not fail over, because it mounts paths relative to ${project.Dir}`,
+    );
+
   const volumes = localVolumes(service, 1).filter(
     ({ name }) => !locations.some((one) => one.name === name && one.evidence === "network"),
   );
@@ -116,7 +124,7 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
   const isPinned =
     Constraints.some((constraint) => /^\s*node\.(id|hostname|labels\.\S+?)\s*==/i.test(constraint)) &&
     nodeTable.list(reader).filter((node) => matches(node, Constraints)).length <= 1;
-  if (written.length > 0 && !isPinned)
+  if (written.length > 0 && !isPinned && project === undefined)
     notices.push(
       `service ${Name} stays on the node that has volume ${written.join(", ")} and will not fail over. If the data is disposable, label the volume ${disposableLabel}=true`,
     );

@@ -7,7 +7,6 @@
 
 import { z } from "zod";
 import { isGlobal, type Mount, ServiceSpec } from "../../api/index.ts";
-
 import { ClusterTable, type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
 import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
@@ -25,8 +24,10 @@ const Binding = recordOf({
   slot: z.number(),
   /** The hostname is kept for messages after the node is removed. */
   node: recordOf({ id: IdText, hostname: z.string() }),
-  /** The task that created the binding. */
-  task: IdText,
+  /** The task that created the binding. Absent if a deploy created it. */
+  task: IdText.optional(),
+  /** The path on the node, if the volume stands for a stack's project directory. */
+  directory: z.string().optional(),
 });
 export type Binding = z.infer<typeof Binding>;
 
@@ -108,7 +109,7 @@ export function localVolumes(
   node?: Pick<NodeRecord, "id" | "hostname">,
 ): readonly LocalVolume[] {
   const { Container, Replicas } = service.spec;
-  return Container.Command.Mounts.filter(
+  const named = Container.Command.Mounts.filter(
     ({ Type, Source, Volume }) => Type === "volume" && Source !== "" && volumeKind(Volume) === "local",
   )
     .filter(({ Source }) => !/\.Task\.(ID|Name)/.test(Source)) // no later task would mount the same volume
@@ -117,6 +118,14 @@ export function localVolumes(
       isWritable: !ReadOnly,
       isPerNode: !ReadOnly && Replicas > 1 && !Source.includes(".Task.Slot"),
     }));
+  // A project directory counts as read-only, because tasks never create or bind a copy of it.
+  const project = projectOf(service.spec);
+  return project ? [...named, { name: project.Volume, isWritable: false, isPerNode: false }] : named;
+}
+
+/** Returns the project directory of a service's relative bind mounts. See ../manager/project-files.ts. */
+export function projectOf({ Container }: ServiceSpec): Mount["Project"] {
+  return Container.Command.Mounts.find(({ Project }) => Project !== undefined)?.Project;
 }
 
 /** Returns the replica numbers of a replicated service with local volumes, or an empty list. */

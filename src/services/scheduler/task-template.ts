@@ -17,8 +17,15 @@ export function taskSettings({
   Reservations,
   Constraints,
 }: ServiceSpec) {
-  const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode }) =>
-    SecretFile.parse({ secret: Id, target: Target, uid: Uid, gid: Gid, mode: Mode }),
+  const secrets = [...Secrets, ...Configs].map(({ Id, Target, Uid, Gid, Mode, Bundle }) =>
+    SecretFile.parse({
+      secret: Id,
+      target: Target,
+      uid: Uid,
+      gid: Gid,
+      mode: Mode,
+      ...(Bundle && { isBundle: true }),
+    }),
   );
   // Jobs often inherit the health check of a server that they never start. Only their exit code counts.
   const health = isJob({ Mode }) ? HealthCheck.parse({ Args: [] }) : Health;

@@ -14,6 +14,7 @@ import {
   type LocalVolume,
   localVolumes,
   pendingServiceTable,
+  projectOf,
   statefulSlots,
 } from "../model/storage.ts";
 import { matches } from "./constraints.ts";
@@ -109,6 +110,7 @@ export function nodesForVolumes(
 ): readonly Id[] | undefined {
   const service = serviceAsOf(slot, task);
   if (localVolumes(service, task.slot).length === 0) return undefined;
+  if (isProjectReleased(board.reader, service)) return [];
   const locations = locateVolumes(board.reader, service, task.slot);
   let nodes = Array.from(board.index.nodes.all.values(), ({ node }) => node)
     .filter((node) => matches(node, service.spec.Constraints))
@@ -165,9 +167,17 @@ function sharingGroup(reader: StoreReader, service: VolumeUser): readonly Volume
   return group.size > 1 ? [...group] : [];
 }
 
+/** Whether the service has relative bind mounts on no known node. Only a deploy can bind them again. */
+function isProjectReleased(reader: StoreReader, { spec }: ServiceRecord): boolean {
+  const project = projectOf(spec);
+  return project !== undefined && bindingTable.find(reader, "volume", project.Volume).length === 0;
+}
+
 /** Returns a status message if the task can't run because the node with its data is unavailable. */
 export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
   const { cluster, service } = slot;
+  if (isProjectReleased(cluster.reader, serviceAsOf(slot, task)))
+    return "the stack's project directory was released. Run weft stack deploy on the manager that has the files";
   const problemOf = ({ id }: Binding["node"]) => {
     const [node, { state, reason }] = [cluster.node(id), cluster.statusOf(id)];
     if (node === undefined) return "was removed. Rejoin it or restore the volume on another node, then run";
@@ -200,6 +210,7 @@ export function requiredVolumes(
     bindingTable.find(reader, "volume", name).some((binding) => binding.node.id === node);
   return localVolumes(service, task.slot, slot.cluster.node(node))
     .map(({ name }) => name)
+    .filter((name) => name !== projectOf(service.spec)?.Volume)
     .filter(isBoundHere);
 }
 

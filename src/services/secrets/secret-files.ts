@@ -1,7 +1,7 @@
 import { chmodSync, chownSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
-import { Mount } from "../../api/index.ts";
+import { FileBundle, Mount } from "../../api/index.ts";
 import { type Id, isId } from "../../core/index.ts";
 import { IdText, recordOf } from "../../core/store/index.ts";
 import { isMountPoint, sys } from "../../linux/kernel/index.ts";
@@ -13,6 +13,8 @@ export const SecretFile = recordOf({
   uid: z.number(),
   gid: z.number(),
   mode: z.number(),
+  /** Whether the data is a {@link FileBundle}. */
+  isBundle: z.literal(true).optional(),
 });
 export type SecretFile = z.infer<typeof SecretFile>;
 
@@ -48,11 +50,11 @@ export class SecretFiles {
     this.remove(task);
     mkdirSync(join(this.#dir, task), { mode: 0o700 });
     const mounts: Mount[] = [];
-    for (const { secret, target, uid, gid, mode } of files) {
+    for (const { secret, target, uid, gid, mode, isBundle } of files) {
       const path = join(this.#dir, task, String(mounts.length));
-      writeFileSync(path, await fetch(secret));
-      chownSync(path, uid, gid);
-      chmodSync(path, mode);
+      const data = Buffer.from(await fetch(secret));
+      if (isBundle) unpack(path, FileBundle.parse(JSON.parse(data.toString())));
+      else unpack(path, [{ Path: "", Uid: uid, Gid: gid, Mode: mode, Data: data.toString("base64") }]);
       mounts.push(Mount.parse({ Type: "bind", Source: path, Target: target, ReadOnly: true }));
     }
     return mounts;
@@ -61,5 +63,16 @@ export class SecretFiles {
   /** Removes a task's files, if any. `task` is untrusted, since anyone can set a container's task label. */
   remove(task: string): void {
     if (isId(task)) rmSync(join(this.#dir, task), { recursive: true, force: true });
+  }
+}
+
+/** Bundles have no links or `..` components, so nothing is written outside `root`. */
+function unpack(root: string, entries: FileBundle): void {
+  for (const { Path, Uid, Gid, Mode, Data } of entries) {
+    const path = join(root, Path);
+    if (Data === undefined) mkdirSync(path);
+    else writeFileSync(path, Data, "base64");
+    chownSync(path, Uid, Gid);
+    chmodSync(path, Mode);
   }
 }

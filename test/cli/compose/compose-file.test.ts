@@ -22,6 +22,8 @@ const sent = (value: unknown, path: string): unknown =>
 const port = { Published: 8080, Target: 80, Protocol: "tcp", Mode: "ingress" };
 const translations: readonly (readonly [line: string, field: string, value: unknown])[] = [
   ["x-note: mine", "Name", "app_web"],
+  ["develop: { watch: [] }\nnetworks: { idle: , default: { driver: bridge } }", "Name", "app_web"],
+  ["group_add: [mail, 44]", "Container.Command.GroupAdd", ["mail", "44"]],
   ["networks: []", "Container.Networks", [{ Network: "app_default", Aliases: ["web"] }]],
   ["networks: { default: { aliases: [www] } }", "Container.Networks.0.Aliases", ["web", "www"]],
   ["networks: [far]\nnetworks: { far: { external: true } }", "Container.Networks.0.Network", "far"],
@@ -47,7 +49,7 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
   ["ports: [8080:80, 80/udp]", "Ports", [port, { ...port, Published: 0, Protocol: "udp" }]],
   ["ports: [{ published: '8080', target: 80, mode: host }]", "Ports", [{ ...port, Mode: "host" }]],
   [
-    "volumes: [./a:/b:ro]",
+    "volumes: [/srv/a:/b:ro]",
     "Container.Command.Mounts",
     [{ Type: "bind", Source: "/srv/a", Target: "/b", ReadOnly: true }],
   ],
@@ -98,9 +100,11 @@ const diagnostics = {
       "deploy:\n      resources:\n        reservations: { devices: [] }",
       "6: services.web.deploy.resources.reservations.devices: key ignored",
     ],
-    ["\nnetworks: { default: { driver: bridge } }", "5: networks.default.driver: using an overlay network"],
+    [
+      "\nnetworks: { default: { driver: bridge, driver_opts: { a: b } } }",
+      "5: networks.default.driver_opts: key ignored",
+    ],
     ["user: $UNSET", "4: services.web.user: variable UNSET is not set"],
-    ["\nnetworks: { idle: }", "5: networks.idle: network skipped"],
   ],
   errors: [
     ["secrets: [key]", "4: services.web.secrets: undefined secret key"],

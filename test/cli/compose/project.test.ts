@@ -203,15 +203,10 @@ const diagnosticCases: readonly (readonly [line: string, remark: RegExp, isAccep
   ["\n---\nservices: {}", /^a.yml:5: invalid YAML: multiple documents are not supported/],
   ["x-a: &a [*a]", /invalid YAML: alias a refers to an undefined anchor/],
   ["network_mode: host\n    ports: [80]", /^a.yml:5: .*With host networking/, true],
-  ["networks: [a]\nnetworks: { a: { driver: bridge } }", /an overlay network instead/, true],
   ["links: ['db:sql']", /ignoring link alias sql/, true],
-  [
-    "oom_score_adj: 1\n  a: { image: a, oom_score_adj: 1 }",
-    /^a.yml:4: .* here and in 1 other service\. Tasks always use the kernel default$/,
-    true,
-  ],
+  ["ipc: host\n  a: { image: a, ipc: host }", /^a.yml:4: .* key ignored.* \(also applies to a\)$/, true],
   ["volumes: [a:/b]\nvolumes: { a: { driver_opts: { size: 1 } } }", /the size option is ignored/, true],
-  ["env_file: quoted", /quotes are not stripped from the value of A/, true],
+  ["env_file: quoted", /unlike Swarm, .* changes A/, true],
 ];
 
 test("reports unsupported settings with a line number and reason", async () => {
@@ -339,6 +334,22 @@ test("takes variables from the shell first, then from --env-file or .env", async
   assert.equal(await outcome({ envFile: ["other", ".env"], profile: ["none"] }), "usual shell 1");
   assert.equal(await outcome({ envFile: [".env", "later"] }), "usual-later shell 1");
   assert.equal(await outcome({ profile: ["*"] }), "usual shell 2");
+});
+
+test("reads env_file like Compose, and warns without printing values where Swarm differs", async () => {
+  for (const [key, content, expected, warning] of [
+    ["e", 'A="hush"\nB=hush # note\nC=c', ["A=hush", "B=hush", "C=c"], /^.*changes A, B\. .*$/],
+    ["e", "SHELL_VALUE\nUNSET", ["SHELL_VALUE=shell"], /^$/],
+    ["e", 'A="hush', ['A="hush'], /e:1: .*literally/],
+    ["[first, { path: e }]", "A=$F-$SHELL_VALUE", ["A=f-shell", "F=f"], /^$/],
+    ["[{ path: e, format: raw }]", 'A="$B" # c', ['A="$B" # c'], /^$/],
+    ["e", 'export A="hush', undefined, /e:1: expected NAME=value$/],
+  ] as const) {
+    const { at, remarks } = await read({ "a.yml": web(`env_file: ${key}`), e: content, first: "F=f" });
+    assert.deepEqual(at(`${command}.Env`), expected, content);
+    assert.match(remarks, warning);
+    assert.doesNotMatch(remarks, /hush/);
+  }
 });
 
 test("parses .env files the same way as Compose", () => {

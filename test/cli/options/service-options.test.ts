@@ -86,6 +86,7 @@ for (const [line, expected] of [
   ["--host-rm db:2001:db8::1", { ExtraHosts: ["db:192.0.2.1"] }],
   ["--sysctl-add net.b=2 --sysctl-rm net.a", { Sysctls: { "net.b": "2" } }],
   ["--ulimit-add nproc=5 --ulimit-rm nofile", { Ulimits: [{ Name: "nproc", Soft: 5, Hard: 5 }] }],
+  ["--group-add mail --group 44", { GroupAdd: ["mail", "44"] }],
   ["--cap-add KILL --cap-drop cap_sys_time", { CapAdd: ["SYS_NICE", "KILL"], CapDrop: ["cap_sys_time"] }],
   ["--limit-memory 1M --limit-cpu 0 --limit-pids 9", { Memory: 1 << 20, NanoCpus: 0, PidsLimit: 9 }],
   ["--init=false -t=false --read-only", { Init: false, Tty: false, ReadonlyRootfs: true }],

@@ -68,6 +68,8 @@ suite("container user lookup", () => {
   test("when the passwd and group files are missing, accepts numeric IDs and defaults to root", () => {
     const none = { passwd: "", group: "" };
     assert.deepEqual(findUser("", none), { ...root, home: "/" });
+    assert.deepEqual(findUser("1:2", { ...none, group: "mail:x:8:" }, ["mail", "44"]).groups, [2, 8, 44]);
+    assert.throws(() => findUser("", none, ["mail"]), /unable to find group mail/);
     assert.deepEqual(findUser("4000:4001", none), { ...nobody, gid: 4001, groups: [4001] });
   });
 

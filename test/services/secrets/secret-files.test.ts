@@ -36,6 +36,20 @@ test("mounts a task's secrets read-only from memory that is never swapped", asyn
     .split("\n")
     .filter((line) => line.includes(`${root}/run/secrets`));
   assert.match(mounts.join("\n"), /^weft \S+ ramfs rw,nosuid,nodev,(?!.*noexec).*$/);
+
+  const writeBundle = (Path: string) =>
+    files.write(task, [{ ...file, isBundle: true }], async () =>
+      Buffer.from(
+        JSON.stringify([
+          { Path: "", Mode: 0o755 },
+          { Path, Mode: 0o750, Data: "" },
+        ]),
+      ),
+    );
+  const [bundle = assert.fail()] = await writeBundle("run");
+  assert.equal(statSync(join(bundle.Source, "run")).mode, 0o100750);
+  await assert.rejects(writeBundle("../escape"), /must not contain/);
+
   files.remove("..");
   assert.deepEqual(files.tasks(), [task]);
   files.remove(task);

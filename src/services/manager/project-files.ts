@@ -1,0 +1,59 @@
+// The managers' side of a stack's relative bind mounts. Mounts that were not uploaded refer to the *project
+// directory* on the node where the stack was first deployed. The scheduler treats that directory as one
+// local volume that the services share.
+
+import { relative, resolve } from "node:path";
+import { bundleLabel, type SecretCreate, type ServiceSpec, type StackChange } from "../../api/index.ts";
+import { stackLabel } from "../../core/index.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import { serviceTable } from "../model/records.ts";
+import { type Binding, bindingKey, bindingTable, projectOf } from "../model/storage.ts";
+import { deleteSecret, latestSecrets } from "../secrets/index.ts";
+
+/**
+ * Binds a service to the node that has its project directory, which is `origin` on the first deploy. Returns
+ * the spec with that node's paths, since another manager may keep the Compose file in a different directory.
+ */
+export function bindProject(
+  transaction: Transaction,
+  spec: ServiceSpec,
+  origin: Binding["node"] | undefined,
+): ServiceSpec {
+  const project = projectOf(spec);
+  if (project === undefined || origin === undefined) return spec;
+  const volume = project.Volume;
+  const bindings = bindingTable.find(transaction, "volume", volume);
+  const elsewhere = bindings.find(({ node }) => node.id !== origin.id);
+  const node = elsewhere?.node ?? { id: origin.id, hostname: origin.hostname };
+  const directory = elsewhere?.directory ?? project.Dir;
+  // Binding the first replica is enough, because the others follow a shared volume.
+  for (const service of new Set([spec.Name, ...bindings.map((binding) => binding.service)])) {
+    const key = bindingKey(service, 1, volume);
+    if (bindingTable.get(transaction, key)?.directory !== directory)
+      bindingTable.put(transaction, key, { volume, service, slot: 1, node, directory });
+  }
+
+  const Mounts = spec.Container.Command.Mounts.map((mount) => {
+    if (mount.Project === undefined) return mount;
+    const Source = resolve(directory, relative(project.Dir, mount.Source));
+    return { ...mount, Source, Project: { Volume: volume, Dir: directory } };
+  });
+  return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container.Command, Mounts } } };
+}
+
+/** Deletes a stack's uploaded mounts once they are not `wanted` and no service uses or can roll back to them. */
+export function pruneBundles(
+  transaction: Transaction,
+  stack: string,
+  wanted: readonly SecretCreate[],
+): readonly StackChange[] {
+  const used = serviceTable
+    .list(transaction)
+    .flatMap(({ spec, previous }) => [...spec.Configs, ...(previous?.spec.Configs ?? [])]);
+  const kept = new Set([...wanted, ...used].map(({ Name }) => Name));
+  const stale = latestSecrets(transaction, "config").filter(
+    ({ name, labels }) => labels[stackLabel] === stack && bundleLabel in labels && !kept.has(name),
+  );
+  for (const config of stale) deleteSecret(transaction, config, []);
+  return stale.map(({ name }) => ({ Kind: "config", Name: name, Action: "removed" }));
+}

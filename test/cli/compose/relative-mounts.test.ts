@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { type TestContext, test } from "node:test";
+import { StackSpec } from "../../../src/api/index.ts";
+import { readComposeFiles } from "../../../src/cli/compose/index.ts";
+
+function project(t: TestContext): string {
+  const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  for (const name of ["conf", "empty", "links"]) mkdirSync(join(dir, name));
+  const files = { "conf/run": "go", "conf/key": "", large: "x".repeat(600_000) };
+  for (const [name, content] of Object.entries(files)) writeFileSync(join(dir, name), content);
+  symlinkSync("/etc/passwd", join(dir, "links/passwd"));
+  return dir;
+}
+
+async function read(dir: string, web: string, other = "", isRemote = false) {
+  const stdin = Readable.from([
+    `services:\n  web: { image: box, ${web} }\n  other: { image: box, ${other} }`,
+  ]);
+  const { spec, errors } = await readComposeFiles(
+    "app",
+    { composeFile: ["-"] },
+    { cwd: () => dir, env: {}, stdin, isRemote },
+  );
+  const { Services, Configs } = StackSpec.parse(spec);
+  return { service: Services[0] ?? assert.fail(), Configs, errors };
+}
+
+for (const [web, other, outcome] of [
+  ["volumes: [./conf:/a:ro]", "", "uploaded"],
+  ["volumes: [./conf/key:/a:ro]", "volumes: [./con:/a, /:/host]", "uploaded"],
+  ["volumes: [./large:/a:ro]", "", "pinned"],
+  ["volumes: [./conf:/a]", "", "pinned"],
+  ["volumes: [./conf:/a], platform: linux/amd64", "", "pinned"],
+  ["volumes: [./missing:/a:ro]", "", "pinned"],
+  ["volumes: [./empty:/a:ro]", "", "pinned"],
+  ["volumes: [./links:/a:ro]", "", "pinned"],
+  ["volumes: [./conf:/a:ro]", "volumes: [./conf/new:/a]", "pinned"],
+  ["volumes: [./conf:/a:ro]", "volumes: [.:/a]", "pinned"],
+  ["volumes: [./conf:/a], deploy: { mode: global }", "", "left alone"],
+  ["volumes: [./conf:/a], deploy: { placement: { constraints: [node.role==worker] } }", "", "left alone"],
+] as const)
+  test(`${web} is ${outcome}${other && ` next to ${other}`}`, async (t) => {
+    const dir = project(t);
+    const { service, errors } = await read(dir, web, other);
+    const mounts = service.Container.Command.Mounts.map(({ Project, CreateSource }) => [
+      Project?.Dir,
+      CreateSource,
+    ]);
+    assert.deepEqual(errors, []);
+    assert.deepEqual(
+      mounts,
+      { uploaded: [], pinned: [[dir, true]], "left alone": [[undefined, false]] }[outcome],
+    );
+    assert.equal(service.Configs.length, outcome === "uploaded" ? 1 : 0);
+    const remote = await read(dir, web, other, true);
+    assert.equal(/^stdin:2: .*use a named volume/.test(remote.errors[0] ?? ""), outcome !== "uploaded");
+  });
+
+test("uploads a shared source once, with its modes and the owners of private files", async (t) => {
+  const dir = project(t);
+  for (const [name, mode] of Object.entries({ conf: 0o755, "conf/run": 0o755, "conf/key": 0o600 })) {
+    chmodSync(join(dir, name), mode);
+    chownSync(join(dir, name), 7, 8);
+  }
+  const { Configs } = await read(dir, "volumes: [./conf:/a:ro]", "volumes: [./conf/:/b:ro]");
+  assert.deepEqual(
+    Configs.flatMap(({ Data }) => JSON.parse(atob(Data))),
+    [
+      { Path: "", Mode: 0o755, Uid: 0, Gid: 0 },
+      { Path: "key", Mode: 0o600, Uid: 7, Gid: 8, Data: "" },
+      { Path: "run", Mode: 0o755, Uid: 0, Gid: 0, Data: btoa("go") },
+    ],
+  );
+});
+
+test("uploads the same config from any checkout", async (t) => {
+  const upload = () => read(project(t), "volumes: [./conf:/a:ro]");
+  assert.deepEqual(await upload(), await upload());
+});

@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { bundleLabel } from "../../../src/api/index.ts";
+import { bindingKey, bindingTable } from "../../../src/services/model/storage.ts";
+import { latestSecrets } from "../../../src/services/secrets/index.ts";
+import { type ServiceWorld, worldOf } from "./service-world.ts";
+import { nodeAt, placementOf, problemsOf, specWith } from "./stateful-world.ts";
+
+const stack = { name: "app", networks: [], prune: false };
+
+async function deployFrom(world: ServiceWorld, node: number, Dir: string, name = "web", Replicas = 2) {
+  const mount = {
+    Type: "bind",
+    Source: `${Dir}/${name}`,
+    Target: "/data",
+    Project: { Volume: "app.project", Dir },
+  };
+  const services = [specWith(name, [mount], { Replicas })];
+  const [change] = await world.services.deploy({ ...stack, services, origin: nodeAt(world, node) });
+  await world.run(5000);
+  return change?.Action;
+}
+
+test("relative bind mounts keep their node and path when another manager deploys", async () => {
+  const world = await worldOf(3);
+  assert.equal(await deployFrom(world, 2, "/srv"), "created");
+  assert.equal(await deployFrom(world, 1, "/home"), "unchanged");
+  await deployFrom(world, 3, "/opt", "db", 1);
+  assert.equal(placementOf(world), "db.1@2 web.1@2 web.2@2");
+  assert.equal(world.services.find("db").spec.Container.Command.Mounts[0]?.Source, "/srv/db");
+  assert.deepEqual(
+    world.running.flatMap(({ spec }) => spec.requiredVolumes ?? []),
+    [],
+  );
+});
+
+test("tasks wait for the next deploy after the project directory is released", async () => {
+  const world = await worldOf(2);
+  await deployFrom(world, 2, "/srv", "web", 0);
+  await world.store.transact((transaction) =>
+    bindingTable.delete(transaction, bindingKey("web", 1, "app.project")),
+  );
+  await world.put({ Replicas: 2 });
+  await world.run(5000);
+  assert.equal(placementOf(world), "");
+  assert.match(problemsOf(world), /project directory was released/);
+  await deployFrom(world, 1, "/srv");
+  assert.equal(placementOf(world), "web.1@1 web.2@1");
+});
+
+test("new content updates the service, and an upload is removed once no rollback needs it", async () => {
+  const { services, store } = await worldOf(1);
+  const deploy = async (Name: string, content: string) => {
+    const configs = [{ Name, Labels: { [bundleLabel]: Name }, Data: btoa(content) }];
+    await services.deploy({
+      ...stack,
+      configs,
+      services: [specWith("web", [], { Configs: [{ Name, Bundle: true }] })],
+    });
+    return `${services.find("web").taskVersion} ${latestSecrets(store, "config").map(({ name }) => name)}`;
+  };
+  assert.equal(await deploy("a", "old"), "1 a");
+  assert.equal(await deploy("b", "old"), "2 a,b");
+  assert.equal(await deploy("b", "new"), "3 a,b");
+  assert.equal(await deploy("c", "new"), "4 a,c"); // no update has finished, so a rollback restores a
+});
