@@ -45,8 +45,11 @@ export interface StackRequest {
 export function putStack(
   transaction: Transaction,
   deps: ServiceDeps,
-  stack: StackRequest,
+  request: StackRequest,
 ): readonly StackChange[] {
+  // Bind first, so that services that share a volume with a pinned service are placed next to it.
+  const bound = request.services.map((spec) => bindProject(transaction, spec, request.origin));
+  const stack = { ...request, services: bound };
   checkName("stack", stack.name);
   const names = stack.services.map(({ Name }) => Name);
   if (new Set(names).size < names.length)
@@ -108,8 +111,7 @@ export function putStack(
           spec,
           deployed.filter((other) => !stays(other)),
         );
-      const bound = bindProject(transaction, spec, stack.origin);
-      const service = putService(transaction, deps, withStackLabels(stack.name, bound, previous), previous);
+      const service = putService(transaction, deps, withStackLabels(stack.name, spec, previous), previous);
       checkVolumePlacement(transaction, service);
       shareLogin(transaction, deps.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
@@ -121,7 +123,7 @@ export function putStack(
     ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
     ...networks,
     ...secrets,
-    ...pruneBundles(transaction, stack.name, stack.configs ?? []),
+    ...(stack.configs === undefined ? [] : pruneBundles(transaction, stack.name, stack.configs)),
     ...policies.filter(({ Action }) => isLastStep || Action !== "removed"),
     ...services.map((change) => withDetails(transaction, change, deployedAs(change.Name))),
   ];

@@ -63,4 +63,10 @@ test("new content updates the service, and an upload is removed once no rollback
   assert.equal(await deploy("b", "old"), "2 a,b");
   assert.equal(await deploy("b", "new"), "3 a,b");
   assert.equal(await deploy("c", "new"), "4 a,c"); // no update has finished, so a rollback restores a
+  const removal = await services.deploy({ ...stack, services: [], prune: true });
+  assert.deepEqual(
+    removal.map(({ Kind }) => Kind),
+    ["service"],
+    "stack rm removes configs after the tasks stop",
+  );
 });
