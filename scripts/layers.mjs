@@ -20,7 +20,17 @@ export const layers = {
   ],
   "src/cli/ui": ["page", "server", "watch", "map", "."],
   "src/diagnostics": [".", "doctor", "metrics", "capture", "trace", "stats", "events", "probes"],
-  "src/services": ["docker-api", "exec", ".", "agent", "manager", "scheduler", "model", "secrets"],
+  "src/services": [
+    "docker-api",
+    "exec",
+    ".",
+    "agent",
+    "shipping",
+    "manager",
+    "scheduler",
+    "model",
+    "secrets",
+  ],
   "src/containers": ["networking", ".", "images", "volumes", "runtime"],
   "src/cluster": [
     "node",

@@ -13,6 +13,7 @@ const path = "src/api/client/weft-client.ts";
 const schemaNames = new Map(Object.entries(schemas).map(([name, schema]) => [schema, `api.${name}`]));
 
 const text = formatted(`// Generated from src/api/http/routes by \`npm run openapi\`. Do not edit.
+import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import type * as api from "../schema/index.ts";
 import { BaseClient } from "./base-client.ts";
@@ -99,6 +100,7 @@ function resultOf(response) {
     case "bytes":
       return { reader: "bytes", type: "AsyncGenerator<Uint8Array>" };
     case "upgrade":
+      if (response.isRaw) return { reader: "duplex", type: "Promise<Duplex>" };
       return { reader: "channel", type: "Promise<Channel>" };
   }
 }

@@ -127,6 +127,7 @@ export interface HostService {
   readonly containers: ContainerOperations;
   readonly host: HostOperations;
   readonly images: ImageOperations;
+  readonly shipping: ShippingOperations;
   readonly volumes: VolumeOperations;
   readonly cluster: ClusterOperations;
   readonly secrets: SecretOperations;
@@ -289,6 +290,12 @@ export interface UpgradeHandler {
   readonly peer: string;
   /** Called exactly once, even if the client has disconnected. Server shutdown destroys the connection. */
   take(connection: Duplex): void;
+}
+
+/** Distributes images without a registry. */
+export interface ShippingOperations {
+  /** Receives one image; see image-transfer.ts. Throws NOT_IN_CLUSTER or NOT_A_MANAGER. */
+  uploadImage(): UpgradeHandler;
 }
 
 /** Opens channels for exec, attach and port forwarding; see schema/channel.ts. */

@@ -24,6 +24,7 @@ export type {
   PolicyOperations,
   SecretOperations,
   ServiceOperations,
+  ShippingOperations,
   UpgradeHandler,
   VolumeOperations,
 } from "./host-service.ts";
@@ -34,6 +35,14 @@ export { errorBody, statusOf } from "./http/responses.ts";
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp } from "./http/serve-http.ts";
 export { claimSocketPath, listening, listenOnPath } from "./http/socket-file.ts";
+export {
+  type ImageSink,
+  receiveImage,
+  Sha256Digest,
+  type ShippedImage,
+  sendImage,
+  shippedImageOf,
+} from "./image-transfer.ts";
 export {
   enumFilter,
   type FilterKeys,

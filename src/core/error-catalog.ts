@@ -191,6 +191,10 @@ export const errorCatalog = {
   ),
   IMAGE_NOT_FOUND: entry("NotFound", "No image on this host has this name or ID. Pull it first."),
   IMAGE_IN_USE: entry("Conflict", "The image is in use by a container. Remove the container first."),
+  BUILD_FAILED: entry(
+    "Conflict",
+    "Docker or Podman could not build or export a service's image. Nothing was deployed.",
+  ),
   IMAGE_UNAVAILABLE: entry(
     "Unavailable",
     "The image is corrupt or cannot be retrieved from the registry or archive. See the message for details.",

@@ -59,6 +59,7 @@ async function open(deps: HostDeps, { isShuttingDown }: HostOptions) {
 
   const host = await openOperations(deps, networking, { follower, prober, discovery }, isShuttingDown);
   await jobs.add("save driver paths").attempt(() => saveDriverPaths(root, config["weft-drivers"]));
+  host.shipped.start();
   host.agent.start();
   host.names.keepRegistered();
   const labels = jobs.group(closing, "podman").add("container labels");

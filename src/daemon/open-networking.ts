@@ -3,7 +3,7 @@ import { ContainerRegistry } from "../containers/index.ts";
 import { clusterHistory, lossText, probeFeature, reportControllerEvent } from "../diagnostics/index.ts";
 import { Controller, dockerPlugins, openDeps } from "../network/cnm/index.ts";
 import { policyFeature } from "../policy/index.ts";
-import { serviceFeature, whereTasksRun } from "../services/index.ts";
+import { serviceFeature, shippingFeature, whereTasksRun } from "../services/index.ts";
 import { secretFeature } from "../services/secrets/index.ts";
 import { controllerOptions } from "./config.ts";
 import type { HostDeps } from "./host-deps.ts";
@@ -32,7 +32,11 @@ export async function openNetworking(
   const node: ClusterNode = new ClusterNode({
     ...controllerDeps,
     jobs,
-    features: [...features, clusterHistory((loss) => lossText(node.records, loss), events, log)],
+    features: [
+      ...features,
+      shippingFeature(() => node.nodeRpc),
+      clusterHistory((loss) => lossText(node.records, loss), events, log),
+    ],
     log: log.child({ component: "cluster" }),
   });
   const controller = await Controller.assemble(

@@ -1,4 +1,5 @@
 import { realpathSync } from "node:fs";
+import { join } from "node:path";
 import type { HostService } from "../api/index.ts";
 import { usedByOthers } from "../cluster/index.ts";
 import { HostDns, HostNetworks } from "../containers/networking/index.ts";
@@ -18,9 +19,11 @@ import { HostPolicies, type PolicyFollower } from "../policy/index.ts";
 import type { DiscoverySocket } from "../services/docker-api/index.ts";
 import { HostChannels } from "../services/exec/index.ts";
 import {
+  BlobStore,
   EngineExecutor,
   HostServices,
   RuntimeExecutor,
+  ShippedImages,
   servicesWith,
   TaskAgent,
   volumesOfTasks,
@@ -75,7 +78,13 @@ export async function openOperations(
     }),
     engine: new EngineExecutor(engines, controller, volumes),
   };
+  const shipped = new ShippedImages(
+    node,
+    new BlobStore(join(root, "shipped")),
+    jobs.group(closing, "services"),
+  );
   const agent = new TaskAgent({
+    shipped,
     node,
     executors,
     secretFiles: new SecretFiles(realpathSync(root)),
@@ -112,6 +121,7 @@ export async function openOperations(
     containers: manager,
     images,
     volumes,
+    shipping: shipped,
     cluster: new HostCluster(node, prober),
     secrets: new HostSecrets("secret", node, servicesWith),
     configs: new HostSecrets("config", node, servicesWith),
@@ -120,7 +130,7 @@ export async function openOperations(
     engines,
     explain,
   };
-  return { service, controller, node, manager, engines, executors, agent, names, metrics };
+  return { service, controller, node, manager, engines, executors, agent, shipped, names, metrics };
 }
 
 /** Builds the operations on this host's own networks, containers and engines. */

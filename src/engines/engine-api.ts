@@ -1,5 +1,5 @@
 import { type ClientRequest, type IncomingMessage, request } from "node:http";
-import type { Duplex } from "node:stream";
+import { type Duplex, pipeline } from "node:stream";
 import { text } from "node:stream/consumers";
 import { z } from "zod";
 import { linesOf } from "../api/index.ts";
@@ -56,6 +56,12 @@ export class EngineApi {
     return this.#call("POST", path, body, signal);
   }
 
+  /** Posts a tar archive and returns the response body. */
+  async upload(path: string, archive: AsyncIterable<Buffer>, signal: AbortSignal): Promise<string> {
+    const call = this.withHeaders({ "content-type": "application/x-tar" }).#request("POST", path, signal);
+    return text(await this.#checkStatus(await this.#send(call, archive), `POST ${path}`));
+  }
+
   /** Sends a POST and hijacks the connection as a process's stdio stream. Supports half-close. */
   async hijack(path: string, body: unknown): Promise<Duplex> {
     const upgrading = this.withHeaders({ connection: "Upgrade", upgrade: "tcp" });
@@ -106,14 +112,16 @@ export class EngineApi {
     return request({ socketPath: this.socketPath, method, path, headers, signal });
   }
 
-  #send(call: ClientRequest, body?: string): Promise<IncomingMessage> {
+  #send(call: ClientRequest, body?: string | AsyncIterable<Buffer>): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       call.once("upgrade", (response, socket, head) => {
         socket.on("error", () => {}); // the reader also gets the error
         socket.unshift(head);
         resolve(response);
       });
-      call.once("response", resolve).end(body);
+      call.once("response", resolve);
+      if (typeof body === "object") pipeline(body, call, (error) => error && call.destroy(error));
+      else call.end(body);
       call.on("error", (cause) =>
         reject(
           new WeftError("ENGINE", `cannot connect to ${this.name} at ${this.socketPath}: ${cause.message}`, {

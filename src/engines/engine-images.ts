@@ -26,11 +26,24 @@ export async function pullImage(
     .catch((error: unknown) => {
       throw isWeftError(error) && "reason" in error.details ? failure(String(error.details.reason)) : error;
     });
-  // Once the response has started streaming, errors are reported in its last line.
-  const { error } = z
-    .object({ error: z.string().optional() })
-    .parse(JSON.parse(progress.trim().split("\n").at(-1) || "{}"));
+  const error = errorIn(progress);
   if (error !== undefined) throw failure(error);
+}
+
+/** Loads a `docker save` archive into the engine. Throws ENGINE. */
+export async function loadImage(
+  api: EngineApi,
+  archive: AsyncIterable<Buffer>,
+  signal: AbortSignal,
+): Promise<void> {
+  const error = errorIn(await api.upload("/images/load?quiet=1", archive, signal));
+  if (error !== undefined) throw new WeftError("ENGINE", `${api.name} cannot load the image: ${error}`);
+}
+
+/** Once a response has started streaming, errors are reported in its last line. */
+function errorIn(progress: string): string | undefined {
+  const last = progress.trim().split("\n").at(-1) || "{}";
+  return z.object({ error: z.string().optional() }).parse(JSON.parse(last)).error;
 }
 
 const Distribution = z.object({

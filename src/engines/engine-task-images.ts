@@ -1,9 +1,14 @@
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";
-import { canonicalName, type UnusedImage } from "../containers/images/index.ts";
+import {
+  canonicalName,
+  type ImageArchive,
+  shippedRegistry,
+  type UnusedImage,
+} from "../containers/images/index.ts";
 import { arrayOf, recordOf, type Store, Table } from "../core/store/index.ts";
 import type { EngineApi } from "./engine-api.ts";
-import { pullImage } from "./engine-images.ts";
+import { loadImage, pullImage } from "./engine-images.ts";
 
 /** Images that weft pulled, keyed by `ENGINE/ID`, with the canonical names used to pull them. */
 const pulledTable = new Table("pulled-image", recordOf({ id: z.string(), names: arrayOf(z.string()) }));
@@ -49,6 +54,18 @@ export class EngineTaskImages {
     });
   }
 
+  /** Loads a shipped image if the engine doesn't already have it. */
+  async load(name: string, archive: ImageArchive, signal: AbortSignal): Promise<void> {
+    const tag = canonicalName(name);
+    if ((await this.#inspect(tag)) !== undefined) return;
+    await loadImage(this.#api, await archive(), signal);
+    const { Id: id } = await this.#api.get(`/images/${tag}/json`, InspectedImage);
+    await this.#store.transact((transaction) => {
+      const known = pulledTable.get(transaction, this.#keyOf(id));
+      pulledTable.put(transaction, this.#keyOf(id), { id, names: [...(known?.names ?? []), tag] });
+    });
+  }
+
   /**
    * Returns weft's images that no container or child image uses. Stops tracking any that the user removed or
    * retagged.
@@ -65,19 +82,26 @@ export class EngineTaskImages {
     const unused: UnusedImage[] = [];
     for (const { id, names } of pulled) {
       const image = await this.#inspect(id);
-      if (image === undefined || image.RepoTags.some((tag) => !names.includes(canonicalName(tag)))) {
+      const hasUserTag = image?.RepoTags.some((tag) => !names.includes(canonicalName(tag)));
+      // On the host that built a shipped image, weft's tag must still go, or old builds could never be pruned.
+      const isShipped = names.every((name) => name.startsWith(`${shippedRegistry}/`));
+      if (image === undefined || (hasUserTag && !isShipped)) {
         await this.#forget(id);
       } else if (!used.has(id)) {
         const allNames = new Set([...names, ...image.RepoDigests.map(canonicalName)]);
-        unused.push({ id, names: [...allNames], remove: () => this.#remove(id, names) });
+        unused.push({
+          id,
+          names: [...allNames],
+          remove: () => this.#remove(id, isShipped ? names : [...names, id]),
+        });
       }
     }
     return unused;
   }
 
   /** Removes an image one name at a time, to avoid a forced removal that would delete containers too. */
-  async #remove(id: string, names: readonly string[]): Promise<void> {
-    for (const reference of [...names, id])
+  async #remove(id: string, references: readonly string[]): Promise<void> {
+    for (const reference of references)
       if ((await this.#inspect(reference))?.Id === id)
         await this.#api.delete(`/images/${reference}?noprune=1`);
     await this.#forget(id);

@@ -28,4 +28,7 @@ export type { DigestOf } from "./pin-image.ts";
 export { runningTask } from "./running-task.ts";
 export { assertNoWriters } from "./scheduler/handover.ts";
 export { serviceFeature } from "./service-feature.ts";
+export { BlobStore } from "./shipping/blob-store.ts";
+export { ShippedImages } from "./shipping/shipped-images.ts";
+export { shippingFeature } from "./shipping/shipping-feature.ts";
 export { matchTasks, whereTasksRun } from "./task-names.ts";

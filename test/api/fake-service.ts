@@ -27,6 +27,7 @@ import {
   type Service,
   type ServiceOperations,
   ServiceSpec,
+  type ShippingOperations,
   type Task,
   type Trace,
   type Volume,
@@ -45,6 +46,7 @@ export type AllOperations = HostOperations &
   PolicyOperations &
   ContainerOperations &
   ImageOperations &
+  ShippingOperations &
   VolumeOperations &
   ClusterOperations &
   SecretAndConfigOperations &
@@ -500,6 +502,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     engines: async () => [
       { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },
     ],
+    uploadImage: () => ({ peer: "east", take: (connection) => connection.end() }),
     containerStream: (name) => ({ peer: `sandbox ${name}`, take: (connection) => connection.end() }),
     taskStream: async () => ({
       peer: `task ${sampleTask.Name} on east`,
@@ -542,6 +545,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     policies: all,
     containers: all,
     images: all,
+    shipping: all,
     volumes: all,
     cluster: all,
     secrets: { create: all.createSecret, list: all.secrets, inspect: all.secret, remove: all.removeSecret },

@@ -1,3 +1,4 @@
+import { addAbortSignal, type Duplex } from "node:stream";
 import { WeftError } from "../../core/index.ts";
 import { type Call, requestOf } from "./build-request.ts";
 import { Channel } from "./channel.ts";
@@ -52,6 +53,11 @@ export class BaseClient {
   protected async channel(...call: Call): Promise<Channel> {
     const { connection, peer } = await this.#connection.upgrade(requestOf(...call), this.#signal);
     return new Channel(connection, peer, this.#signal);
+  }
+
+  protected async duplex(...call: Call): Promise<Duplex> {
+    const { connection } = await this.#connection.upgrade(requestOf(...call), this.#signal);
+    return this.#signal === undefined ? connection : addAbortSignal(this.#signal, connection);
   }
 
   /** Yields the response body. All requests except channel upgrades go through this method. */

@@ -1,4 +1,5 @@
 // Generated from src/api/http/routes by `npm run openapi`. Do not edit.
+import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import type * as api from "../schema/index.ts";
 import { BaseClient } from "./base-client.ts";
@@ -262,6 +263,8 @@ export class WeftClient extends BaseClient {
   /** Validates registry credentials without storing them. */
   readonly checkAuth = (body: z.input<typeof api.AuthConfig>): Promise<void> =>
     this.json("POST", "/v1/auth", { body });
+  /** Opens a stream that uploads an image to the managers, so that services can use it without a registry. */
+  readonly uploadImage = (): Promise<Duplex> => this.duplex("POST", "/v1/cluster/images");
   /** Creates a volume, unless it already exists with the same options. */
   readonly createVolume = (body: z.input<typeof api.VolumeCreate>): Promise<api.Volume> =>
     this.json("POST", "/v1/volumes", { body });

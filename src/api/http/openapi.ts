@@ -118,7 +118,7 @@ function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
     case "upgrade":
       return {
         101: {
-          description: `Requires the \`Connection: Upgrade\` and \`Upgrade: ${upgradeProtocol}\` headers. The connection then switches to HTTP/2. See docs/internals/channels.md.`,
+          description: `Requires the \`Connection: Upgrade\` and \`Upgrade: ${upgradeProtocol}\` headers. The connection then ${response.isRaw ? "carries a raw byte stream" : "switches to HTTP/2. See docs/internals/channels.md"}.`,
         },
       };
   }

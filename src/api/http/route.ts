@@ -13,8 +13,8 @@ export type ResponseShape =
   /** An NDJSON stream. Blank lines are heartbeats. */
   | { readonly kind: "lines"; readonly item: z.ZodType }
   | { readonly kind: "bytes"; readonly contentType: string }
-  /** Status 101, followed by a bidirectional byte stream (RFC 9110 §7.8). */
-  | { readonly kind: "upgrade" };
+  /** Status 101, followed by a bidirectional byte stream (RFC 9110 §7.8). It carries a channel unless `isRaw`. */
+  | { readonly kind: "upgrade"; readonly isRaw?: true };
 
 /** The handler's return type for a given response format. */
 type ResultOf<A extends ResponseShape> = A extends {

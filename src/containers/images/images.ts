@@ -33,7 +33,14 @@ import { type ImageRecord, imageTable, imageView, isTag } from "./image-record.t
 import { LayerStore } from "./layer-store.ts";
 import { type OnStep, progressOf } from "./pull-progress.ts";
 import { Registries, type RegistryConfig } from "./registries.ts";
-import { fullName, hub, type ImageName, parseImageName, shortName } from "./registry/index.ts";
+import {
+  fullName,
+  hub,
+  type ImageName,
+  parseImageName,
+  shippedRegistry,
+  shortName,
+} from "./registry/index.ts";
 import { Skopeo } from "./skopeo.ts";
 import { StoreChanges } from "./store-changes.ts";
 import { unpack } from "./unpack.ts";
@@ -53,6 +60,9 @@ export interface UnusedImage {
   readonly names: readonly string[];
   remove(): Promise<void>;
 }
+
+/** Fetches a shipped image and streams it in `docker save` format. */
+export type ImageArchive = () => Promise<AsyncIterable<Buffer>>;
 
 export interface ImagesInit {
   /** The controller's root directory. Its `run` subdirectory is a tmpfs. */
@@ -177,6 +187,8 @@ export class Images implements ImageOperations {
     onStep: OnStep,
     pulledAs: string | undefined,
   ): Promise<ImageRecord> {
+    if (name.registry === shippedRegistry)
+      throw new WeftError("IMAGE_UNAVAILABLE", "shipped images are only available to services");
     onStep(`contacting ${name.registry}`);
     return this.#changes.add(signal, (unpacking) =>
       this.#registries.locate(name, login, unpacking.signal, async (digest, source) => {
@@ -185,6 +197,22 @@ export class Images implements ImageOperations {
         onStep(known === undefined ? "downloading" : "up to date", unpacking.scratch);
         const { dockerId: _, ...image } = known ?? (await unpack(unpacking, source));
         return this.#put(image, [fullName(name), pinned], pulledAs);
+      }),
+    );
+  }
+
+  /** Loads a task's shipped image unless it is present. Throws like {@link pull}, and the archive's errors. */
+  async loadShipped(name: string, archive: ImageArchive, signal: AbortSignal): Promise<void> {
+    if (lookUp(this.#init.records, name) !== undefined) return;
+    const content = await archive();
+    await wrapErrors(`load image ${name}`, () =>
+      this.#changes.add(signal, async (unpacking) => {
+        const file = join(unpacking.scratch, "archive");
+        await pipeline(content, createWriteStream(file), { signal: unpacking.signal }).finally(() =>
+          unpacking.signal.throwIfAborted(),
+        );
+        const image = await unpack(unpacking, { reference: `docker-archive:${file}` });
+        await this.#put(image, [fullName(parseImageName(name))], name);
       }),
     );
   }

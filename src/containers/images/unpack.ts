@@ -89,12 +89,17 @@ const diskPollMs = 25;
 /** Rejects with IMAGE_UNAVAILABLE once the store's disk is nearly full. Also rejects on abort. */
 export async function watchDisk({ store, clock, signal }: UnpackContext): Promise<never> {
   for (;;) {
-    const { bavail, blocks, bsize, ffree, files } = statfsSync(store.dir);
-    const bytes = Math.min(reserve.bytes, blocks * bsize * reserve.share);
-    if (bavail * bsize < bytes || ffree < Math.min(reserve.inodes, files * reserve.share))
-      throw unusable(
-        `not enough disk space in ${store.dir} (weft keeps ${byteSizeText(bytes)} free). Free up space, for example with weft image prune --all`,
-      );
+    checkFreeSpace(store.dir);
     await clock.sleep(diskPollMs, signal);
   }
+}
+
+/** Throws IMAGE_UNAVAILABLE if the disk that holds `dir` is nearly full. */
+export function checkFreeSpace(dir: string): void {
+  const { bavail, blocks, bsize, ffree, files } = statfsSync(dir);
+  const bytes = Math.min(reserve.bytes, blocks * bsize * reserve.share);
+  if (bavail * bsize < bytes || ffree < Math.min(reserve.inodes, files * reserve.share))
+    throw unusable(
+      `not enough disk space in ${dir} (weft keeps ${byteSizeText(bytes)} free). Free up space, for example with weft image prune --all`,
+    );
 }

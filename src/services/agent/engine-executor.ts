@@ -1,7 +1,7 @@
 import { existsSync, statSync } from "node:fs";
 import { z } from "zod";
 import { type AuthConfig, ExecCreate, type VolumeCreate } from "../../api/index.ts";
-import { ImageHealth, type UnusedImage } from "../../containers/images/index.ts";
+import { type ImageArchive, ImageHealth, type UnusedImage } from "../../containers/images/index.ts";
 import { runCheck } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
@@ -71,8 +71,14 @@ export class EngineExecutor implements TaskExecutor {
     );
   }
 
-  async pull(image: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
-    await this.#imagesOf(this.#requireApi()).pull(image, login, signal);
+  async pull(
+    image: string,
+    login: AuthConfig | undefined,
+    signal: AbortSignal,
+    archive?: ImageArchive,
+  ): Promise<void> {
+    const images = this.#imagesOf(this.#requireApi());
+    await (archive === undefined ? images.pull(image, login, signal) : images.load(image, archive, signal));
   }
 
   async unusedImages(): Promise<readonly UnusedImage[]> {

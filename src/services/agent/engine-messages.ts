@@ -3,6 +3,7 @@
 
 import { z } from "zod";
 import type { Mount, TaskContainer } from "../../api/index.ts";
+import { engineImageName } from "../../containers/images/index.ts";
 import type { OutputChunk } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { TaskLogLine } from "./executor.ts";
@@ -61,7 +62,7 @@ export function containerConfig({ container, ports }: FilledTask) {
   const isAnonymous = ({ Type, Source }: Mount) => Type === "volume" && Source === "";
   return {
     ...{
-      Image,
+      Image: Image && engineImageName(Image),
       Labels,
       Hostname,
       Domainname,

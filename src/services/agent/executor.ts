@@ -1,6 +1,6 @@
 import type { AuthConfig, ExecCreate, HealthCheck, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
-import type { UnusedImage } from "../../containers/images/index.ts";
+import type { ImageArchive, UnusedImage } from "../../containers/images/index.ts";
 import type { CheckTarget } from "../../containers/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { Endpoint } from "../../network/cnm/index.ts";
@@ -14,8 +14,13 @@ export interface TaskExecutor {
   tasks(): Promise<readonly string[]>;
   /** Returns a task's container, whether running or exited. */
   find(task: string): Promise<ExecutorContainer | undefined>;
-  /** Pulls an image if it is not already present. */
-  pull(image: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void>;
+  /** Pulls an image if it is not already present. A shipped image is loaded from `archive` instead. */
+  pull(
+    image: string,
+    login: AuthConfig | undefined,
+    signal: AbortSignal,
+    archive?: ImageArchive,
+  ): Promise<void>;
   /** Returns the images that {@link pull} added and that no container uses. */
   unusedImages(): Promise<readonly UnusedImage[]>;
   /** Creates and starts a task's container, removing it on failure. Secrets are passed in as mounts. */

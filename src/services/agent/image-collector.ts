@@ -10,7 +10,10 @@ export const collectionSchedule: JobSchedule = { delayMs: 300_000, maxDelayMs: 3
 /** How long to keep an unused image, so that redeploying a removed stack does not pull it again. */
 const gracePeriodMs = 3_600_000;
 
-type CollectorContext = Pick<TaskContext, "node" | "executor" | "clock" | "pulls">;
+type CollectorContext = Pick<TaskContext, "node" | "clock" | "pulls"> & {
+  /** An executor, or the store of shipped images. */
+  readonly images: Pick<TaskContext["executor"], "unusedImages">;
+};
 
 /** Garbage-collects images that an executor pulled once no container, task or service needs them. */
 export class ImageCollector {
@@ -24,11 +27,11 @@ export class ImageCollector {
 
   /** Runs one collection pass. Propagates executor and manager errors. */
   async collect(): Promise<void> {
-    const { executor, clock } = this.#context;
+    const { images, clock } = this.#context;
     const now = clock.monotonic();
     const unneededSince = new Map<string, number>();
     const removals: (() => Promise<void>)[] = [];
-    for (const image of await executor.unusedImages()) {
+    for (const image of await images.unusedImages()) {
       if (await this.#isRetained(image)) continue;
       const since = this.#unneededSince.get(image.id) ?? now;
       unneededSince.set(image.id, since);
@@ -53,7 +56,7 @@ export class ImageCollector {
 
   /**
    * Takes the pull lock for each name, so that a new task either prevents the removal or re-pulls the image
-   * afterward. The names must be sorted to avoid a deadlock, because both executors' collectors share the
+   * afterward. The names must be sorted to avoid a deadlock, because all collectors share the
    * locks.
    */
   async #remove(image: UnusedImage, [name, ...rest]: readonly string[]): Promise<void> {

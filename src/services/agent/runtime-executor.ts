@@ -6,7 +6,7 @@ import {
   type VolumeCreate,
 } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
-import type { Images, UnusedImage } from "../../containers/images/index.ts";
+import type { ImageArchive, Images, UnusedImage } from "../../containers/images/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import {
   type ContainerRecord,
@@ -29,7 +29,7 @@ export interface RuntimeExecutorInit {
   readonly registry: ContainerRegistry;
   readonly launcher: Launcher;
   readonly host: Pick<HostOperations, "logs">;
-  readonly images: Pick<Images, "find" | "pull" | "unusedTaskImages">;
+  readonly images: Pick<Images, "find" | "pull" | "loadShipped" | "unusedTaskImages">;
   readonly volumes: Pick<Volumes, "existing" | "createVolume" | "tryMount">;
   readonly records: Pick<NodeRecords, "all">;
 }
@@ -64,7 +64,13 @@ export class RuntimeExecutor implements TaskExecutor {
     return [...this.#init.registry.all()].filter(({ config }) => config.Command !== undefined);
   }
 
-  async pull(Name: string, AuthConfig: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
+  async pull(
+    Name: string,
+    AuthConfig: AuthConfig | undefined,
+    signal: AbortSignal,
+    archive?: ImageArchive,
+  ): Promise<void> {
+    if (archive !== undefined) return this.#init.images.loadShipped(Name, archive, signal);
     await this.#init.images.pull(
       { Name, IfMissing: true, isForTask: true, ...compact({ AuthConfig }) },
       signal,

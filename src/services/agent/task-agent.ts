@@ -35,6 +35,7 @@ export interface TaskAgentInit {
   readonly node: TaskContext["node"] & Pick<ClusterNode, "nodeRpc">;
   readonly executors: Executors;
   readonly secretFiles: Pick<SecretFiles, "tasks" | "write" | "remove">;
+  readonly shipped: TaskContext["shipped"];
   readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
@@ -104,8 +105,8 @@ export class TaskAgent {
       void this.#jobs.add("task container recovery").retry(backoff, async () => {
         for (const id of await executor.tasks()) this.#manage(id, executor);
       });
-    for (const executor of [runtime, engine]) {
-      const collector = new ImageCollector({ ...this.#init, executor, pulls: this.#pulls });
+    for (const images of [runtime, engine, this.#init.shipped]) {
+      const collector = new ImageCollector({ ...this.#init, images, pulls: this.#pulls });
       void this.#jobs.add("image garbage collection").repeat(collectionSchedule, () => collector.collect());
     }
   }

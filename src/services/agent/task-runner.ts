@@ -1,5 +1,5 @@
 import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
-import { canonicalName } from "../../containers/images/index.ts";
+import { canonicalName, shippedIdOf } from "../../containers/images/index.ts";
 import { checkListeningPorts, HealthChecker, listenersIn, resolveCheck } from "../../containers/index.ts";
 import {
   type Clock,
@@ -28,6 +28,7 @@ import {
   virtualTable,
 } from "../model/records.ts";
 import type { SecretFiles } from "../secrets/index.ts";
+import type { ShippedImages } from "../shipping/shipped-images.ts";
 import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
@@ -42,6 +43,7 @@ export interface TaskContext {
   };
   readonly secretFiles: Pick<SecretFiles, "write" | "remove">;
   readonly executor: TaskExecutor;
+  readonly shipped: Pick<ShippedImages, "archive" | "unusedImages">;
   readonly addressesOf: AddressesOf;
   readonly clock: Clock;
   /** Limits concurrent task starts on this host. */
@@ -166,11 +168,17 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
  * Pulls a task's image. A slow registry delays only the tasks that use this image, and they can still be
  * stopped while they wait.
  */
-async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTask, signal: AbortSignal) {
+async function pullImage(
+  { node, executor, pulls, shipped }: TaskContext,
+  task: FilledTask,
+  signal: AbortSignal,
+) {
   const { Image } = task.container.Command;
   if (Image === undefined) return;
   const pull = async () => {
     signal.throwIfAborted();
+    const id = shippedIdOf(Image);
+    if (id !== undefined) return executor.pull(Image, undefined, signal, () => shipped.archive(id));
     const response = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
     await executor.pull(Image, response?.AuthConfig, signal);
   };

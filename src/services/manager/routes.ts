@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { nodeRoute } from "../../cluster/index.ts";
 import { canonicalName } from "../../containers/images/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
 import {
   LoginRequest,
   LoginResponse,
@@ -44,9 +45,13 @@ export const isImageRetained = nodeRoute({
   body: z.object({ Name: z.string().max(512) }),
   response: z.object({ Retained: z.boolean() }),
   run: ({ manager }, { Name }) =>
-    manager.store.transact((transaction) => {
-      const specs = serviceTable.list(transaction).flatMap(({ spec, previous }) => [spec, previous?.spec]);
-      const images = specs.flatMap((spec) => spec?.Container.Command.Image ?? []);
-      return { Retained: images.map(canonicalName).includes(Name) };
-    }),
+    manager.store.transact((transaction) => ({
+      Retained: retainedImages(transaction).map(canonicalName).includes(Name),
+    })),
 });
+
+/** Lists the images in all services' current and previous specs. */
+export function retainedImages(reader: StoreReader): readonly string[] {
+  const specs = serviceTable.list(reader).flatMap(({ spec, previous }) => [spec, previous?.spec]);
+  return specs.flatMap((spec) => spec?.Container.Command.Image ?? []);
+}

@@ -634,6 +634,11 @@ const cases: readonly Case[] = [
     call: ["containerStream", "db"],
   },
   {
+    operation: "uploadImage",
+    ask: async (client) => void (await client.uploadImage()).destroy(),
+    call: ["uploadImage"],
+  },
+  {
     operation: "taskStream",
     ask: async (client) => (await client.taskStream("web.1")).close(),
     call: ["taskStream", "web.1"],

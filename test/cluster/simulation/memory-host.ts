@@ -92,6 +92,10 @@ export class MemoryHost {
     return this.#running.policies;
   }
 
+  get jobs(): Jobs {
+    return this.#running.jobs;
+  }
+
   /** Returns the daemon's failing jobs, as `NAME: REASON`. */
   failingJobs(): readonly string[] {
     return this.#running.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`);
@@ -242,6 +246,10 @@ export class MemoryHost {
     await executor.restore();
     const executors = { runtime: executor, engine: executor };
     const agent = new TaskAgent({
+      shipped: {
+        archive: () => Promise.reject(new Error("no shipped images")),
+        unusedImages: async () => [],
+      },
       node,
       executors,
       addressesOf: (selector) => controller.selectedAddresses(selector),

@@ -196,6 +196,10 @@ export class AgentFixture {
         ? assert.fail("the task has no image")
         : executor.start(task);
     this.agent = new TaskAgent({
+      shipped: {
+        archive: () => Promise.reject(new Error("no shipped images")),
+        unusedImages: async () => [],
+      },
       node,
       executors: {
         runtime: { ...executor, has: (task) => this.containers.has(task) },

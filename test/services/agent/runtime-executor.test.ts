@@ -31,6 +31,7 @@ containerTest(
           assert.equal(request.isForTask, true);
           throw new Error("registry is down");
         },
+        loadShipped: () => assert.fail(),
         unusedTaskImages: () => [],
       },
       records: { all: () => new Map() },

@@ -96,4 +96,13 @@ export const imageRoutes: readonly AnyRoute[] = [
     response: { kind: "nothing" },
     run: ({ images }, { body, signal }) => images.checkAuth(body, signal),
   }),
+  route({
+    method: "POST",
+    path: "/v1/cluster/images",
+    operation: "uploadImage",
+    summary:
+      "Opens a stream that uploads an image to the managers, so that services can use it without a registry.",
+    response: { kind: "upgrade", isRaw: true },
+    run: ({ shipping }) => shipping.uploadImage(),
+  }),
 ];

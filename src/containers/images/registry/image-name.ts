@@ -16,6 +16,9 @@ export interface ImageName {
 export const hub = "docker.io";
 const hubAliases = ["index.docker.io", "registry-1.docker.io"];
 
+/** The reserved registry name of images that are shipped through the managers. It is never contacted. */
+export const shippedRegistry = "weft.local";
+
 const registryPattern = /^([a-z0-9][a-z0-9.-]*|\[[0-9a-f:]+\])(:\d{1,5})?$/i;
 const componentPattern = /^[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*$/;
 const maxNameLength = 255;
@@ -51,8 +54,31 @@ export function registryOf(text: string): string {
   return hubAliases.includes(host) ? hub : host;
 }
 
+/** Pins an image by ID for a service spec, as in `weft.local/app:latest@sha256:…`. Throws INVALID_NAME. */
+export function shippedReference(name: string, id: string): string {
+  const { repository, tag } = parseImageName(name);
+  return `${shippedRegistry}/${repository.replace(/^library\//, "")}:${tag}@${id}`;
+}
+
+/** Returns the image ID in a {@link shippedReference}, or undefined for any other name. */
+export function shippedIdOf(text: string | undefined): string | undefined {
+  return text?.startsWith(`${shippedRegistry}/`) ? parseImageName(text).digest : undefined;
+}
+
+/** Returns a shipped image's name on a node. It is a tag because `docker load` doesn't record digests. */
+export function shippedTag(id: string): string {
+  return `${shippedRegistry}/shipped:${id.replace("sha256:", "")}`;
+}
+
+/** Returns the name under which Docker or Podman knows a service's image. */
+export function engineImageName(text: string): string {
+  const id = shippedIdOf(text);
+  return id === undefined ? text : shippedTag(id);
+}
+
 /** Returns the canonical, fully qualified name. A digest takes precedence over the tag. */
 export function fullName({ registry, repository, tag, digest }: ImageName): string {
+  if (registry === shippedRegistry && digest !== undefined) return shippedTag(digest);
   return `${registry}/${repository}${digest === undefined ? `:${tag}` : `@${digest}`}`;
 }
 

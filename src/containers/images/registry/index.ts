@@ -2,11 +2,16 @@
 
 export {
   canonicalName,
+  engineImageName,
   fullName,
   hub,
   type ImageName,
   parseImageName,
   registryOf,
+  shippedIdOf,
+  shippedReference,
+  shippedRegistry,
+  shippedTag,
   shortName,
 } from "./image-name.ts";
 export { findLogin, removeLogin, saveLogin } from "./logins.ts";

@@ -1,0 +1,131 @@
+import type { Duplex } from "node:stream";
+import {
+  receiveImage,
+  Sha256Digest,
+  type ShippedImage,
+  type ShippingOperations,
+  sendImage,
+  type UpgradeHandler,
+} from "../../api/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
+import { shippedIdOf, type UnusedImage } from "../../containers/images/index.ts";
+import {
+  type Id,
+  type JobSchedule,
+  type Jobs,
+  KeyedLock,
+  messageOf,
+  runAll,
+  WeftError,
+} from "../../core/index.ts";
+import { retainedImages } from "../manager/routes.ts";
+import type { BlobStore } from "./blob-store.ts";
+import { managersIn, requestImageRoute, startTransferRpc } from "./shipping-feature.ts";
+
+/** RPC that opens an image transfer stream to a node. Its body is the image ID. */
+const transferRpc = "image-transfer";
+const replicationSchedule: JobSchedule = { delayMs: 15_000, maxDelayMs: 60_000 };
+
+/** Distributes images that are in no registry: accepts uploads, replicates them, and fetches them for tasks. */
+export class ShippedImages implements ShippingOperations {
+  readonly #node: ClusterNode;
+  readonly #blobs: BlobStore;
+  readonly #jobs: Jobs;
+  readonly #fetches = new KeyedLock();
+  /** The incoming transfers of each image that is being fetched. A retried request can start several. */
+  readonly #incoming = new Map<string, Promise<void>[]>();
+
+  constructor(node: ClusterNode, blobs: BlobStore, jobs: Jobs) {
+    this.#node = node;
+    this.#blobs = blobs;
+    this.#jobs = jobs;
+  }
+
+  /** Serves transfers, and keeps a manager's images complete until the job group stops. */
+  start(): void {
+    const { nodeRpc } = this.#node;
+    nodeRpc.handleStream(transferRpc, async (body) => {
+      const id = Sha256Digest.parse(body);
+      return (stream) => {
+        const transfer = receiveImage(stream, this.#blobs);
+        transfer.catch(() => {}); // the sender gets the error
+        this.#incoming.get(id)?.push(transfer);
+      };
+    });
+    nodeRpc.handle(startTransferRpc, async ({ image: id, node }) => {
+      const image = this.#blobs.find(id);
+      if (image === undefined) return [false];
+      const stream = await this.#connect(node, image);
+      this.#send(stream, image).catch((err: unknown) =>
+        this.#jobs.deps.log.warn({ err, node, image: id }, "image transfer failed"),
+      );
+      return [true];
+    });
+    void this.#jobs.add("image replication").repeat(replicationSchedule, () => this.#catchUp());
+  }
+
+  uploadImage(): UpgradeHandler {
+    const { manager, nodeRpc } = this.#node;
+    const others = managersIn(manager.store).filter((id) => id !== nodeRpc.own);
+    const replicate = async (image: ShippedImage) =>
+      (await Promise.all(others.map((id) => this.#replicateTo(id, image)))).flat();
+    return {
+      peer: nodeRpc.hostnameOf(nodeRpc.own),
+      take: (connection) => void receiveImage(connection, this.#blobs, replicate).catch(() => {}), // the client gets the error
+    };
+  }
+
+  /** Returns an image in `docker save` format, fetching it if needed. Throws IMAGE_UNAVAILABLE and RPC errors. */
+  async archive(id: string): Promise<AsyncIterable<Buffer>> {
+    return this.#blobs.archive(await this.#ensure(id));
+  }
+
+  /** See {@link BlobStore.unusedImages}. */
+  unusedImages(): Promise<readonly UnusedImage[]> {
+    return this.#blobs.unusedImages();
+  }
+
+  /** Fetches the images that were uploaded while this manager was down or still a worker. */
+  async #catchUp(): Promise<void> {
+    if (!this.#node.hasQuorum) return;
+    const ids = new Set(retainedImages(this.#node.manager.store).flatMap((name) => shippedIdOf(name) ?? []));
+    await runAll(
+      "replicate images",
+      [...ids].map((id) => () => this.#ensure(id)),
+    );
+  }
+
+  #ensure(id: string): Promise<ShippedImage> {
+    return this.#fetches.run(id, async () => this.#blobs.find(id) ?? this.#fetch(id));
+  }
+
+  async #fetch(id: string): Promise<ShippedImage> {
+    const { managers, nodeRpc } = this.#node;
+    const route = requestImageRoute(() => nodeRpc);
+    const transfers: Promise<void>[] = [];
+    this.#incoming.set(id, transfers);
+    await managers.call(route, { Image: id }).finally(() => this.#incoming.delete(id));
+    await transfers.at(-1);
+    const image = this.#blobs.find(id);
+    if (image === undefined) throw new WeftError("IMAGE_UNAVAILABLE", `the manager did not send image ${id}`);
+    return image;
+  }
+
+  /** Copies an upload to another manager. Returns a warning on failure. */
+  async #replicateTo(manager: Id, image: ShippedImage): Promise<readonly string[]> {
+    try {
+      return await this.#send(await this.#connect(manager, image), image);
+    } catch (error) {
+      const name = this.#node.nodeRpc.hostnameOf(manager);
+      return [`cannot copy the image to manager ${name}, which will fetch it later: ${messageOf(error)}`];
+    }
+  }
+
+  #connect(node: Id, { id }: ShippedImage): Promise<Duplex> {
+    return this.#node.nodeRpc.openStream(node, transferRpc, id, this.#jobs.signal);
+  }
+
+  #send(stream: Duplex, image: ShippedImage): Promise<readonly string[]> {
+    return sendImage(stream, image, (layer) => this.#blobs.readLayer(layer));
+  }
+}

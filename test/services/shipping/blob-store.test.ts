@@ -1,0 +1,111 @@
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { gunzipSync, gzipSync } from "node:zlib";
+import { extract } from "tar";
+import { receiveImage, sendImage } from "../../../src/api/index.ts";
+import { canonicalName, shippedReference, shippedTag } from "../../../src/containers/images/index.ts";
+import { BlobStore } from "../../../src/services/index.ts";
+import { streamPair } from "../../support/stream-pair.ts";
+import { digestOf, sampleImage, scratchDir } from "./sample-image.ts";
+
+/** Transfers an image into the store, and returns the contents of the layers that were sent. */
+async function transfer(
+  store: BlobStore,
+  layers: readonly string[],
+  encode = (text: string) => gzipSync(text),
+) {
+  const [sender, receiver] = streamPair();
+  const sent: string[] = [];
+  const received = Promise.allSettled([receiveImage(receiver, store)]);
+  await sendImage(sender, sampleImage(layers), async function* (layer) {
+    const content = layers.find((one) => digestOf(one) === layer) ?? assert.fail();
+    sent.push(content);
+    yield encode(content);
+  }).finally(() => received);
+  return sent;
+}
+
+test("transfers only missing layers, once each", async (t) => {
+  const store = new BlobStore(scratchDir(t));
+  assert.deepEqual(await transfer(store, ["base", "v1", "base"]), ["base", "v1"]);
+  assert.deepEqual(await transfer(store, ["base", "v2"]), ["v2"]);
+  assert.deepEqual(await transfer(store, ["base", "v2"]), []);
+});
+
+for (const [problem, bytes, message] of [
+  ["has the wrong digest", gzipSync("forged"), /does not match its digest/],
+  ["is not gzip", Buffer.from("plain text"), /incorrect header/],
+  ["is truncated", gzipSync("app").subarray(0, 12), /unexpected end/],
+] as const)
+  test(`rejects a layer that ${problem}, and resumes with that layer`, async (t) => {
+    const dir = scratchDir(t);
+    const store = new BlobStore(dir);
+    const layers = ["base", "app"];
+    await assert.rejects(
+      transfer(store, layers, (text) => (text === "app" ? bytes : gzipSync(text))),
+      message,
+    );
+    assert.equal(store.find(sampleImage(layers).id), undefined);
+    assert.deepEqual(readdirSync(join(dir, "partial")), []);
+    assert.deepEqual(await transfer(new BlobStore(dir), layers), ["app"]);
+  });
+
+test("cleans up when the sender disconnects", async (t) => {
+  const dir = scratchDir(t);
+  await assert.rejects(
+    transfer(new BlobStore(dir), ["app"], () => assert.fail("unreadable")),
+    /unreadable/,
+  );
+  assert.deepEqual([readdirSync(join(dir, "partial")), readdirSync(join(dir, "layers"))], [[], []]);
+});
+
+test("refuses to send a layer of another image", async () => {
+  const [sender, receiver] = streamPair();
+  receiver.write(`${JSON.stringify({ kind: "missing", layers: [digestOf("private")] })}\n`);
+  await assert.rejects(
+    sendImage(sender, sampleImage(["app"]), () => assert.fail()),
+    /violated/,
+  );
+});
+
+test("rejects an oversized frame", async (t) => {
+  const [sender, receiver] = streamPair();
+  sender.write(Buffer.alloc(4, 0xff));
+  await assert.rejects(receiveImage(receiver, new BlobStore(scratchDir(t))), /violated/);
+});
+
+test("removing an image keeps shared layers, and a new upload restarts the grace period", async (t) => {
+  const store = new BlobStore(scratchDir(t));
+  const { id } = sampleImage(["base", "v1"]);
+  await transfer(store, ["base", "v1"]);
+  const [stale] = await store.unusedImages();
+  await transfer(store, ["base", "v1"]);
+  await stale?.remove();
+  const [current] = await store.unusedImages();
+  assert.notEqual(current?.id, stale?.id);
+  assert.deepEqual(current?.names, [canonicalName(shippedReference("app", id))]);
+
+  await transfer(store, ["base", "v2"]);
+  await current?.remove();
+  assert.deepEqual(await transfer(store, ["base", "v1"]), ["v1"]);
+});
+
+test("exports an image in docker save format", async (t) => {
+  const [store, cwd] = [new BlobStore(scratchDir(t)), scratchDir(t)];
+  const layers = ["base", "app", "base"];
+  const image = sampleImage(layers);
+  await transfer(store, layers);
+  const file = join(cwd, "archive");
+  await writeFile(file, store.archive(image));
+  await extract({ file, cwd, strict: true });
+  const read = (name: string) => readFileSync(join(cwd, name));
+  const [{ Config, RepoTags, Layers }] = JSON.parse(read("manifest.json").toString());
+  assert.deepEqual([read(Config), RepoTags], [image.config, [shippedTag(image.id)]]);
+  assert.deepEqual(
+    Layers.map((name: string) => gunzipSync(read(name)).toString()),
+    layers,
+  );
+});
