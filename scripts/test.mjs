@@ -202,6 +202,7 @@ function runOnHost(files, nodeOptions, variables = {}) {
   // NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates on each of our thousands of spawns.
   const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
   if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/support/npm-environment.ts
+  env.WEFT_BUILDER = "none"; // keep the CLI away from this machine's own Docker and Podman
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
   const jobs = options.full ? concurrency.long : concurrency.quick;
   const args = [

@@ -26,7 +26,8 @@ export class WeftProcess {
       program = weftProgram,
     }: { readonly cwd?: string; readonly env?: NodeJS.ProcessEnv; readonly program?: string } = {},
   ) {
-    const env = { PATH: process.env.PATH, WEFT_HOST: socketPath, ...extraEnv };
+    // Keep the CLI away from this machine's own Docker and Podman.
+    const env = { PATH: process.env.PATH, WEFT_BUILDER: "none", WEFT_HOST: socketPath, ...extraEnv };
     const child = spawn(process.execPath, ["--", program, ...argv], { cwd, env, stdio: "pipe" });
     this.child = child;
     const exit = once(child, "close");

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import type { Service } from "../../api/index.ts";
+import type { Service, ServiceSpecInput } from "../../api/index.ts";
 import { isGlobal, replicasText, serviceModes } from "../../api/status/index.ts";
 import { isWeftError, messageOf } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
@@ -84,8 +84,9 @@ function createCommand(command: Command, context: CliContext): void {
           (error) => isWeftError(error, "IMAGE_NOT_FOUND"),
         );
       try {
+        const shipped = Image === undefined ? spec : await shipImage(context, spec, given);
         const Registries = await registryAccess(context, [Image], given);
-        const { Id, Version, Warnings } = await context.client.createService({ ...spec, Registries });
+        const { Id, Version, Warnings } = await context.client.createService({ ...shipped, Registries });
         // With --detach, we won't see whether the pull fails, so suggest --rootfs now if the image is
         // unresolved.
         const created =
@@ -106,6 +107,16 @@ function createCommand(command: Command, context: CliContext): void {
         throw new ExitError(1, isAboutImage ? explain(cause) : messageOf(cause), { cause });
       }
     });
+}
+
+/** Uploads and pins the service's image if only the local Docker or Podman has it. */
+async function shipImage(
+  context: CliContext,
+  spec: ServiceSpecInput,
+  options: RegistryOptions,
+  previous?: string,
+) {
+  return (await import("../ship/ship-images.ts")).shipImage(context, spec, options, previous);
 }
 
 const examples = `
@@ -235,7 +246,9 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
         throw new UsageError(`no changes specified. See \`${commandPath(command)} --help\``);
       if (rollback) return rollBack(context, name, given);
       const { Spec, Version } = await context.client.service(name);
-      const spec = changedSpec(Spec, args, changes);
+      const { Image } = Spec.Container.Command;
+      const changed = changedSpec(Spec, args, changes);
+      const spec = given.Image === undefined ? changed : await shipImage(context, changed, given, Image);
       // Don't trust an image name from a remote daemon. A malicious daemon could name any registry and
       // receive the user's credentials for that registry.
       const isTrusted = !context.isRemote || given.Image !== undefined || given.withRegistryAuth === true;
@@ -250,8 +263,9 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
         { version: Version },
       );
       await context.printWarnings(Warnings);
-      const { Image } = Spec.Container.Command;
-      if (Image !== undefined && given.Image === Image && spec.ForceUpdate === Spec.ForceUpdate)
+      const isSameImage =
+        given.Image !== undefined && given.Image === Image && spec.Container?.Command?.Image === Image;
+      if (isSameImage && spec.ForceUpdate === Spec.ForceUpdate)
         await context.printWarnings([
           `service ${name} already uses image ${Image}. If the nodes have a newer image with this name, use --force to redeploy`,
         ]);

@@ -5,7 +5,8 @@ import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { deployInOrder } from "../deploy/deploy-in-order.ts";
 import { ExitError, UsageError } from "../failures.ts";
-import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
+import { addRegistryOptions, registryAccess } from "../options/registry-options.ts";
+import type { ShipOptions } from "../ship/ship-images.ts";
 import { groupWarnings } from "../text/group-warnings.ts";
 import {
   addColumnFilter,
@@ -33,8 +34,7 @@ export function stackCommand(command: Command, context: CliContext): void {
   removeCommand(command.command("rm").aliases(["remove", "down"]), context);
 }
 
-interface DeployOptions extends ProjectOptions, RegistryOptions, WaitOptions {
-  readonly dryRun?: boolean;
+interface DeployOptions extends ProjectOptions, ShipOptions, WaitOptions {
   readonly prune?: boolean;
   readonly discoverySocket?: boolean;
 }
@@ -44,17 +44,20 @@ function deployCommand(command: Command, context: CliContext): void {
     .description("Deploy or update services, networks, secrets and configs from Compose files")
     .argument("<stack>", "Stack name, used as a prefix for service names")
     .option("--dry-run", "Show what would be created, changed, restarted and removed")
+    .option("--no-build", "Pull images instead of building them")
     .option("--prune", "Remove services and policies that are no longer in the Compose files")
     .option(
       "--discovery-socket",
       "Replace Docker socket mounts with weft's read-only Docker API socket (for Traefik and Prometheus)",
     )
     .action(async (name: string, options: DeployOptions) => {
-      const { spec, dependencies, locations } = await translate(context, name, options);
+      const { spec, builds, dependencies, locations } = await translate(context, name, options);
       if (options.discoverySocket === true)
         spec.Services = spec.Services.map(
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
         );
+      const { shipImages } = await import("../ship/ship-images.ts");
+      spec.Services = await shipImages(context, spec.Services, builds, options);
       const images = spec.Services.map(({ Container }) => Container?.Command?.Image);
       const request = {
         ...spec,

@@ -8,6 +8,7 @@ import { policyOf, scopeToStack } from "./policies.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { resolveRelativeMounts } from "./relative-mounts.ts";
 import { serviceOf } from "./service.ts";
+import { type Build, buildsOf } from "./service-build.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
 /** Compose files translated into a deploy request. Warnings and errors start with `FILE:LINE`. */
@@ -15,6 +16,8 @@ export interface ComposeResult {
   /** Incomplete if there are errors. */
   readonly spec: StackSpecInput;
   readonly dependencies: readonly Dependency[];
+  /** Keyed by service name. */
+  readonly builds: ReadonlyMap<string, Build>;
   readonly warnings: readonly string[];
   readonly errors: readonly string[];
   /** Maps a daemon error prefix, such as `service shop_db`, to that resource's `FILE:LINE`. */
@@ -39,6 +42,7 @@ export async function readComposeFiles(
   const name = stack ?? file.get("name")?.text() ?? "stack";
   const { isRemote = false } = environment;
   const isParsed = diagnostics.length === 0;
+  const builds = isParsed ? buildsOf(file, { stack: name, variables }) : new Map<string, Build>();
   const dependencies = isParsed ? dependenciesOf(name, new Map(file.get("services")?.entries())) : [];
   const spec = isParsed
     ? stackOf(file, { stack: name, variables, declare, isRemote }, dependencies)
@@ -47,7 +51,7 @@ export async function readComposeFiles(
     formatDiagnostics(diagnostics, "warning"),
     formatDiagnostics(diagnostics, "error"),
   ];
-  return { spec, dependencies, warnings, errors, locations, text: () => composeText(root) };
+  return { spec, builds, dependencies, warnings, errors, locations, text: () => composeText(root) };
 }
 
 function stackOf(

@@ -7,7 +7,16 @@ import { type ComposeNode, changeAt, composeText, itemsOf, memberOf, textOf } fr
 /** List keys that are replaced instead of appended to. */
 const replaced = ["command", "entrypoint", "healthcheck.test", "ipam.config"];
 /** Keys that accept either list or mapping syntax. */
-const mappingKeys = ["environment", "labels", "deploy.labels", "sysctls", "networks", "depends_on"];
+const mappingKeys = [
+  "environment",
+  "labels",
+  "deploy.labels",
+  "sysctls",
+  "networks",
+  "depends_on",
+  "build.args",
+  "build.labels",
+];
 /** Keys that accept either a string or a list. */
 const listKeys = ["dns", "dns_search", "env_file", "tmpfs"];
 

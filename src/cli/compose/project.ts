@@ -21,6 +21,7 @@ import { parseDotenv } from "./dotenv.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 import { asMapping, merge, withoutReset } from "./merge.ts";
 import { formatProjectPath, parseProjectPath } from "./project-path.ts";
+import { normalizeBuild, withDefaultContexts } from "./service-build.ts";
 
 /** Selects the files and profiles that make up a stack. */
 export interface ProjectOptions {
@@ -80,7 +81,7 @@ export async function readProject(
     root = merge(root.form === "nothing" ? undefined : withoutReset(root, file), whole) ?? root;
   }
   const profiles = options.profile ?? variables.COMPOSE_PROFILES?.split(",") ?? [];
-  const active = withProfiles(root, profiles);
+  const active = withProfiles(withDefaultContexts(root, dir), profiles);
   return {
     root: changeAt(active, ["services", "*", "environment"], (node) => withValues(node, variables)),
     variables,
@@ -141,6 +142,7 @@ function withAbsolutePaths(
     ["services * volumes []", volume],
     ["services * env_file []", path],
     ["services * env_file [] path", path],
+    ["services * build", (node: ComposeNode) => normalizeBuild(node, path)],
     ["secrets * file", path],
     ["configs * file", path],
     ["volumes * driver_opts device", (node: ComposeNode) => nodePath(node, /^[.~/].*/)],

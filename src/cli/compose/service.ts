@@ -4,6 +4,7 @@ import { compact } from "../../core/index.ts";
 import { hostAddressOf, publishedPorts } from "../options/service-options.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
+import { defaultImageName } from "./service-build.ts";
 import { deploymentOf } from "./service-deploy.ts";
 import { argsOf, healthOf, processOf } from "./service-process.ts";
 import { mountsOf, secretsOf } from "./service-volumes.ts";
@@ -31,7 +32,7 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
       ...containerOf(service),
       ...networks,
       Command: {
-        ...rootOf(service),
+        ...rootOf(service, defaultImageName(declarations.stack, key)),
         Entrypoint: argsOf(service.get("entrypoint")),
         Args: argsOf(service.get("command")),
         ...processOf(service, declarations),
@@ -42,13 +43,10 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
 }
 
 /** Requires an image or an explicit rootfs, so nothing runs on a node's filesystem by accident. */
-function rootOf(service: ComposeValue) {
+function rootOf(service: ComposeValue, builtImage: string) {
   const [image, rootfs] = [service.get("image"), service.get("x-weft-rootfs")];
   if (image !== undefined) rootfs?.reject("a service cannot have both an image and a rootfs");
-  else if (rootfs === undefined && service.get("build") !== undefined)
-    service
-      .get("build")
-      ?.reject("building images is not supported. Build the image first and set the image key");
+  else if (rootfs === undefined && service.get("build") !== undefined) return { Image: builtImage };
   else if (rootfs === undefined)
     service.reject("image is required. To run a binary installed on the nodes, set x-weft-rootfs: / instead");
   const Image = image?.parse((name) => parseImageName(name) && name);

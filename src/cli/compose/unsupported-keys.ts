@@ -18,7 +18,6 @@ const noOpKeys = [
 /** Service keys that are safe to ignore, with the explanation to show in the warning. */
 const ignored = new Map(
   Object.entries({
-    build: "A prebuilt image must be available to every node",
     cgroup_parent: likeDocker,
     external_links: likeDocker,
     ipc: likeDocker,

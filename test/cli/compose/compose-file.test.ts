@@ -95,7 +95,10 @@ for (const [line, field, value] of translations)
 
 const diagnostics = {
   warnings: [
-    ["build: .", "4: services.web.build: key ignored"],
+    [
+      "build: { privileged: true }",
+      "4: services.web.build.privileged: unsupported key. The image will not be built",
+    ],
     [
       "deploy:\n      resources:\n        reservations: { devices: [] }",
       "6: services.web.deploy.resources.reservations.devices: key ignored",
@@ -129,7 +132,7 @@ const diagnostics = {
       "\n  other:",
       "5: services.other: image is required. To run a binary installed on the nodes, set x-weft-rootfs",
     ],
-    ["\n  other: { build: ., command: a }", "5: services.other.build: building images is not supported"],
+    ["\n  other: { build: { privileged: true } }", "5: services.other.build.privileged: unsupported key"],
     [
       "\nnetworks: { default: { driver: macvlan } }",
       "5: networks.default.driver: stacks can only create overlay networks. Run weft network create --scope swarm first",

@@ -1,0 +1,115 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { delimiter } from "node:path";
+import { z } from "zod";
+import { parseImageName } from "../../containers/images/registry/index.ts";
+import { findExecutable, WeftError } from "../../core/index.ts";
+import type { Build } from "../compose/index.ts";
+import type { CliEnvironment } from "../context.ts";
+
+const builderNames = ["docker", "podman"] as const;
+type BuilderName = (typeof builderNames)[number];
+
+const queryTimeoutMs = 30_000;
+const buildTimeoutMs = 6 * 3_600_000;
+
+const Names = z.array(z.string()).nullish();
+const InspectedImage = z.object({ Id: z.string(), RepoTags: Names, RepoDigests: Names });
+
+/** The user's `docker` or `podman` command. */
+export class Builder {
+  readonly #name: BuilderName;
+  readonly #path: string;
+  readonly #environment: CliEnvironment;
+
+  private constructor(name: BuilderName, path: string, environment: CliEnvironment) {
+    this.#name = name;
+    this.#path = path;
+    this.#environment = environment;
+  }
+
+  /** Returns the first working builder on the PATH. WEFT_BUILDER restricts the choice. Throws INVALID_OPTION. */
+  static async find(environment: CliEnvironment): Promise<Builder | undefined> {
+    const { PATH = "", WEFT_BUILDER: choice } = environment.env;
+    const names = builderNames.filter((name) => !choice || name === choice);
+    if (names.length === 0 && choice !== "none")
+      throw new WeftError(
+        "INVALID_OPTION",
+        `invalid WEFT_BUILDER ${choice}: expected docker, podman or none`,
+      );
+    const dirs = PATH.split(delimiter).filter((dir) => dir !== "");
+    for (const name of names) {
+      const path = findExecutable(process.platform === "win32" ? `${name}.exe` : name, dirs);
+      if (path === undefined) continue;
+      const builder = new Builder(name, path, environment);
+      if ((await builder.#query(["version"])) !== undefined) return builder;
+    }
+    return undefined;
+  }
+
+  /** Builds and tags an image, showing the builder's output on stderr. Throws BUILD_FAILED. */
+  build(image: string, { context, options, inlineDockerfile }: Build): Promise<void> {
+    const format = this.#name === "podman" ? ["--format=docker"] : []; // the OCI format has no health checks
+    const file = inlineDockerfile === undefined ? [] : ["--file=-"];
+    return this.#run(
+      image,
+      ["build", `--tag=${image}`, ...format, ...file, ...options, context],
+      inlineDockerfile,
+    );
+  }
+
+  /** Writes an image to a file in `docker save` format. Throws BUILD_FAILED. */
+  save(image: string, file: string): Promise<void> {
+    const { tag } = parseImageName(image);
+    const tagged = image.endsWith(`:${tag}`) ? image : `${image}:${tag}`; // or Docker would save every tag
+    const quiet = this.#name === "podman" ? ["--quiet"] : [];
+    return this.#run(image, ["save", ...quiet, `--output=${file}`, tagged]);
+  }
+
+  /** Whether the builder has an image that was neither pulled from nor pushed to the repository in its name. */
+  async isLocalOnly(image: string): Promise<boolean> {
+    const output = await this.#query(["image", "inspect", image]);
+    if (output === undefined) return false;
+    const [{ Id, RepoTags, RepoDigests }] = z.tuple([InspectedImage]).parse(JSON.parse(output));
+    const named = (name: string) => (other: string) => repositoryOf(other) === repositoryOf(name);
+    // Podman gives every image a repo digest, but puts unqualified local names under localhost/.
+    if (this.#name === "podman")
+      return RepoTags?.some(named(`localhost/${image.replace(/^localhost\//, "")}`)) === true;
+    if (!RepoTags?.some(named(image))) return false; // a name such as `db` matched an image ID
+    const pinned = RepoDigests?.find(named(image));
+    if (pinned === undefined) return true;
+    // Docker's containerd store reports every image's ID as a repo digest, so only the registry can tell.
+    return pinned.endsWith(`@${Id}`) && (await this.#query(["manifest", "inspect", pinned])) === undefined;
+  }
+
+  /** Returns a command's output, or undefined if it fails. */
+  async #query(args: readonly string[]): Promise<string | undefined> {
+    const { env } = this.#environment;
+    const child = spawn(this.#path, args, {
+      env,
+      stdio: ["ignore", "pipe", "ignore"],
+      timeout: queryTimeoutMs,
+    });
+    const [chunks, [code]] = await Promise.all([child.stdout.toArray(), once(child, "close")]);
+    return code === 0 ? Buffer.concat(chunks).toString() : undefined;
+  }
+
+  async #run(image: string, args: readonly string[], input = ""): Promise<void> {
+    const { env, stderr } = this.#environment;
+    const child = spawn(this.#path, args, { env, timeout: buildTimeoutMs });
+    child.stdin.on("error", () => {}).end(input); // the exit code explains a closed pipe
+    for (const output of [child.stdout, child.stderr]) output.pipe(stderr, { end: false });
+    const [code, signal] = await once(child, "close");
+    if (code === 0) return;
+    const outcome = code === null ? `was killed by ${signal}` : `exited with code ${code}`;
+    throw new WeftError(
+      "BUILD_FAILED",
+      `cannot ${args[0]} image ${image}: ${this.#name} ${outcome}. Nothing was deployed`,
+    );
+  }
+}
+
+/** Strips the tag and digest, and the Docker Hub prefix that Docker omits. */
+function repositoryOf(image: string): string {
+  return image.replace(/(:[\w.-]+)?(@.*)?$/, "").replace(/^(docker\.io\/)?(library\/)?/, "");
+}

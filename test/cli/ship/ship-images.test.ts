@@ -1,0 +1,143 @@
+import assert from "node:assert/strict";
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { create } from "tar";
+import { receiveImage, type ServiceSpec } from "../../../src/api/index.ts";
+import { BlobStore } from "../../../src/services/index.ts";
+import { type AllOperations, fakeService, sampleNode } from "../../api/fake-service.ts";
+import { sampleImage, scratchDir } from "../../services/shipping/sample-image.ts";
+import { weft } from "../cli-fixture.ts";
+
+const image = sampleImage(["base", "app", "base"]);
+const pinned = (name: string) => `weft.local/${name}:latest@${image.id}`;
+
+/** Stands in for docker or podman. It logs its subcommands, and the one named by FAILS exits with code 1. */
+const fakeBuilder = `#!/bin/sh
+echo "$1" >> "$PATH/log"
+[ "$1" != "$FAILS" ] || exit 1
+[ "$1" != image ] || { [ -n "$INSPECTED" ] && echo "$INSPECTED"; exit; }
+for arg; do case $arg in --output=*) /bin/cp "$PATH/saved.tar" "\${arg#*=}"; esac; done
+`;
+
+interface Setup {
+  readonly builder?: string;
+  readonly env?: Readonly<Record<string, string>>;
+  readonly architecture?: string;
+  readonly input?: string;
+  readonly service?: Partial<AllOperations>;
+}
+
+/** Runs a command with a fake builder as the only binary on the PATH. */
+async function run(t: TestContext, command: string, setup: Setup) {
+  const { builder = "docker", env, architecture = "amd64", input = "" } = setup;
+  const dir = scratchDir(t);
+  const manifest = JSON.stringify([{ Config: "config", Layers: ["link", "gzip", "plain"] }]);
+  const files = { "manifest.json": manifest, config: image.config, plain: "base", gzip: gzipSync("app") };
+  for (const [name, content] of Object.entries({ ...files, log: "", [builder]: fakeBuilder }))
+    writeFileSync(join(dir, name), content, { mode: 0o755 });
+  symlinkSync("plain", join(dir, "link"));
+  await create({ cwd: dir, file: join(dir, "saved.tar") }, [...Object.keys(files), "link"]);
+
+  const store = new BlobStore(join(dir, "store"));
+  const specs: ServiceSpec[] = [];
+  const record = async (spec: ServiceSpec) => ({
+    Id: sampleNode.Id,
+    Version: specs.push(spec),
+    Warnings: [],
+  });
+  const service: Partial<AllOperations> = {
+    nodes: async () => [{ ...sampleNode, Machine: { Architecture: architecture, MemoryBytes: 1, Cpus: 1 } }],
+    uploadImage: () => ({ peer: "", take: (connection) => void receiveImage(connection, store) }),
+    createService: record,
+    updateService: (_, spec) => record(spec),
+    async deployStack(_, { Services }) {
+      specs.splice(0, specs.length, ...Services);
+      return [];
+    },
+    ...setup.service,
+  };
+  const { status, stderr } = await weft(command.split(" "), { service, input, env: { PATH: dir, ...env } });
+  return {
+    status,
+    stderr,
+    specs,
+    images: specs.map(({ Container }) => Container.Command.Image),
+    builds: readFileSync(join(dir, "log"), "utf8").match(/^build$/gm)?.length ?? 0,
+    isUploaded: store.find(image.id) !== undefined,
+  };
+}
+
+const deploy = (t: TestContext, services: string, setup: Setup = {}, flags = "") =>
+  run(t, `stack deploy -d -c - ${flags}shop`, { ...setup, input: `services: { ${services} }` });
+
+test("builds identical images once, and pins every service that uses them", async (t) => {
+  const result = await deploy(
+    t,
+    "a: { image: app }, b: { image: app, build: / }, c: { build: / }, d: { image: db }",
+  );
+  assert.deepEqual(result.images, [pinned("app"), pinned("app"), pinned("shop-c"), "db"], result.stderr);
+  assert.deepEqual([result.builds, result.isUploaded], [1, true]);
+  assert.deepEqual(result.specs[0]?.Constraints, ["node.platform.arch == amd64"]);
+  assert.match(result.stderr, /image app: uploaded 2 of 2 layers/);
+});
+
+for (const [reason, context, env, flags, warning] of [
+  ["the context is missing", "/missing", {}, "", /will pull app .*\/missing does not exist/],
+  ["Docker is not running", "/", { FAILS: "version" }, "", /will pull app .*neither Docker nor Podman/],
+  ["builders are disabled", "/", { WEFT_BUILDER: "none" }, "", /will pull app/],
+  ["--no-build is set", "/", {}, "--no-build ", /^$/],
+] as const)
+  test(`pulls if ${reason}, and fails if there is no image to pull`, async (t) => {
+    const pulled = await deploy(t, `web: { image: app, build: ${context} }`, { env }, flags);
+    assert.deepEqual([pulled.images, pulled.builds], [["app"], 0]);
+    assert.match(pulled.stderr, warning);
+    const failed = await deploy(t, `web: { build: ${context} }`, { env }, flags);
+    assert.match(failed.stderr, /cannot build service shop_web/);
+  });
+
+for (const [reason, setup, message] of [
+  ["the build fails", { env: { FAILS: "build" } }, /cannot build image app: docker exited with code 1/],
+  ["no node can run the image", { architecture: "arm64" }, /built for amd64.*platform: linux\/arm64/],
+] as const)
+  test(`changes nothing if ${reason}`, async (t) => {
+    const { status, stderr, images, isUploaded } = await deploy(t, "web: { image: app, build: / }", setup);
+    assert.deepEqual([status, images, isUploaded], [1, [], false]);
+    assert.match(stderr, message);
+  });
+
+const inspected = (tag: string, ...RepoDigests: string[]) => ({
+  INSPECTED: JSON.stringify([{ Id: "sha256:1", RepoTags: [`${tag}:latest`], RepoDigests }]),
+});
+
+for (const [origin, builder, env, isShipped] of [
+  ["built", "docker", inspected("app"), true],
+  ["retagged", "docker", inspected("app", "other@sha256:2"), true],
+  ["pulled", "docker", inspected("app", "app@sha256:2"), false],
+  ["built into containerd", "docker", { ...inspected("app", "app@sha256:1"), FAILS: "manifest" }, true],
+  ["pulled into containerd", "docker", inspected("app", "app@sha256:1"), false],
+  ["built", "podman", inspected("localhost/app", "localhost/app@sha256:2"), true],
+  ["pulled", "podman", inspected("docker.io/library/app"), false],
+] as const)
+  test(`${isShipped ? "ships" : "doesn't ship"} an image that ${builder} ${origin}`, async (t) => {
+    const { images } = await run(t, "service create -d --name web app", { builder, env });
+    assert.deepEqual(images, [isShipped ? pinned("app") : "app"]);
+  });
+
+test("--resolve-image never ships only built images", async (t) => {
+  const services = "a: { image: app }, b: { build: / }";
+  const { images } = await deploy(t, services, { env: inspected("app") }, "--resolve-image never ");
+  assert.deepEqual(images, ["app", pinned("shop-b")]);
+});
+
+test("updating to a registry image drops the architecture constraint", async (t) => {
+  const command = "service update -d --constraint-add node.role==worker --image app web";
+  const {
+    specs: [Spec = assert.fail()],
+  } = await run(t, command, { env: inspected("app") });
+  assert.deepEqual(Spec.Constraints.slice(-2), ["node.role==worker", "node.platform.arch == amd64"]);
+  const service = async () => ({ ...(await fakeService().service.services.service("web")), Spec });
+  const { specs } = await run(t, "service update -d --image nginx web", { service: { service } });
+  assert.deepEqual(specs[0]?.Constraints, Spec.Constraints.slice(0, -1));
+});

@@ -1,0 +1,68 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { addDocker, addPodman, shell, startDocker, startPodmanApi, stopDocker } from "./engines.ts";
+import { clusterTests } from "./test-cluster.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const project = {
+  // The random file is larger than an RPC stream's flow control window.
+  Dockerfile: "FROM box\nCOPY random /\nCOPY version /\n",
+  "compose.yaml": `services:
+  web:
+    build: .
+    command: sleep 1000
+    stop_grace_period: 0s
+    deploy: { mode: global, update_config: { parallelism: 0, monitor: 0s } }
+`,
+};
+
+clusterTests()(
+  "builds an image and ships it to Docker, Podman and the built-in runtime",
+  async ({ lab, nodes }) => {
+    const [one, two] = nodes;
+    await addDocker(lab, one);
+    await addPodman(lab, two);
+    await startPodmanApi(lab, two);
+    await shell(lab, one, "mkdir /var/lib/app && head -c 8000000 /dev/urandom > /var/lib/app/random");
+    for (const [name, text] of Object.entries(project))
+      writeFileSync(`/proc/${one.pid}/root/var/lib/app/${name}`, text);
+    const inProject = (line: string) =>
+      shell(lab, one, `cd /var/lib/app && ${line} > ../log 2>&1 && cat ../log || { cat ../log >&2; false; }`);
+    const deploy = (builder: string, version: string) =>
+      inProject(`echo ${version} > version && WEFT_BUILDER=${builder} weft stack deploy app`);
+    const assertRuns = async (version: string) => {
+      const tasks = (await one.client.tasks("app_web")).filter(({ State }) => State === "running");
+      assert.equal(tasks.length, 3);
+      for (const { Name } of tasks)
+        assert.equal(await one.ok("service", "exec", Name, "cat", "/version"), version);
+    };
+
+    assert.match(await deploy("docker", "v1"), /uploaded 3 of 3 layers/);
+    await assertRuns("v1");
+    assert.match(await deploy("docker", "v1"), /uploaded 0 of 3 layers.*app_web unchanged/s);
+    assert.match(await deploy("docker", "v2"), /uploaded 1 of 3 layers.*app_web updated/s);
+    await assertRuns("v2");
+    await one.ok("service", "rollback", "app_web");
+    await assertRuns("v1");
+
+    const buildByHand = async (builder: string, version: string) => {
+      await inProject(`tar -C ../rootfs -c . | ${builder} import - box`);
+      await inProject(`echo ${version} > version && ${builder} build --tag localhost/mine .`);
+      await inProject(`WEFT_BUILDER=${builder} weft service update --image localhost/mine app_web`);
+      await assertRuns(version);
+    };
+    await buildByHand("podman", "v3");
+    await deploy("podman", "v4");
+    await assertRuns("v4");
+    assert.match(await deploy("podman", "v4"), /app_web unchanged/);
+
+    await one.ok("service", "update", "--constraint-add", "node.role==worker", "app_web");
+    await shell(lab, one, `${stopDocker("TERM")}\n${startDocker("--feature containerd-snapshotter=true")}`);
+    await inProject("tar -C ../rootfs -c . | docker import - box");
+    await deploy("docker", "v5");
+    await assertRuns("v5");
+    await buildByHand("docker", "v6");
+  },
+);
