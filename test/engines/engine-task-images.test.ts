@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import type { z } from "zod";
 import { MemoryStore } from "../../src/core/store/index.ts";
@@ -51,3 +52,25 @@ for (const [reason, before, after] of [
   test(`keeps an image that ${reason}`, async (t) => {
     assert.deepEqual(await deletions(t, before, after), []);
   });
+
+test("loads a shipped image once, and removes only weft's tag if the user has one too", async (t) => {
+  const hex = "a".repeat(64);
+  const tag = `weft.local/shipped:${hex}`;
+  const api = new EngineApi("/not/there");
+  const uploads = t.mock.method(api, "upload", async () => "").mock;
+  const deletes = t.mock.method(api, "delete", async () => {}).mock;
+  const inspect = () => (uploads.callCount() > 0 ? { ...image, RepoTags: [tag, "mine:1"] } : undefined);
+  for (const method of ["get", "find"] as const)
+    t.mock.method(api, method, async (path: string, schema: z.ZodType) =>
+      schema.optional().parse(path.endsWith("?all=1") ? [] : inspect()),
+    );
+  const images = new EngineTaskImages(api, new MemoryStore());
+  for (const service of ["web", "worker"])
+    await images.load(`weft.local/${service}:1@sha256:${hex}`, async () => Readable.from([]), t.signal);
+  for (const unused of await images.unused()) await unused.remove();
+  assert.equal(uploads.callCount(), 1);
+  assert.deepEqual(
+    deletes.calls.map(({ arguments: [path] }) => path),
+    [`/images/${tag}?noprune=1`],
+  );
+});
