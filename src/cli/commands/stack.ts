@@ -71,7 +71,8 @@ function deployCommand(command: Command, context: CliContext): void {
       if (options.dryRun)
         return printChanges(context, await send({ ...request, DryRun: true }), locations, describePlanned);
       const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
-      await deployInOrder(context, { stack: request, dependencies, send, print }, options);
+      const warn = (changes: readonly StackChange[]) => printWarnings(context, changes, locations);
+      await deployInOrder(context, { stack: request, dependencies, send, print, warn }, options);
     });
 }
 
@@ -235,6 +236,14 @@ async function printChanges(
   await context.print(
     changes.map((change) => `${change.Kind} ${change.Name} ${describe(change)}\n`).join(""),
   );
+  await printWarnings(context, changes, locations);
+}
+
+async function printWarnings(
+  context: CliContext,
+  changes: readonly StackChange[],
+  locations: ReadonlyMap<string, string>,
+): Promise<void> {
   const warnings = changes.flatMap(({ Name, FieldWarnings = [], Warnings = [] }) =>
     [...FieldWarnings.map((warning) => withLocation(locations, warning)), ...Warnings].map((text) => ({
       text,

@@ -20,6 +20,7 @@ export interface Deployment {
   readonly dependencies: readonly Dependency[];
   readonly send: (request: StackSpecInput) => Promise<readonly StackChange[]>;
   readonly print: (changes: readonly StackChange[]) => Promise<void>;
+  readonly warn: (changes: readonly StackChange[]) => Promise<void>;
 }
 
 /**
@@ -28,11 +29,12 @@ export interface Deployment {
  */
 export async function deployInOrder(
   context: CliContext,
-  { stack, dependencies, send, print }: Deployment,
+  { stack, dependencies, send, print, warn }: Deployment,
   options: WaitOptions,
 ): Promise<void> {
   // Validate everything first, so that an error in a later service doesn't leave the stack half deployed.
   const plan = dependencies.length === 0 ? undefined : await send({ ...stack, DryRun: true });
+  await warn(plan ?? []);
   const applied: StackChange[] = [];
   let pending = stack.Services.map(({ Name }) => Name);
   let unmet = dependencies;
@@ -49,7 +51,7 @@ export async function deployInOrder(
     );
     const changes = response.filter((change) => findChange(applied, change) === undefined);
     applied.push(...changes);
-    await print(changes.map((change) => withPlanWarnings(change, plan ?? [])));
+    await print(changes.map((change) => withNewWarnings(change, plan ?? [])));
   }
   await waitForServices(context, rolloutsOf(applied), options);
 }
@@ -115,10 +117,15 @@ function pinnedAs(plan: readonly StackChange[], stack: StackSpecInput): StackSpe
   return { ...stack, Services, Registries: { ...stack.Registries, Resolve: "never" } };
 }
 
-/** Only the plan has the warnings about resolving images. */
-function withPlanWarnings(change: StackChange, plan: readonly StackChange[]): StackChange {
-  const warnings = [findChange(plan, change), change].flatMap((one) => one?.Warnings ?? []);
-  return { ...change, Warnings: [...new Set(warnings)] };
+/** Drops the warnings that were already printed with the plan. */
+function withNewWarnings(change: StackChange, plan: readonly StackChange[]): StackChange {
+  const planned = findChange(plan, change);
+  if (planned === undefined) return change;
+  return {
+    ...change,
+    FieldWarnings: [],
+    Warnings: change.Warnings?.filter((text) => !planned.Warnings?.includes(text)),
+  };
 }
 
 function findChange(

@@ -32,7 +32,7 @@ async function deploy(flags: string, broken = "") {
           Image: pinned,
         } as const;
         return [
-          { Kind: "network", Name: "s_default", Action: "unchanged" },
+          { Kind: "network", Name: "s_default", Action: "unchanged", Warnings: ["careful"] },
           ...names.map((Name) => ({ ...update, Name, Fields: ["Labels"], Restarts: Name === "s_web" })),
         ];
       },
@@ -57,9 +57,10 @@ async function deploy(flags: string, broken = "") {
 const untilMigration = "plan, deploy db, settled db, deploy migrate, settled migrate";
 
 test("validates the stack, then deploys each service after its dependencies, even with --detach", async () => {
-  const { status, events, stdout, requests } = await deploy("-d");
+  const { status, events, stdout, stderr, requests } = await deploy("-d");
   assert.deepEqual([status, events], [0, `${untilMigration}, deploy web, settled web, deploy proxy`]);
   assert.equal(stdout.match(/^network/gm)?.length, 1);
+  assert.equal(stderr.match(/warning: careful/g)?.length, 1);
   assert.deepEqual(
     requests.map(({ Step }) => Step?.Pending.length),
     [undefined, 3, 2, 1, 0],
