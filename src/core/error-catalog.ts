@@ -113,6 +113,10 @@ export const errorCatalog = {
   CONTAINER_RUNNING: entry("Conflict", "The container is running. Stop it first."),
   CONTAINER_NOT_RUNNING: entry("Conflict", "The container is not running."),
   NO_LOGS: entry("NotFound", "The container has no logs because it has never been started."),
+  ENGINE_OWNED: entry(
+    "Conflict",
+    "The container belongs to another engine. The message shows the command to run.",
+  ),
   NO_COMMAND: entry("Conflict", "The sandbox was created without a command."),
   INTERFACE_NAME_IN_USE: entry("Conflict", "The container already has an interface with this name."),
   DRIVER_NOT_FOUND: entry(

@@ -6,3 +6,7 @@ export const serviceLabel = "weft.service";
 
 /** Label holding the task ID of a task's container. */
 export const taskLabel = "weft.task";
+
+/** Labels that Docker Compose and podman-compose set on their containers. */
+export const composeProjectLabel = "com.docker.compose.project";
+export const composeServiceLabel = "com.docker.compose.service";
