@@ -33,6 +33,7 @@ import {
   type OptionsFor,
   text,
 } from "../weft-command.ts";
+import { withRetryCommand } from "./retry-command.ts";
 import { backupCommand } from "./store.ts";
 
 export function clusterCommand(command: Command, context: CliContext): void {
@@ -126,7 +127,9 @@ function initCommand(command: Command, context: CliContext): void {
     .description("Create a cluster with this host as its first manager")
     .action(async (options: FieldsOf<typeof initOptions> & PoolOptions) => {
       const request = { ...givenFields(initOptions, options), ...poolsOf(options) };
-      const { NodeId, Warnings = [] } = await context.client.initCluster(request);
+      const { NodeId, Warnings = [] } = await context.client.initCluster(request).catch((error: unknown) => {
+        throw withRetryCommand(error, command);
+      });
       await context.printWarnings(Warnings);
       await context.print(`Cluster initialized. This node (${idText(NodeId, false)}) is now a manager.\n\n`);
       await printJoinCommand(context, "worker");

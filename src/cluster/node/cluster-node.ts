@@ -15,6 +15,7 @@ import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Controller, ControllerEvent } from "../../network/cnm/index.ts";
 import { hostParts } from "../../network/drivers/index.ts";
 import type { Role } from "../certificates/index.ts";
+import { parseJoinToken } from "../certificates/index.ts";
 import { DroppedEntries } from "../endpoints/dropped-entries.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
@@ -36,12 +37,13 @@ import { NodeRpc } from "../rpc/node-rpc.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
-import { type AdvertiseOptions, firstManager, prepareRestore } from "./first-manager.ts";
+import { type AdvertiseOptions, firstManager, managerPort, prepareRestore } from "./first-manager.ts";
 import { eraseLocalStores, localStores } from "./local-stores.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodePath } from "./paths.ts";
+import { checkInitPorts, checkJoinPorts } from "./port-conflicts.ts";
 import { prepareHost } from "./prepare-host.ts";
 import { changeRole, noManagerError, type Quorum, type QuorumDeps, quorumOf, waitForRole } from "./quorum.ts";
 import { type ClusterJoinOptions, rejoin } from "./rejoin.ts";
@@ -156,7 +158,10 @@ export class ClusterNode {
    */
   async create(options: InitOptions): Promise<MemberRecord> {
     if (this.member !== undefined) throw inCluster();
-    checkGossipPort(options.dataPort, options.gossipPort);
+    const { dataPort: data, gossipPort: gossip, listen, advertise } = options;
+    checkGossipPort(data, gossip);
+    const listenHost = listen?.host ?? (advertise?.includes(":") ? "::" : "0.0.0.0");
+    checkInitPorts(this.#init.facts, { manager: listen?.port ?? managerPort, gossip, data }, listenHost);
     const { clock, random, features } = this.#init;
     const manager = new Manager(localStores(this.#init.store, undefined).used, clock, random, features);
     await this.#eraseState(); // a crash may have left partial state
@@ -214,6 +219,7 @@ export class ClusterNode {
         "INVALID_JOIN_TOKEN",
         "--token is required. Run `weft cluster join-token worker` on a manager to get one",
       );
+    checkJoinPorts(this.#init.facts, { data: parseJoinToken(token).dataPort });
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
     const signingKey = newSigningKey(this.#init.random);
     const info = await collectNodeInfo(this.#host, { advertise, dataPath, manager, wireguard, signingKey });
@@ -396,8 +402,11 @@ export class ClusterNode {
         (error: unknown) => error,
       );
     if (problem === undefined) return member;
+    const gossip = this.#records.fabric?.gossipPort;
     // A voter must leave gracefully, or the other managers may lose quorum.
     await this.leave({ force: this.#records.own?.membership?.state !== "voter" });
+    // A joining node learns the gossip port only after it is admitted.
+    if (member.management === undefined && gossip !== undefined) checkJoinPorts(this.#init.facts, { gossip });
     throw problem;
   }
 

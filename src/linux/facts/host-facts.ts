@@ -70,6 +70,8 @@ export interface HostFacts {
    * Throws KernelError.
    */
   udpPortUsers(port: number): readonly string[];
+  /** Describes the processes listening on a TCP port. */
+  tcpPortUsers(port: number): readonly string[];
   /** Returns the usage of the conntrack and neighbor tables, which can block all traffic when full. */
   kernelTables(): readonly KernelTable[];
   /** Returns the links that have an IPv6 default route from a router advertisement. */

@@ -45,10 +45,10 @@ import type { HostFacts, KernelTable } from "./host-facts.ts";
 import { type HostLink, readHostLink, readLinksOn, readWireLink, type WireLink } from "./host-link.ts";
 import { type HostChange, HostWatch } from "./host-watch.ts";
 import { type Platform, readPlatform } from "./platform.ts";
+import { readTcpPortUsers, readUdpPortUsers } from "./port-users.ts";
 import { ResolvConfWatcher } from "./resolv-conf.ts";
 import { type HostRoute, type HostSubnet, RouteTracker } from "./route-tracker.ts";
 import { readPortsInto, readSandboxLinks, type SandboxLink, type SandboxPort } from "./sandbox-links.ts";
-import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readUplinkBridges } from "./uplink-bridges.ts";
 
 const { getLink, IFF_LOOPBACK, kindName, listAddresses, listLinks, listRoutes } = rtnetlink;
@@ -206,6 +206,10 @@ export class LinuxFacts implements HostFacts {
 
   udpPortUsers(port: number): readonly string[] {
     return readUdpPortUsers(this.#socket, this.#fd, port);
+  }
+
+  tcpPortUsers(port: number): readonly string[] {
+    return readTcpPortUsers(this.#fd, port);
   }
 
   kernelTables(): readonly KernelTable[] {

@@ -55,7 +55,7 @@ clusterTest("cluster init and join fail when the VXLAN ports are in use", async 
     for (const port of ports)
       for (const whileTaken of [whileBound, withVxlan])
         await whileTaken(node, port, async () => {
-          const message = new RegExp(`but ${port} is in use by .*--data-path-port`);
+          const message = new RegExp(`port ${port}/udp is in use by .*--data-path-port`);
           assert.match(await node.fails("cluster", ...command), message);
           await assertClean(node);
         });

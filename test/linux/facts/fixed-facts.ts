@@ -84,6 +84,10 @@ export class FixedFacts implements HostFacts {
     return this.udpPorts.get(port) ?? [];
   }
 
+  tcpPortUsers(): readonly string[] {
+    return [];
+  }
+
   usesLegacyIptables(): boolean {
     return this.legacyIptables;
   }

@@ -5,8 +5,11 @@ import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 const { listLinks, listNamespaceIds, namespaceIdOf } = rtnetlink;
 
-/** An entry in /proc/net/udp. */
-interface UdpSocket {
+/** TCP_LISTEN, as shown in /proc/net/tcp. */
+const tcpListen = "0A";
+
+/** An entry in /proc/net/udp or /proc/net/tcp. */
+interface BoundSocket {
   readonly inode: string;
   readonly uid: string;
 }
@@ -30,10 +33,17 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
   const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
   const sockets = ([4, 6] as const)
     .filter((family) => !linkFamilies.includes(family))
-    .flatMap((family) => inNetns(netnsFd, () => udpSockets(family, port)));
+    .flatMap((family) => inNetns(netnsFd, () => boundSockets("udp", family, port)));
   const owners = socketOwners(sockets);
   const unknown = sockets.length > 0 && links.length + owners.length === 0;
   return [...links, ...owners, ...(unknown ? ["a kernel or container socket"] : [])];
+}
+
+/** Describes the processes listening on a TCP port in the `netnsFd` namespace. */
+export function readTcpPortUsers(netnsFd: number, port: number): readonly string[] {
+  const sockets = inNetns(netnsFd, () => [...boundSockets("tcp", 4, port), ...boundSockets("tcp", 6, port)]);
+  const owners = socketOwners(sockets);
+  return sockets.length > 0 && owners.length === 0 ? ["another process"] : owners;
 }
 
 function familyOfTunnel({ kind }: rtnetlink.Link): Family {
@@ -60,17 +70,20 @@ function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlin
 }
 
 /** Returns the sockets bound to `port` in the calling thread's namespace. */
-function udpSockets(family: Family, port: number): readonly UdpSocket[] {
-  const text = tryRead(() => readFileSync(`/proc/thread-self/net/udp${family === 4 ? "" : 6}`, "utf8"));
+function boundSockets(protocol: "tcp" | "udp", family: Family, port: number): readonly BoundSocket[] {
+  const text = tryRead(() =>
+    readFileSync(`/proc/thread-self/net/${protocol}${family === 4 ? "" : 6}`, "utf8"),
+  );
   return (text ?? "").split("\n").flatMap((line) => {
     // Columns: sl local_address rem_address st queues timer retransmits uid timeout inode
-    const [, local = "", , , , , , uid = "", , inode = ""] = line.trim().split(/\s+/);
+    const [, local = "", , state, , , , uid = "", , inode = ""] = line.trim().split(/\s+/);
+    if (protocol === "tcp" && state !== tcpListen) return [];
     return Number.parseInt(local.split(":")[1] ?? "", 16) === port ? [{ inode, uid }] : [];
   });
 }
 
 /** Describes one owning process per socket, skipping sockets that no process has open. */
-function socketOwners(sockets: readonly UdpSocket[]): readonly string[] {
+function socketOwners(sockets: readonly BoundSocket[]): readonly string[] {
   const wanted = new Map(sockets.map(({ inode, uid }) => [`socket:[${inode}]`, uid]));
   const found = new Set<string>();
   for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
