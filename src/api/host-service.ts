@@ -136,10 +136,12 @@ export interface HostService {
   readonly channels: ChannelOperations;
   readonly engines: EngineOperations;
   readonly explain: ExplainOperations;
+  /** Throws ENGINE_OWNED if another engine runs the container. `command` is that engine's equivalent. */
+  readonly checkOwner: (reference: string, command: readonly string[]) => void;
 }
 
 /** The operations that support dry runs (POST /v1/plan). The rest involve other hosts or processes. */
-export type DryRunService = Pick<HostService, "networks" | "containers" | "host">;
+export type DryRunService = Pick<HostService, "networks" | "containers" | "host" | "checkOwner">;
 
 export interface NetworkOperations {
   createNetwork(request: NetworkCreate): Promise<Created>;

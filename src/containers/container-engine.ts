@@ -6,12 +6,17 @@ export function isPodmanNetns(netns: string): boolean {
   return basename(netns).startsWith("netns-");
 }
 
+/** Whether another engine runs a container, and weft only provides its networks. */
+export function isEngineOwned({ Labels, Netns }: Pick<ContainerCreate, "Labels" | "Netns">): boolean {
+  return Netns !== "" && Labels[containerLabel] !== undefined;
+}
+
 /** Infers which engine runs a container. Returns undefined for weft's built-in runtime. */
 export function engineOf(
-  { Labels, Netns }: Pick<ContainerCreate, "Labels" | "Netns">,
+  config: Pick<ContainerCreate, "Labels" | "Netns">,
   hasHandover: boolean,
 ): ContainerSummary["Engine"] {
-  if (Netns === "" || Labels[containerLabel] === undefined) return undefined;
+  if (!isEngineOwned(config)) return undefined;
   if (hasHandover) return "docker";
-  return isPodmanNetns(Netns) ? "podman" : "cni";
+  return isPodmanNetns(config.Netns) ? "podman" : "cni";
 }

@@ -217,11 +217,6 @@ export class ContainerManager implements ContainerOperations {
           `cannot remove container ${record.name}: it is running. Stop it first, or use --force`,
         );
       }
-      if (this.#openSandboxes.get(id)?.info().handover === true && !force)
-        throw new WeftError(
-          "CONTAINER_RUNNING",
-          `cannot remove container ${record.name}: it is managed by Docker. Run docker rm, or use --force`,
-        );
       const [guest] = this.#openSandboxes.guestsOf(id);
       if (guest !== undefined && !force) {
         const user = registry.get(guest)?.name ?? shortId(guest); // no record until it starts

@@ -10,7 +10,7 @@ import type {
 import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
 import type { EndpointRecord, Sandbox as ModelSandbox } from "../network/cnm/index.ts";
 import type { PortBinding } from "../network/ports/index.ts";
-import { engineOf } from "./container-engine.ts";
+import { engineOf, isEngineOwned } from "./container-engine.ts";
 import type { ContainerRecord } from "./container-record.ts";
 
 /** A container's record and its sandbox, which is undefined while the container is stopped. */
@@ -23,8 +23,9 @@ export interface ContainerDetails {
   readonly networkName: (id: string) => string;
 }
 
-export function statusOf({ process, restarting, ending }: ContainerRecord): ContainerStatus {
-  if (process !== undefined) return "running";
+export function statusOf({ process, restarting, ending, config }: ContainerRecord): ContainerStatus {
+  // Engines detach a container when it stops, so weft only knows the running ones.
+  if (process !== undefined || isEngineOwned(config)) return "running";
   if (restarting === true) return "restarting";
   return ending === undefined ? "created" : "exited";
 }
@@ -57,7 +58,7 @@ function stateView(record: ContainerRecord): ContainerState {
   const { process, ending, startedAt, restarts } = record;
   return {
     Status: statusOf(record),
-    Running: process !== undefined,
+    Running: statusOf(record) === "running",
     Pid: process?.identity.pid ?? 0,
     ExitCode: process === undefined ? (ending?.code ?? null) : null,
     Error: process === undefined ? (ending?.error ?? "") : "",
@@ -120,7 +121,10 @@ export function summaryView(details: ContainerDetails, now: number): ContainerSu
     Command: [...Entrypoint, ...Args].join(" "),
     Created: timeText(record.created),
     State: statusOf(record),
-    Status: statusText(details, now),
+    Status:
+      Engine === undefined
+        ? statusText(details, now)
+        : `Up ${durationText(now - record.created)} (${Engine})`,
     ...(record.process && details.health && { Health: details.health.Status }),
     Ports: portsText([...(model?.ports() ?? []), ...(model?.info().engineBindings ?? [])]),
     Labels: record.config.Labels,

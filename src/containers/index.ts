@@ -3,6 +3,7 @@
 // May import: containers/images, containers/runtime, containers/volumes, api, network/cnm, network/ports,
 // linux/kernel, core, core/store.
 
+export { checkOwner } from "./check-owner.ts";
 export { configuredIps } from "./configured-ips.ts";
 export { isPodmanNetns } from "./container-engine.ts";
 export { checkRunner, execCall } from "./container-exec.ts";

@@ -2,6 +2,7 @@ import { realpathSync } from "node:fs";
 import { join } from "node:path";
 import type { HostService } from "../api/index.ts";
 import { usedByOthers } from "../cluster/index.ts";
+import { checkOwner } from "../containers/index.ts";
 import { HostDns, HostNetworks } from "../containers/networking/index.ts";
 import { weftVersion } from "../core/index.ts";
 import {
@@ -129,6 +130,7 @@ export async function openOperations(
     channels,
     engines,
     explain,
+    checkOwner: (reference, command) => checkOwner({ registry, manager }, reference, command),
   };
   return { service, controller, node, manager, engines, executors, agent, shipped, names, metrics };
 }

@@ -554,6 +554,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     channels: all,
     engines: all,
     explain: all,
+    checkOwner: () => {},
   };
   return { service, calls };
 }

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { Channel } from "../../api/client/index.ts";
 import type { ExecCreateInput } from "../../api/index.ts";
-import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
+import { type AttachedProcess, type TerminalSize, taskLabel } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { requireTerminal, runInForeground } from "../foreground/attach.ts";
 import { followProcess } from "../foreground/follow-process.ts";
@@ -44,8 +44,12 @@ export function serviceExecCommand(command: Command, context: CliContext): void 
 
 async function execInContainer(context: CliContext, container: string, spec: ExecSpec): Promise<void> {
   const { client } = context;
-  const { Config } = await client.container(container);
-  if (Config.Command !== undefined)
+  const { Config, State } = await client.container(container);
+  const isInEngine = Config.Command === undefined && State.Running;
+  const task = Config.Labels[taskLabel];
+  if (isInEngine && task !== undefined && (await client.info()).NodeRole === "manager")
+    return execOverChannel(context, await client.taskStream(task), spec);
+  if (Config.Command !== undefined || isInEngine)
     return execOverChannel(context, await client.containerStream(container), spec);
   // The target is only a network namespace, so run the command in a temporary container that joins it.
   const Command = { ...spec.request, OpenStdin: spec.input };

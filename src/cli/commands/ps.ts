@@ -18,7 +18,11 @@ const listing: Listing<ContainerSummary> = {
   columns: [
     { name: "ID", header: "CONTAINER ID", value: ({ Id }, { whole }) => idText(Id, whole) },
     { name: "Image", header: "IMAGE", value: ({ Image = "" }, { whole }) => imageText(Image, whole) },
-    { name: "Command", header: "COMMAND", value: ({ Command }, { whole }) => quoted(Command, whole) },
+    {
+      name: "Command",
+      header: "COMMAND",
+      value: ({ Command, Engine }, { whole }) => (Engine ? "-" : quoted(Command, whole)),
+    },
     { name: "CreatedAt", header: "CREATED AT", value: ({ Created }) => Created },
     {
       name: "RunningFor",

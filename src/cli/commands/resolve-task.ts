@@ -25,8 +25,7 @@ export async function withContainerOrAnyTask(
   try {
     await withContainerOrTask(context, name, use);
   } catch (error) {
-    // NO_LOGS means that an external engine runs the task and holds its logs.
-    const isElsewhere = isWeftError(error, "CONTAINER_NOT_FOUND") || isWeftError(error, "NO_LOGS");
+    const isElsewhere = isWeftError(error, "CONTAINER_NOT_FOUND") || isWeftError(error, "ENGINE_OWNED");
     if (!isElsewhere || !taskReference.test(name)) throw error;
     await useTask().catch((taskError: unknown) => {
       throw isWeftError(taskError) && noSuchTask.includes(taskError.code) ? error : taskError;

@@ -169,13 +169,7 @@ export class HostNetworks implements NetworkOperations {
     let container: string;
     let name: string;
     try {
-      const record = registry.find(Container);
-      container = record.name;
-      if (manager.openSandboxes.get(record.id)?.info().handover === true && !Force)
-        throw new WeftError(
-          "INVALID_OPTION",
-          `container ${container} has its interfaces managed by Docker. Use docker network disconnect instead`,
-        );
+      container = registry.find(Container).name;
       name = await manager.disconnect(container, reference);
     } catch (error) {
       const isGone =

@@ -165,7 +165,7 @@ export class Host implements HostOperations {
       if (!(error instanceof Error && "code" in error && error.code === "ENOENT")) throw error;
       const reason =
         config.Command === undefined
-          ? "weft only manages its network namespace. For a Docker or Podman container, use that engine's logs command or weft service logs"
+          ? "weft only manages its network namespace"
           : "it has never been started";
       throw new WeftError("NO_LOGS", `container ${name} has no logs: ${reason}`);
     }

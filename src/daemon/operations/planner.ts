@@ -1,7 +1,7 @@
 import { hostApplication, type Plan, type PlanRequest } from "../../api/index.ts";
 import type { Images } from "../../containers/images/index.ts";
 import type { ContainerRunner } from "../../containers/index.ts";
-import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
+import { ContainerManager, ContainerRegistry, checkOwner } from "../../containers/index.ts";
 import { HostNetworks, type HostNetworksInit } from "../../containers/networking/index.ts";
 import {
   type Container,
@@ -62,7 +62,12 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       plan: () => Promise.reject(new RangeError("dry runs cannot be nested")),
     });
     const before = { kernel: dryRun.steps().length, commands: runner.steps.length };
-    const service = { host, networks, containers: manager };
+    const service = {
+      host,
+      networks,
+      containers: manager,
+      checkOwner: checkOwner.bind(undefined, { registry, manager }),
+    };
     const { Status, Response } = await hostApplication.dispatch(service, request);
     await controller.idle();
     await manager.close();

@@ -1,6 +1,6 @@
 import type { ChannelAttach, HostOperations } from "../../api/index.ts";
 import type { ContainerManager, ContainerRecord, ContainerRegistry } from "../../containers/index.ts";
-import { execCall } from "../../containers/index.ts";
+import { checkOwner, execCall } from "../../containers/index.ts";
 import {
   ContainerStreams,
   execAttached,
@@ -23,9 +23,14 @@ export interface ContainerTargetDeps {
 export function containerTarget(deps: ContainerTargetDeps, { id, name }: ContainerRecord): ChannelTarget {
   netnsOf(deps, id);
   return {
-    exec: async (request, terminal) =>
-      execAttached(execCall(deps.launcher, deps.registry.require(id), request), terminal, deps.clock),
-    attach: (request) => attachProcess(deps, id, request),
+    async exec(request, terminal) {
+      checkOwner(deps, id, request.Tty ? ["exec", "-it"] : ["exec"], request.Args);
+      return execAttached(execCall(deps.launcher, deps.registry.require(id), request), terminal, deps.clock);
+    },
+    async attach(request) {
+      checkOwner(deps, id, ["attach"]);
+      return attachProcess(deps, id, request);
+    },
     connect: async (port) => connectPort(netnsOf(deps, id), port, `container ${name}`),
   };
 }

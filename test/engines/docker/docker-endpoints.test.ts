@@ -247,23 +247,12 @@ dockerTest(
   },
 );
 
-dockerTest(
-  "requires force to disconnect a Docker container through weft, and cleans up afterward",
-  async (docker, host) => {
-    const { ids } = await docker.connect();
-    await assert.rejects(
-      host.containers.manager.removeContainer("docker-a1", { force: false }),
-      /Run docker rm/,
-    );
-    await assert.rejects(
-      host.networks.disconnect("app", { Container: "docker-a1", Force: false }),
-      /Use docker network disconnect/,
-    );
-    await host.networks.disconnect("app", { Container: "docker-a1", Force: true });
-    await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
-    assert.deepEqual(host.containers.sandboxNames(), []);
-  },
-);
+dockerTest("cleans up a Docker container that weft has already disconnected", async (docker, host) => {
+  const { ids } = await docker.connect();
+  await host.networks.disconnect("app", { Container: "docker-a1", Force: true });
+  await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
+  assert.deepEqual(host.containers.sandboxNames(), []);
+});
 
 for (const networks of [
   ["inner", "routed"],

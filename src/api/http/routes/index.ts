@@ -10,6 +10,7 @@ import { explainRoutes } from "./explain-routes.ts";
 import { hostRoutes } from "./host-routes.ts";
 import { imageRoutes } from "./image-routes.ts";
 import { networkRoutes } from "./network-routes.ts";
+import { withOwnerCheck } from "./owner-check.ts";
 import { policyRoutes } from "./policy-routes.ts";
 import { secretRoutes } from "./secret-routes.ts";
 import { serviceRoutes } from "./service-routes.ts";
@@ -42,7 +43,7 @@ export const routes: readonly AnyRoute[] = [
   ...channelRoutes,
   ...engineRoutes,
   openApiRoute,
-];
+].map(withOwnerCheck);
 
 let document: Readonly<Record<string, unknown>> | undefined;
 

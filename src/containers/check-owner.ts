@@ -1,0 +1,38 @@
+import { existsSync } from "node:fs";
+import { isWeftError, shellQuote, shortId, WeftError } from "../core/index.ts";
+import { engineOf } from "./container-engine.ts";
+import type { ContainerManager } from "./container-manager.ts";
+import type { ContainerRecord } from "./container-record.ts";
+import type { ContainerRegistry } from "./container-registry.ts";
+
+interface OwnerDeps {
+  readonly registry: Pick<ContainerRegistry, "find">;
+  readonly manager: Pick<ContainerManager, "openSandboxes">;
+}
+
+/** Throws ENGINE_OWNED if another engine runs the container, suggesting `ENGINE command CONTAINER args`. */
+export function checkOwner(
+  { registry, manager }: OwnerDeps,
+  reference: string,
+  command: readonly string[],
+  args: readonly string[] = [],
+): void {
+  let record: ContainerRecord;
+  try {
+    record = registry.find(reference);
+  } catch (error) {
+    if (isWeftError(error, "CONTAINER_NOT_FOUND")) return; // each operation handles this in its own way
+    throw error;
+  }
+  const { id, name, config } = record;
+  const engine = engineOf(config, manager.openSandboxes.get(id)?.info().handover === true);
+  if (engine === undefined) return;
+  // An engine may remove a container without notifying weft. Only weft can clean up what is left.
+  if (command[0] === "rm" && !existsSync(config.Netns)) return;
+  const nameInEngine = name.replace(`-${shortId(id)}`, ""); // weft adds this suffix on a name collision
+  const advice =
+    engine === "cni"
+      ? "a CNI runtime. Use that runtime's tools, such as kubectl or nerdctl"
+      : `${engine}. Run: ${[engine, ...command, nameInEngine, ...args.map(shellQuote)].join(" ")}`;
+  throw new WeftError("ENGINE_OWNED", `container ${name} is managed by ${advice}`);
+}
