@@ -1,7 +1,8 @@
 import type { NodeRpc } from "../../cluster/index.ts";
-import { type Id, isWeftError, WeftError } from "../../core/index.ts";
+import { type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import { hasEnded, matchTasks, taskTable, templateTable, whereTasksRun } from "../../services/index.ts";
+import { pickComposeContainer } from "./compose-service.ts";
 import type { TraceDeps } from "./node/trace-deps.ts";
 import { locateRpc } from "./rpcs.ts";
 import type { NameOwner } from "./verdict/names.ts";
@@ -16,8 +17,8 @@ export interface TraceSource {
 export const rpcTimeoutMs = 5000;
 
 /**
- * Resolves a trace source, trying a local container, a task, a node, and then a container on another node.
- * Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID.
+ * Resolves a trace source, trying a local container, a task, a node, a container on another node, and then a
+ * Compose service. Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID.
  */
 export async function findSource({ node, controller }: TraceDeps, reference: string): Promise<TraceSource> {
   const { nodeRpc, records } = node;
@@ -61,6 +62,9 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
       "AMBIGUOUS_ID",
       `container ${name} exists on multiple nodes. Specify ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
     );
+  const candidates = containers.filter((one) => matchesNode(one.node));
+  const ofService = pickComposeContainer(name, candidates, (one) => `${one.container}@${one.hostname}`);
+  if (ofService !== undefined) return ofService;
   const [failed] = node.isManager ? unreachable.filter((one) => matchesNode(one.node)) : [];
   if (failed !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
     throw new WeftError(
@@ -71,6 +75,20 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
     node: nodeRpc.own,
     container: byId(controller, reference, whereTasksRun(node, name) ?? adviceOn(node)),
   };
+}
+
+/** Throws AMBIGUOUS_ID if a target resolved to the services of several Compose projects. */
+export async function checkTarget(
+  { node }: TraceDeps,
+  name: string,
+  resolved: readonly IpAddress[],
+): Promise<void> {
+  if (resolved.length < 2) return;
+  const { containers } = await locate(node.nodeRpc, name);
+  const targets = containers.flatMap((one) =>
+    one.addresses.filter((address) => resolved.includes(address)).map((address) => ({ ...one, address })),
+  );
+  pickComposeContainer(name, targets, ({ address }) => address);
 }
 
 function adviceOn({ member, isManager }: TraceDeps["node"]): string {

@@ -6,13 +6,16 @@ import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { AddressText, IdText } from "../../core/store/index.ts";
 import { Denial, limits, NodeReport, ProbeOutcome } from "./evidence.ts";
 
-/** RPC that finds a node's containers by name or alias. */
+/** RPC that finds a node's containers by name, alias or Compose service. */
 export const locateRpc = nodeMethod({
   name: "locate",
   body: z.object({ name: z.string() }),
   item: z.object({
     container: StatusMessage,
     isAlias: z.boolean(),
+    /** The container's Compose project, if the name is its service. */
+    project: StatusMessage.optional(),
+    addresses: listOf(AddressText, limits.items),
     networks: listOf(StatusMessage, limits.items),
   }),
 });

@@ -2,7 +2,7 @@ import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
 import type { NodeMethod, NodeResponse } from "../../cluster/index.ts";
 import { type Id, newId, WeftError } from "../../core/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
-import { findNameOwner, findSource, rpcTimeoutMs, type TraceSource } from "./find.ts";
+import { checkTarget, findNameOwner, findSource, rpcTimeoutMs, type TraceSource } from "./find.ts";
 import type { TraceDeps } from "./node/trace-deps.ts";
 import { type ProbeRound, probeRpc, reportRpc, resolveRpc, type TraceTarget, watchRpc } from "./rpcs.ts";
 import { explainUnresolved, nameHops } from "./verdict/names.ts";
@@ -108,6 +108,7 @@ async function traceFrom(
   };
 
   const [target] = await callSource(deps, source, resolveRpc, { ...sender, to: To, isIpv6: request.IPv6 }, 1);
+  await checkTarget(deps, To, target.lookup.addresses);
   const names = nameHops(origin, To, target);
   if (target.probes.length === 0)
     return {

@@ -1,4 +1,10 @@
-import { type Id, WeftError } from "../../../core/index.ts";
+import {
+  addressPart,
+  composeProjectLabel,
+  composeServiceLabel,
+  type Id,
+  WeftError,
+} from "../../../core/index.ts";
 import { limits } from "../evidence.ts";
 import { locateRpc, probeRpc, reportRpc, resolveRpc, watchRpc } from "../rpcs.ts";
 import { NodeTracer } from "./node-tracer.ts";
@@ -28,9 +34,19 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
     controller.sandboxes().flatMap((sandbox) => {
       const endpoints = sandbox.endpoints();
       const isAlias = sandbox.containerId !== name;
-      if (isAlias && !endpoints.some((endpoint) => endpoint.record().aliases.includes(name))) return [];
+      const labels = sandbox.info().labels?.given ?? {};
+      const project = labels[composeServiceLabel] === name ? labels[composeProjectLabel] : undefined;
+      const hasAlias = endpoints.some((endpoint) => endpoint.record().aliases.includes(name));
+      if (isAlias && !hasAlias && project === undefined) return [];
+      const addresses = endpoints.flatMap((endpoint) => endpoint.record().addresses).slice(0, limits.items);
       const networks = endpoints.map(({ networkId }) => controller.network(networkId).name);
-      return { container: sandbox.containerId, isAlias, networks: networks.slice(0, limits.items) };
+      return {
+        container: sandbox.containerId,
+        isAlias,
+        project,
+        addresses: addresses.map(({ address }) => addressPart(address)),
+        networks: networks.slice(0, limits.items),
+      };
     }),
   );
   nodeRpc.handle(resolveRpc, async ({ to, isIpv6, ...sender }) => [
