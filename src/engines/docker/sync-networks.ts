@@ -183,6 +183,7 @@ const Containers = z.array(
   z.object({
     Id: z.string(),
     State: z.string(),
+    Labels: z.record(z.string(), z.string()).nullish(),
     NetworkSettings: z.object({
       Networks: z.record(z.string(), z.object({ NetworkID: z.string().default("") })).nullish(),
     }),
@@ -210,7 +211,8 @@ const EndpointSettings = z.object({
 async function reconnectStopped(api: EngineApi, name: string): Promise<void> {
   const containers = await api.get("/containers/json?all=1", Containers);
   const current = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
-  for (const { Id, State, NetworkSettings } of containers) {
+  for (const { Id, State, Labels, NetworkSettings } of containers) {
+    if (Labels?.["com.docker.swarm.task.id"] !== undefined) continue; // it was on a Swarm network with this name
     const previous = NetworkSettings.Networks?.[name];
     if (State === "running" || previous === undefined) continue;
     if (["", current.Id].includes(previous.NetworkID)) continue; // never-started containers refer to the network by name
