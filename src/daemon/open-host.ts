@@ -21,8 +21,8 @@ interface HostOptions extends Dirs {
   readonly isShuttingDown: () => boolean;
 }
 
-/** How often to retry fetching container labels, since Podman's API may be enabled at any time. */
-const labelPollMs = 3000;
+/** How often to poll Podman's API for names and missing labels. It may be enabled at any time. */
+const podmanPollMs = 3000;
 
 /**
  * Starts every daemon component except the HTTP server and restores the stored state. On failure, closes
@@ -63,7 +63,9 @@ async function open(deps: HostDeps, { isShuttingDown }: HostOptions) {
   host.agent.start();
   host.names.keepRegistered();
   const labels = jobs.group(closing, "podman").add("container labels");
-  void labels.repeat({ delayMs: labelPollMs }, () => host.engines.refreshLabels());
+  void labels.repeat({ delayMs: podmanPollMs }, () => host.engines.refreshLabels());
+  const names = jobs.group(closing, "podman").add("container names");
+  void names.repeat({ delayMs: podmanPollMs }, () => host.engines.refreshPodmanNames());
   const rotation = jobs.group(closing).add("log rotation");
   void rotation.repeat({ delayMs: 5000 }, () => rotateDaemonLog(join(run, "daemon.log")));
   events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });

@@ -16,8 +16,9 @@ import { endpointView, isPodmanNetns } from "../containers/index.ts";
 import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
 import { recordOf, Table } from "../core/store/index.ts";
 import type { EngineDirs } from "../network/cnm/index.ts";
-import { DockerEngine, type DockerEngineInit } from "./docker/docker-engine.ts";
+import { DockerEngine, type DockerEngineInit, dockerSocket } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
+import { EngineNames } from "./engine-names.ts";
 import { describePodmanContainer, findPodmanVersion, podmanSocket } from "./podman-engine.ts";
 import {
   backendOf,
@@ -48,8 +49,6 @@ type EngineRecord = z.infer<typeof EngineRecord>;
 
 const engineTable = new Table("engine", EngineRecord);
 
-const dockerSocket = "/var/run/docker.sock";
-
 /** Manages the container engines registered on this host: at most one Docker and one Podman. */
 export class HostEngines implements EngineOperations {
   readonly #init: HostEnginesInit;
@@ -57,11 +56,15 @@ export class HostEngines implements EngineOperations {
   readonly #lock = new KeyedLock();
   /** Podman containers whose label lookup failure has already been logged. */
   readonly #warned = new Set<string>();
+  readonly #podmanNames: EngineNames;
   #docker: DockerEngine | undefined;
 
   constructor(init: HostEnginesInit) {
     this.#init = init;
     this.#root = init.root ?? "/";
+    this.#podmanNames = new EngineNames(init.controller, (sandbox) =>
+      isPodmanNetns(sandbox.info().externalNetns ?? ""),
+    );
   }
 
   /** The Docker Engine, if one is registered. */
@@ -134,7 +137,7 @@ export class HostEngines implements EngineOperations {
   async #addDocker(socket: string): Promise<EngineChanges> {
     const record = { name: "docker", socket } as const;
     const previous = this.#record("docker");
-    await new EngineApi(socket).version();
+    const version = await new EngineApi(socket).version();
     await this.close();
     try {
       await this.#start(record);
@@ -145,7 +148,11 @@ export class HostEngines implements EngineOperations {
       if (previous !== undefined) await this.#start(previous);
       throw error;
     }
-    return { Changes: [], Warnings: [] };
+    const Changes = [
+      `connected to Docker ${version} at ${socket}`,
+      "weft networks are now available in Docker",
+    ];
+    return { Changes, Warnings: [] };
   }
 
   async #addPodman(socket: string): Promise<EngineChanges> {
@@ -157,6 +164,7 @@ export class HostEngines implements EngineOperations {
     await this.#put(record);
     const dir = this.#dirsWith(backend)[backend];
     if (isNew) Changes.push(`enabled syncing of network config files to ${dir}`);
+    if (Changes.length === 0) Changes.push("Podman is already set up");
     if (!existsSync(socket))
       Warnings.push(
         "weft needs the Podman API to read container labels. Run systemctl enable --now podman.socket",
@@ -214,11 +222,14 @@ export class HostEngines implements EngineOperations {
     const { attachments, log } = this.#init;
     try {
       const description = await describePodmanContainer(this.podmanSocket, request);
-      if (description !== undefined) await attachments.describe(request.Container, description);
+      if (description === undefined) return await this.#podmanNames.skip(request.Netns);
+      await attachments.describe(request.Container, description);
+      await this.refreshPodmanNames();
     } catch (err) {
       if (!this.#warned.has(request.Container))
         log.warn({ component: "podman", container: request.Name, err }, "failed to read container labels");
       this.#warned.add(request.Container);
+      await this.#podmanNames.skip(request.Netns).catch(() => {}); // held queries also time out
     }
   }
 
@@ -230,6 +241,12 @@ export class HostEngines implements EngineOperations {
     if (awaiting.length === 0) this.#warned.clear();
     for (const { name: Name, config } of awaiting)
       await this.#fetchFromPodman({ ...config, Name, Container: config.Labels[containerLabel] ?? "" });
+  }
+
+  /** Polls for changes to containers on Podman's own networks, which never call weft. Throws ENGINE. */
+  async refreshPodmanNames(): Promise<void> {
+    if (existsSync(this.podmanSocket))
+      await this.#podmanNames.refresh(new EngineApi(this.podmanSocket, "Podman"));
   }
 
   removeAttachment({ Container, Interface }: Detach): Promise<void> {

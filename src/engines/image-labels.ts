@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { serviceLabel, taskLabel } from "../core/index.ts";
+import { composeProjectLabel, composeServiceLabel, serviceLabel, taskLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
 /** The `Config` section of a container or image inspect response. Containers also have `Image`. */
@@ -16,7 +16,7 @@ const InspectedImage = z.object({ Config: LabeledConfig.nullish() });
  * This is needed because Compose also labels the images it builds.
  */
 const setTogether = [
-  ["com.docker.compose.config-hash", "com.docker.compose.project", "com.docker.compose.service"],
+  ["com.docker.compose.config-hash", composeProjectLabel, composeServiceLabel],
   [taskLabel, serviceLabel],
 ] as const;
 

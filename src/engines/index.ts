@@ -11,4 +11,4 @@ export { digestViaDocker } from "./engine-images.ts";
 export { EngineTaskImages } from "./engine-task-images.ts";
 export { HostEngines } from "./host-engines.ts";
 export { disconnectUsers, networkLossWarnings } from "./network-users.ts";
-export { engineFindings } from "./tested-versions.ts";
+export { engineFindings, unaddedEngineFindings } from "./tested-versions.ts";

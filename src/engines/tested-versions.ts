@@ -1,10 +1,17 @@
+import { existsSync } from "node:fs";
 import { defineFindings, type Engine, type EngineName, type Finding } from "../api/index.ts";
+import { dockerSocket } from "./docker/docker-engine.ts";
 
 const finding = defineFindings({
   "engine/unmet-requirement": (a: { engine: string; message: string }) => [
     "problem",
     a.message,
     `see docs/guides/${a.engine}.md for the requirements`,
+  ],
+  "engine/not-added": (a: { engine: string }) => [
+    "note",
+    "running, but not connected to weft",
+    `to use weft networks in its containers, run weft engine add ${a.engine}`,
   ],
   "engine/tested": (a: { version: string }) => ["ok", `version ${a.version} (tested with weft)`],
   "engine/untested": (a: { engine: EngineName; version: string }) => [
@@ -35,4 +42,19 @@ export function engineFindings({ Name, Version, Tested, Problems }: Engine): rea
     ? finding("engine/tested", Name, { version: Version })
     : finding("engine/untested", Name, { engine: Name, version: Version });
   return [version, ...problems];
+}
+
+/** Reports running engines that haven't been added. An engine's bridge shows that it shares weft's network namespace. */
+export function unaddedEngineFindings(
+  added: readonly Pick<Engine, "Name">[],
+  links: readonly string[],
+  exists: (path: string) => boolean = existsSync,
+): readonly Finding[] {
+  const running = {
+    docker: links.includes("docker0") && exists(dockerSocket), // the bridge outlives dockerd
+    podman: links.some((link) => /^(cni-)?podman\d+$/.test(link)),
+  };
+  return Object.entries(running)
+    .filter(([engine, isRunning]) => isRunning && !added.some(({ Name }) => Name === engine))
+    .map(([engine]) => finding("engine/not-added", engine, { engine }));
 }

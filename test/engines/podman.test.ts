@@ -44,7 +44,7 @@ for (const [version, plugin, file, usesCni] of [
       const written = readFileSync(join(root, settings), "utf8");
       assert.match(written, /^enable_port_reservation = false$/m);
       assert.equal(written.includes('network_backend = "cni"'), usesCni);
-      assert.deepEqual(await add(fixture), { Changes: [], Warnings: [] });
+      assert.deepEqual(await add(fixture), { Changes: ["Podman is already set up"], Warnings: [] });
       await fixture.crash();
       assert.deepEqual(networkFiles(fixture), [file]);
 

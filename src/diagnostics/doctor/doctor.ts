@@ -8,7 +8,7 @@ import {
 } from "../../containers/runtime/index.ts";
 import { type FailingJob, findBinary, isWeftError, messageOf } from "../../core/index.ts";
 import { freeBytes } from "../../core/store/index.ts";
-import { engineFindings } from "../../engines/index.ts";
+import { engineFindings, unaddedEngineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../linux/facts/index.ts";
 import { type Controller, type HostDrift, offenseMinutes } from "../../network/cnm/index.ts";
 import { addressFindings } from "./address-findings.ts";
@@ -167,6 +167,10 @@ async function daemonFindings(
     ...(cluster === undefined ? [] : clusterFindings(cluster)),
     ...traffic,
     ...engines.flatMap(engineFindings),
+    ...unaddedEngineFindings(
+      engines,
+      facts.hostSubnets().flatMap(({ link }) => link ?? []),
+    ),
     ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),
     ...overlapFindings(facts, subnets, dns, cluster?.usedByOthers ?? []),

@@ -12,6 +12,7 @@ import {
 import type { AppRecords, Controller } from "../../network/cnm/index.ts";
 import type { Attachments } from "../attachments.ts";
 import { EngineApi, type EngineEvent } from "../engine-api.ts";
+import { EngineNames } from "../engine-names.ts";
 import { describeContainer } from "./describe-container.ts";
 import { DockerEndpoints } from "./docker-endpoints.ts";
 import { DockerIpam } from "./docker-ipam.ts";
@@ -32,6 +33,9 @@ export interface DockerEngineInit {
   readonly pluginSocket?: string;
 }
 
+/** Default socket of the Docker API. */
+export const dockerSocket = "/var/run/docker.sock";
+
 /** Delay before reconnecting to an unreachable Docker Engine. */
 const reconnectMs = 1000;
 /** Poll interval for changes to weft's networks, which other cluster nodes can also add or remove. */
@@ -47,6 +51,7 @@ export class DockerEngine {
   readonly #networks: DockerNetworks;
   readonly #ipam: DockerIpam;
   readonly #endpoints: DockerEndpoints;
+  readonly #names: EngineNames;
   readonly #lock = new KeyedLock();
   readonly #stop = new AbortController();
   readonly #jobs: Jobs;
@@ -60,6 +65,7 @@ export class DockerEngine {
     this.#init = init;
     this.api = new EngineApi(socketPath);
     this.#networks = new DockerNetworks(init);
+    this.#names = new EngineNames(init.controller, (sandbox) => sandbox.info().handover === true);
     this.#jobs = init.jobs.group(this.#stop.signal, "docker");
     const shared = { ...init, networks: this.#networks, signal: this.#stop.signal };
     const onError = (error: unknown) => this.#report(error);
@@ -143,7 +149,7 @@ export class DockerEngine {
     try {
       // Subscribe before listing, so that no event is missed.
       const events = await this.api.events(
-        ["start", "rename", "connect", "disconnect", "create", "destroy"],
+        ["start", "die", "rename", "connect", "disconnect", "create", "destroy"],
         attempt.signal,
       );
       await this.#catchUp();
@@ -165,6 +171,7 @@ export class DockerEngine {
       if (!members.some(({ endpoint }) => endpoint === id)) await this.#endpoints.delete(id);
     for (const container of new Set(members.map(({ container }) => container)))
       await this.#describe(container).catch((error: unknown) => this.#report(error));
+    await this.#names.refresh(this.api);
   }
 
   async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
@@ -177,6 +184,7 @@ export class DockerEngine {
     // Removing any network may free a name that a weft network needs.
     if (Type === "network" && (Action === "destroy" || (Action === "create" && isWeftNetwork)))
       await this.sync();
+    await this.#names.refresh(this.api);
   }
 
   /**

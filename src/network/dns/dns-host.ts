@@ -16,6 +16,7 @@ import type { Forwarding } from "./forward/upstream-server.ts";
 import { NameFilter, type NameFilterInit, type NameRules } from "./name-filter.ts";
 import { NameTable, type Publication } from "./name-table.ts";
 import { createView, type NameView, type ViewConfig } from "./name-view.ts";
+import { QueryGate } from "./query-gate.ts";
 import { createResponder, type Forward } from "./responder.ts";
 import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
 import { systemTimer } from "./timers.ts";
@@ -33,6 +34,7 @@ const maxConnections = 4096;
 
 interface Sandbox {
   view: NameView;
+  readonly gate: QueryGate;
   server: Promise<DnsServer> | undefined;
 }
 
@@ -69,7 +71,10 @@ export class DnsHost {
 
   /** Sets which names `sandbox` can resolve. Initially none. */
   view(sandbox: Id, config: ViewConfig): void {
-    this.#sandbox(sandbox).view = createView(this.#table, config);
+    const state = this.#sandbox(sandbox);
+    state.view = createView(this.#table, config);
+    if (config.isPending) state.gate.hold();
+    else state.gate.open();
   }
 
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
@@ -125,7 +130,12 @@ export class DnsHost {
       take: () => this.#connections.take(id),
       release: () => this.#connections.release(id),
     };
-    sandbox.server = serveDns({ ...fds, respond, counters: this.#counters, slots });
+    sandbox.server = serveDns({
+      ...fds,
+      respond: sandbox.gate.guard(respond),
+      counters: this.#counters,
+      slots,
+    });
     try {
       await sandbox.server;
     } catch (error) {
@@ -138,7 +148,8 @@ export class DnsHost {
   async stop(id: Id): Promise<void> {
     this.#forwarder.remove(id);
     this.#forwardings.delete(id);
-    const server = this.#sandboxes.get(id)?.server;
+    const { server, gate } = this.#sandboxes.get(id) ?? {};
+    gate?.open();
     this.#sandboxes.delete(id);
     const running = await server?.catch(() => undefined); // the caller of `serve` got this error
     await running?.close();
@@ -173,7 +184,11 @@ export class DnsHost {
   #sandbox(id: Id): Sandbox {
     const known = this.#sandboxes.get(id);
     if (known !== undefined) return known;
-    const sandbox: Sandbox = { view: createView(this.#table, { networks: [] }), server: undefined };
+    const sandbox: Sandbox = {
+      view: createView(this.#table, { networks: [] }),
+      gate: new QueryGate(systemTimer),
+      server: undefined,
+    };
     this.#sandboxes.set(id, sandbox);
     return sandbox;
   }

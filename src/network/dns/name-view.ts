@@ -33,6 +33,10 @@ export interface ViewConfig {
   readonly links?: readonly NameLink[];
   /** Stacks whose services take precedence in lookups, highest priority first. */
   readonly stacks?: readonly string[];
+  /** Names from the container's engine. They shadow all names on `networks`, even without an address. */
+  readonly engineNames?: readonly { readonly name: string; readonly addresses: readonly IpAddress[] }[];
+  /** Holds queries, because `engineNames` is not known yet. */
+  readonly isPending?: boolean;
 }
 
 /** The names that one sandbox can see. */
@@ -75,14 +79,17 @@ interface ScopedNetwork {
  *
  * Each step checks `links` first, so an alias shadows a container name as long as its target exists. Links
  * don't chain. Aliases for fixed addresses take precedence over everything else, just as libc reads
- * /etc/hosts before querying DNS.
+ * /etc/hosts before querying DNS. `engineNames` come next.
  *
  * The whole search runs for services before it runs for links and containers, so a container can never shadow
  * a service. Services in `stacks` come first, in order, because stacks on a shared network often reuse short
  * names. After that, a service's primary name beats another service's alias, so an alias can't hijack its
  * clients.
  */
-export function createView(table: NameTable, { networks, links = [], stacks = [] }: ViewConfig): NameView {
+export function createView(
+  table: NameTable,
+  { networks, links = [], stacks = [], engineNames = [] }: ViewConfig,
+): NameView {
   const ids = networks.map(({ id }) => id);
   const scopes = scopesOf(networks);
   const networkLinks = links.filter((link) => "network" in link);
@@ -92,6 +99,9 @@ export function createView(table: NameTable, { networks, links = [], stacks = []
   );
   const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
+  const ofEngine = new Map(
+    engineNames.map(({ name, addresses }) => [nameKey(name), addressesByFamily([addresses])]),
+  );
   const search = (lookUp: LookUp, name: NameKey, family: Family) => {
     const scoped = stripWeftDomain(name);
     if (scoped === undefined)
@@ -110,7 +120,8 @@ export function createView(table: NameTable, { networks, links = [], stacks = []
   };
   return {
     addresses(name, family) {
-      return hosts.get(name)?.[family] ?? searchServices(name, family) ?? search(containers, name, family);
+      const fixed = hosts.get(name) ?? ofEngine.get(name);
+      return fixed?.[family] ?? searchServices(name, family) ?? search(containers, name, family);
     },
     pointers(address) {
       for (const { id, name: network } of networks) {

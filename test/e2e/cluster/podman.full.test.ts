@@ -24,7 +24,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
         /^linked .*\nwrote .*weft\.conf.*\nenabled syncing of network config files to /,
       );
       console.log(await sh("podman --version"));
-      assert.equal(await node.ok("engine", "add", "podman"), "");
+      assert.equal(await node.ok("engine", "add", "podman"), "Podman is already set up");
       assert.match(await node.ok("engine", "ls"), new RegExp(`^podman +${release.major}\\S* +yes `, "m"));
       await lab.ok("kill", node.name);
       await lab.ok("start", node.name);

@@ -58,7 +58,7 @@ dockerTest(
 engineTest("keeps a docker_gwbridge that weft did not create", async (host) => {
   host.engine.networks.set(NetworkID, { Name: "docker_gwbridge", Driver: "bridge", IPAM: { Config: [] } });
   assert.deepEqual(await host.engines.addEngine({ Name: "docker", Socket: host.socket }), {
-    Changes: [],
+    Changes: [`connected to Docker 28.5.2 at ${host.socket}`, "weft networks are now available in Docker"],
     Warnings: [],
   });
   await host.engines.removeEngine("docker");
@@ -203,7 +203,8 @@ dockerTest("reconnects only stopped containers to a recreated network", async (d
     State,
     NetworkSettings: { Networks: { back: { NetworkID } } },
   });
-  host.engine.listed = [on("stopped", "exited"), on("running", "running")];
+  const swarmTask = { ...on("task", "exited"), Labels: { "com.docker.swarm.task.id": "t1" } };
+  host.engine.listed = [swarmTask, on("stopped", "exited"), on("running", "running")];
   for (const id of ["stopped", "running"])
     host.engine.containers.set(id, { NetworkSettings: { Networks: { back: { Aliases: [id] } } } });
   await docker.createNetwork("back");

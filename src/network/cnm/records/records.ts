@@ -248,6 +248,8 @@ export const SandboxRecord = recordOf({
   engineBindings: arrayOf(PortBinding).optional(),
   /** Names of the engine-managed networks that the container is also on. */
   engineNetworks: arrayOf(z.string()).optional(),
+  /** The names in the container's Compose project and engine networks. Unset until the engine reports them. */
+  engineNames: arrayOf(recordOf({ name: z.string(), addresses: arrayOf(AddressText) })).optional(),
   /** The port that the resolver listens on at 127.0.0.11 inside the sandbox. */
   dnsPort: z.number(),
 });

@@ -21,6 +21,7 @@ import {
 import type { EndpointAttachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
+import { awaitsEngineNames } from "./engine-names.ts";
 import { heldResolverTable } from "./held-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
@@ -86,6 +87,8 @@ export function resolverPlan(
       sandbox.containerId,
       named.map(({ network }) => network),
     ),
+    ...(sandbox.engineNames && { engineNames: sandbox.engineNames }),
+    ...(awaitsEngineNames(sandbox) && { isPending: true }),
   };
   const forwarding: ForwardingSpec = {
     sandbox: id,

@@ -99,6 +99,11 @@ export class Sandbox {
     if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
   }
 
+  /** Sets the names from the container's engine, which take precedence over names on weft networks. */
+  async setEngineNames(engineNames: NonNullable<SandboxRecord["engineNames"]>): Promise<void> {
+    if (!deepEqual(engineNames, this.info().engineNames)) await this.#change({ engineNames });
+  }
+
   /** Sets the labels for policy selectors, and records any engine-managed ports and networks. */
   async setLabels(
     labels: ContainerLabels,
