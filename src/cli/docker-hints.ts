@@ -47,10 +47,7 @@ const run: Hints = {
 const service: Hints = {
   "--generic-resource --generic-resource-add --generic-resource-rm":
     "only memory and CPUs can be reserved. Use --constraint to select nodes",
-  "--placement-pref --placement-pref-add --placement-pref-rm":
-    "tasks are spread evenly across all eligible nodes. Use --constraint or --mode global to control placement",
-  "--rollback-delay --rollback-failure-action --rollback-max-failure-ratio --rollback-monitor --rollback-order --rollback-parallelism":
-    "rollbacks use the update options, such as --update-delay",
+  "--rollback-max-failure-ratio": "the first task failure triggers --rollback-failure-action",
   "--update-max-failure-ratio": "the first task failure triggers --update-failure-action",
   "--restart-window": "a task is considered successful after running for 5 minutes",
   "--max-concurrent": "a job's replicas run in parallel. Use --replicas-max-per-node to limit them",

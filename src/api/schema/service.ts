@@ -115,6 +115,10 @@ export const ServiceSpec = z
       description:
         "Placement constraints, such as node.labels.zone==a or node.role!=manager. Other supported keys are node.id, node.hostname, node.platform.os and node.platform.arch.",
     }),
+    SpreadOver: z.array(z.string()).max(16).optional().meta({
+      description:
+        "Placement preferences: node labels to spread tasks evenly over, such as node.labels.zone. Earlier entries take precedence.",
+    }),
     MaxReplicasPerNode: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
     Reservations: Reservations.prefault({}),
     Failover: z.enum(["auto", "manual"]).optional().meta({
@@ -138,6 +142,10 @@ export const ServiceSpec = z
       .prefault({})
       .meta({ description: "Restart policy for tasks that exit." }),
     Update: UpdateConfig.prefault({}),
+    Rollback: UpdateConfig.optional().meta({
+      description:
+        "Settings for rolling back to this configuration. Default: those of Update. A failed rollback pauses unless its own FailureAction is continue.",
+    }),
   })
   .meta({ id: "ServiceSpec" });
 export type ServiceSpec = z.infer<typeof ServiceSpec>;
@@ -210,7 +218,7 @@ export const Service = z
     }),
     Warnings: z
       .array(z.string())
-      .meta({ description: "Data that the running tasks will lose when they are replaced." }),
+      .meta({ description: "Likely misconfigurations, such as data that is lost when a task is replaced." }),
     BoundNodes: z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "Volumes that pin the service's tasks to a node, keyed by node ID." }),

@@ -7,7 +7,6 @@ import type { ComposeValue } from "./compose-value.ts";
 /** Reads a service's `deploy` section and its legacy equivalents. */
 export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Name"> {
   const deploy = service.get("deploy");
-  const update = deploy?.get("update_config");
   const placement = deploy?.get("placement");
   const reservations = deploy?.get("resources")?.get("reservations");
   return {
@@ -16,20 +15,36 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
     Labels: deploy?.get("labels")?.record(),
     EndpointMode: deploy?.get("endpoint_mode")?.oneOf("vip", "dnsrr"),
     Constraints: [...(placement?.get("constraints")?.texts() ?? []), ...platformOf(service.get("platform"))],
+    SpreadOver: placement?.get("preferences")?.items().flatMap(spreadLabelOf),
     MaxReplicasPerNode: placement?.get("max_replicas_per_node")?.count(),
     Reservations: {
       Memory: firstOf(reservations?.get("memory"), service.get("mem_reservation"))?.bytes(),
       NanoCpus: reservations?.get("cpus")?.billionths(),
     },
-    Update: update && {
-      Parallelism: update.get("parallelism")?.count(),
-      Delay: update.get("delay")?.seconds(),
-      Order: update.get("order")?.oneOf("stop-first", "start-first"),
-      FailureAction: update.get("failure_action")?.oneOf("pause", "continue", "rollback"),
-      Monitor: update.get("monitor")?.seconds(),
-    },
+    Update: rolloutOf(deploy?.get("update_config")),
+    Rollback: rolloutOf(deploy?.get("rollback_config")),
     Restart: restartOf(service),
   };
+}
+
+function rolloutOf(config: ComposeValue | undefined): ServiceSpecInput["Update"] {
+  if (config === undefined) return undefined;
+  return {
+    Parallelism: config.get("parallelism")?.count(),
+    Delay: config.get("delay")?.seconds(),
+    Order: config.get("order")?.oneOf("stop-first", "start-first"),
+    FailureAction: config.get("failure_action")?.oneOf("pause", "continue", "rollback"),
+    Monitor: config.get("monitor")?.seconds(),
+  };
+}
+
+/** Swarm accepts any value but only acts on labels, so other values are not an error. */
+function spreadLabelOf(preference: ComposeValue): readonly string[] {
+  const spread = preference.get("spread");
+  const label = spread?.text() ?? "";
+  if (/^(node|engine)\.labels\../i.test(label)) return [label];
+  spread?.warn("key ignored. Tasks can only be spread over a node label, such as node.labels.zone");
+  return [];
 }
 
 /** Like `??`, but both arguments are evaluated, so neither Compose key is reported as unsupported. */

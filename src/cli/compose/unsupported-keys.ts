@@ -31,10 +31,9 @@ const ignored = new Map(
       "Only memory and CPUs can be reserved. Use a constraint to select nodes",
     "deploy.resources.reservations.devices":
       "Only memory and CPUs can be reserved. Use the service-level devices key",
-    "deploy.placement.preferences": "Tasks are spread across all eligible nodes",
     "deploy.restart_policy.window": "A task is considered successful after running for 5 minutes",
     "deploy.update_config.max_failure_ratio": "The first failure triggers failure_action",
-    "deploy.rollback_config": "Rollbacks use the update_config settings",
+    "deploy.rollback_config.max_failure_ratio": "The first failure triggers failure_action",
   }),
 );
 

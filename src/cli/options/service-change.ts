@@ -11,6 +11,7 @@ import {
   containerOptions,
   publishedPorts,
   restartOptions,
+  rollbackOptions,
   type ServiceValues,
   serviceOptions,
   updateOptions,
@@ -25,6 +26,7 @@ export function changedSpec(
   args: readonly string[],
   given: ServiceValues,
 ): ServiceSpecInput {
+  const rollback = withoutPrefix("Rollback", givenFields(rollbackOptions, given));
   return {
     ...previous,
     ...givenFields(serviceOptions, given),
@@ -36,6 +38,14 @@ export function changedSpec(
       given.RemovedConstraints?.map(withoutSpaces),
       (text) => [withoutSpaces(text)],
     ),
+    ...((given.SpreadOver ?? given.RemovedSpreadOver) && {
+      SpreadOver: merged(
+        "placement preference",
+        previous.SpreadOver,
+        given.SpreadOver,
+        given.RemovedSpreadOver,
+      ),
+    }),
     Ports: merged(
       "published port",
       previous.Ports,
@@ -53,6 +63,7 @@ export function changedSpec(
     Health: healthFields(previous.Health, given),
     Restart: { ...previous.Restart, ...withoutPrefix("Restart", givenFields(restartOptions, given)) },
     Update: { ...previous.Update, ...withoutPrefix("Update", givenFields(updateOptions, given)) },
+    ...(Object.keys(rollback).length > 0 && { Rollback: { ...previous.Rollback, ...rollback } }),
     ForceUpdate: (previous.ForceUpdate ?? 0) + (given.Force === true ? 1 : 0),
   };
 }

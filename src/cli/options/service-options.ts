@@ -39,6 +39,11 @@ export const serviceOptions = {
   Replicas: { flags: "--replicas <count>", help: "Number of tasks (default: 1)", parse: count },
   Labels: keyValues("-l, --label <key=value>", "Add a label"),
   Constraints: list("--constraint <condition>", "Placement constraint, such as node.labels.zone==a"),
+  SpreadOver: listOf(
+    "--placement-pref <pref>",
+    "Placement preference, such as spread=node.labels.zone",
+    spreadLabel,
+  ),
   MaxReplicasPerNode: {
     flags: "--replicas-max-per-node <count>",
     help: "Maximum number of tasks per node (default: no limit)",
@@ -116,6 +121,7 @@ const removalOptions = {
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   RemovedTaskLabels: list("--container-label-rm <key>", "Remove a container label"),
   RemovedConstraints: list("--constraint-rm <condition>", "Remove a constraint"),
+  RemovedSpreadOver: listOf("--placement-pref-rm <pref>", "Remove a placement preference", spreadLabel),
   RemovedPorts: listOf(
     "--publish-rm <port>",
     "Remove a port by its published port, target port, or both",
@@ -143,6 +149,7 @@ const additionOptions = {
   Labels: renamed("--label-add", serviceOptions.Labels),
   TaskLabels: renamed("--container-label-add", taskLabelOptions.TaskLabels),
   Constraints: renamed("--constraint-add", serviceOptions.Constraints),
+  SpreadOver: renamed("--placement-pref-add", serviceOptions.SpreadOver),
   Ports: renamed("--publish-add", serviceOptions.Ports),
   Networks: renamed("--network-add", containerOptions.Networks),
   Mounts: renamed("--mount-add", mountOption),
@@ -186,7 +193,7 @@ export const restartOptions = {
   RestartDelay: time("--restart-delay <duration>", "Initial delay between restart attempts (default: 5s)"),
   RestartMaxAttempts: {
     flags: "--restart-max-attempts <count>",
-    help: "Consecutive failures before giving up (default: no limit)",
+    help: "Consecutive failures before giving up (default: no limit, or 2 retries for a job)",
     parse: count,
   },
 };
@@ -211,11 +218,28 @@ export const updateOptions = {
   ),
 };
 
+/** Options that set the `Rollback` field. */
+export const rollbackOptions = {
+  RollbackParallelism: {
+    flags: "--rollback-parallelism <count>",
+    help: "Number of tasks to roll back at a time, or 0 for all (default: 1)",
+    parse: count,
+  },
+  RollbackDelay: time("--rollback-delay <duration>", "Delay between rollback batches (default: 0s)"),
+  RollbackOrder: choice("--rollback-order <order>", "Rollback order", ["stop-first", "start-first"]),
+  RollbackFailureAction: choice("--rollback-failure-action <mode>", "Action on rollback failure", [
+    "pause",
+    "continue",
+  ]),
+  RollbackMonitor: time("--rollback-monitor <duration>", "Time to monitor each restored task (default: 5s)"),
+};
+
 /** Parsed options from {@link addServiceOptions}. */
 export type ServiceValues = FieldsOf<typeof serviceOptions> &
   FieldsOf<typeof containerOptions> &
   FieldsOf<typeof restartOptions> &
   FieldsOf<typeof updateOptions> &
+  FieldsOf<typeof rollbackOptions> &
   FieldsOf<typeof reservationOptions> &
   FieldsOf<typeof healthOptions> &
   FieldsOf<typeof removalOptions> &
@@ -231,7 +255,7 @@ export function addServiceOptions(command: Command, environment: CliEnvironment)
   addFieldOptions(command, environment, "Process:", taskCommandOptions);
   addFieldOptions(command, environment, "Health:", healthOptions);
   addFieldOptions(command, environment, "Restarts:", restartOptions);
-  return addFieldOptions(command, environment, "Updates:", updateOptions);
+  return addFieldOptions(command, environment, "Updates:", { ...updateOptions, ...rollbackOptions });
 }
 
 /** Adds all options for `weft service update`. */
@@ -240,6 +264,12 @@ export function addChangeOptions(command: Command, environment: CliEnvironment):
   for (const options of [changeOptions, additionOptions, negatedOptions])
     addFieldOptions(command, environment, "Options:", options);
   return addFieldOptions(command, environment, "Removals:", removalOptions);
+}
+
+function spreadLabel(value: string): string {
+  const [strategy, label] = splitAtEquals(value);
+  if (strategy !== "spread" || !label) throw new InvalidArgumentError("Expected spread=node.labels.KEY.");
+  return label;
 }
 
 function cpusOrNone(value: string): number {

@@ -5,7 +5,7 @@ import { checkHostname, checkName } from "../../network/cnm/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
 import { maxMounts } from "../model/protocol.ts";
 import { portsOverlap, publishedText, withCanonicalAddress } from "../scheduler/allocate-ports.ts";
-import { parseConstraint } from "../scheduler/constraints.ts";
+import { parseConstraint, parsePreference } from "../scheduler/constraints.ts";
 
 /** Service names must be usable as DNS labels (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;
@@ -27,6 +27,7 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
   const { Name, Constraints, Container } = spec;
   checkServiceName(Name);
   for (const constraint of Constraints) parseConstraint(constraint);
+  for (const key of spec.SpreadOver ?? []) parsePreference(key);
   for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
   checkHostname("domain name", Container.Domainname);
   if (Name !== previous.Name || isGlobal(spec) !== isGlobal(previous))
@@ -93,7 +94,15 @@ function checkPorts(all: ServiceSpec["Ports"]): void {
   }
 }
 
-function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }: ServiceSpec): void {
+function checkNetworks({
+  Container,
+  Ports,
+  EndpointMode,
+  Balance,
+  Mode,
+  Update,
+  Rollback,
+}: ServiceSpec): void {
   const { NetworkMode } = Container;
   const has = (mode: string) => Ports.some((port) => port.Mode === mode);
   if (!["", "host", "none", "bridge"].includes(NetworkMode))
@@ -111,9 +120,9 @@ function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }
     );
   if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
     reject("conflicting options: --balance client has no effect on a service without a virtual IP");
-  if (isGlobal({ Mode }) && has("host") && Update.Order === "start-first")
+  if (isGlobal({ Mode }) && has("host") && [Update.Order, Rollback?.Order].includes("start-first"))
     reject(
-      "a new task cannot start while the old task is using its host-mode port. Use --update-order stop-first",
+      `a new task cannot start while the old task is using its host-mode port. Use --${Update.Order === "start-first" ? "update" : "rollback"}-order stop-first`,
     );
 }
 

@@ -25,7 +25,7 @@ import { acceptsTasks, mayRunOn } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
-import { isUpdating } from "../scheduler/update.ts";
+import { exitZeroHint, isUpdating, messageWithHint } from "../scheduler/update.ts";
 
 /** A service record plus the status derived from task and node reports. */
 export interface ServiceStatus extends ServiceRecord {
@@ -135,10 +135,11 @@ function statusOfService(
   // The start time may come from another manager, whose clock may be ahead.
   const isMonitored = ({ status }: TaskRecord) =>
     Math.abs(now - (status.runningSince ?? 0)) < spec.Update.Monitor * 1000;
-  const reasonOf = ({ node, status }: TaskRecord) => {
+  const reasonOf = (task: TaskRecord) => {
+    const { node, status } = task;
     const known = node && index.nodes.all.get(node);
     return (
-      status.message ||
+      messageWithHint(task) ||
       (known ? `node ${known.node.hostname} is ${known.status.state}: ${known.status.reason}` : status.state)
     );
   };
@@ -164,10 +165,14 @@ function statusOfService(
     isSettled: isIdle && served.size === desired && writers.length === 0,
     isStable: !running.some(isMonitored),
     failedTask: culprits.find(hasEnded)?.name ?? service.update?.failure?.task,
-    warnings: [...new Set(running.flatMap(({ status }) => status.unmountedVolumes ?? []))].map(
-      (paths) =>
-        `the image of service ${spec.Name} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
-    ),
+    warnings: [...new Set(running.flatMap(({ status }) => status.unmountedVolumes ?? []))]
+      .map(
+        (paths) =>
+          `the image of service ${spec.Name} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
+      )
+      .concat(
+        keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : [],
+      ),
     crowdedNode: isIdle ? crowdedNode(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isIdle
@@ -217,6 +222,16 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView,
     crowdedNode: undefined,
     problems,
   };
+}
+
+/** Whether the last two tasks of any replica exited with code 0 and were restarted. */
+function keepsExitingZero({ id, spec, taskVersion }: ServiceRecord, index: TaskIndex): boolean {
+  if (isJob(spec) || spec.Restart.Condition !== "any") return false;
+  const exitedZero = (task: TaskRecord) =>
+    task.spec.version === taskVersion && task.status.state === "complete";
+  return [...index.slotsOf(id).values()].some(
+    (tasks) => tasks.filter(hasEnded).slice(-2).filter(exitedZero).length === 2,
+  );
 }
 
 function crowdedNode(

@@ -40,6 +40,17 @@ export function parseConstraint(text: string): Constraint {
   return { read, isEqual: operator === "==", value: normalize(field, value) };
 }
 
+/** Parses a placement preference into a function that returns a node's value. Throws INVALID_REQUEST. */
+export function parsePreference(key: string): (node: NodeRecord) => string | undefined {
+  const read = readerOf(key);
+  if (read === undefined)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `invalid placement preference ${JSON.stringify(key)}: expected a node label, such as node.labels.zone`,
+    );
+  return (node) => read(node, false);
+}
+
 function readerOf(key: string): Constraint["read"] | undefined {
   const has = (prefix: string) => key.toLowerCase().startsWith(prefix) && key.length > prefix.length;
   if (has(labelPrefix)) return ({ labels }) => labels[key.slice(labelPrefix.length)];

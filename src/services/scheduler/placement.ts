@@ -14,11 +14,13 @@ import type { ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 import { whyStuck } from "./unresponsive-nodes.ts";
+import { rolloutConfig } from "./update.ts";
 import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
 /**
- * Assigns each pending task to the node with the fewest replicas. Total task count breaks ties. A task that is
- * stuck on its node moves only if another node can take it right away.
+ * Assigns each pending task to the node with the fewest replicas. Placement preferences come first, and the
+ * total task count breaks ties. A task that is stuck on its node moves only if another node can take it
+ * right away.
  */
 export function place(board: TaskBoard): void {
   const waiting = board.serviceSlots.flatMap((slot) =>
@@ -30,7 +32,9 @@ export function place(board: TaskBoard): void {
   const rankings = new Map<string, Ranking>();
   for (const { slot, task, stuck } of waiting.sort((a, b) => byAge(a.task, b.task))) {
     const { service } = slot;
-    const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board);
+    const spread =
+      spreads.get(service.id) ??
+      new ServiceSpread(board.tasksBySlot(service.id), board, service.spec.SpreadOver);
     spreads.set(service.id, spread);
     const template = board.templateOf(task);
     const allowed = task.onlyNode === undefined ? nodesForVolumes(board, slot, task) : [task.onlyNode];
@@ -117,7 +121,7 @@ function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
     const node = cluster.node(task.node);
     return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && acceptsTasks(service, node);
   };
-  return service.spec.Update.Order === "start-first" && wanted.some(isBlocking)
+  return rolloutConfig(service).Order === "start-first" && wanted.some(isBlocking)
     ? ", and the task being replaced is still running. Use --update-order stop-first"
     : "";
 }
@@ -169,8 +173,9 @@ class Ranking {
       vacancy && this.#eligible.find((known) => known.node.id === vacancy.node && isReady(known))?.node;
     if (!vacancy || !same || unmetRequirement(same, { ...this.#demand, load: vacancy.load }) !== undefined)
       return best;
-    const spreadRank = (node: NodeRecord) => this.#rankOf(node).slice(0, 2);
-    return best !== undefined && compareRanks(spreadRank(best), spreadRank(same)) < 0 ? best : same;
+    return best !== undefined && compareRanks(this.#spreadRank(best.id), this.#spreadRank(same.id)) < 0
+      ? best
+      : same;
   }
 
   #bestInHeap(): NodeRecord | undefined {
@@ -205,16 +210,15 @@ class Ranking {
     return `no ready node satisfies the placement constraints: node ${node.hostname} is ${status.state} (${status.reason})`;
   }
 
+  #spreadRank(node: Id): Candidate["rank"] {
+    const { spread } = this.#demand;
+    return [Number(spread.isAvoided(node, this.#version)), ...spread.groupCounts(node), spread.count(node)];
+  }
+
   #rankOf({ id, number }: NodeRecord): Candidate["rank"] {
     const { spread, load } = this.#demand;
     const version = this.#version;
-    return [
-      Number(spread.isAvoided(id, version)),
-      spread.count(id),
-      spread.rejectedAt(id, version),
-      load.tasks(id),
-      number,
-    ];
+    return [...this.#spreadRank(id), spread.rejectedAt(id, version), load.tasks(id), number];
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord } from "../model/records.ts";
 import type { ClusterView } from "./cluster-view.ts";
+import { parsePreference } from "./constraints.ts";
 import { isUnacked } from "./unresponsive-nodes.ts";
 
 /** How long a node is deprioritized for a service after rejecting one of its tasks. */
@@ -17,11 +18,21 @@ interface Attempts {
 /** Tracks how a service's tasks are spread across nodes, and which nodes recently rejected them. */
 export class ServiceSpread {
   readonly #counts = new Map<Id, number>();
+  /** Task counts per group of nodes that share the values of the placement preferences. */
+  readonly #groupCounts = new Map<string, number>();
+  readonly #preferences: readonly ReturnType<typeof parsePreference>[];
+  readonly #cluster: ClusterView;
   /** Only includes versions that have had a rejection. */
   readonly #attempts = new Map<number, Attempts>();
 
   /** `slots` is the service's tasks, grouped by slot. */
-  constructor(slots: readonly (readonly TaskRecord[])[], cluster: ClusterView) {
+  constructor(
+    slots: readonly (readonly TaskRecord[])[],
+    cluster: ClusterView,
+    spreadOver: readonly string[] = [],
+  ) {
+    this.#cluster = cluster;
+    this.#preferences = spreadOver.map(parsePreference);
     for (const tasks of slots)
       for (const task of tasks)
         if (
@@ -48,8 +59,22 @@ export class ServiceSpread {
     // Don't count an old task that a start-first update is about to replace.
     const isNewer = (other: TaskRecord) =>
       other.spec.serviceVersion > serviceVersion && other.spec.desiredState === "running" && !hasEnded(other);
-    if (task.spec.desiredState === "running" && !slot.some(isNewer))
-      this.#counts.set(node, this.count(node) + 1);
+    if (task.spec.desiredState !== "running" || slot.some(isNewer)) return;
+    this.#counts.set(node, this.count(node) + 1);
+    for (const group of this.#groupsOf(node))
+      this.#groupCounts.set(group, (this.#groupCounts.get(group) ?? 0) + 1);
+  }
+
+  /** Returns the task count of a node's group at each preference level, such as its zone and then its rack. */
+  groupCounts(node: Id): readonly number[] {
+    return this.#groupsOf(node).map((group) => this.#groupCounts.get(group) ?? 0);
+  }
+
+  /** As in Swarm, the nodes that lack a label form a group of their own. */
+  #groupsOf(id: Id): readonly string[] {
+    const node = this.#cluster.node(id);
+    const values = this.#preferences.map((read) => node && read(node));
+    return values.map((_, level) => JSON.stringify(values.slice(0, level + 1)));
   }
 
   /** Returns the service's task count on a node, excluding tasks being stopped or replaced. */

@@ -18,6 +18,21 @@ export function isUpdating({ update }: Pick<ServiceRecord, "update">): boolean {
   return update?.state === "updating" || update?.state === "rolling-back";
 }
 
+/** Returns the settings that govern the service's current update or rollback. */
+export function rolloutConfig({ spec, update }: ServiceRecord): ServiceRecord["spec"]["Update"] {
+  if (update?.state !== "rolling-back") return spec.Update;
+  return spec.Rollback ?? { ...spec.Update, FailureAction: "pause" };
+}
+
+/** Advice for a service whose command finishes successfully, only to be restarted. */
+export const exitZeroHint =
+  "Services restart even after exit code 0. To run a command once, use mode replicated-job or restart condition on-failure";
+
+/** Returns a task's status message, with advice if it was restarted after a successful exit. */
+export function messageWithHint({ status: { state, message } }: TaskRecord): string {
+  return state === "complete" ? `${message}. ${exitZeroHint}` : message;
+}
+
 /**
  * Advances a rolling update by replacing outdated tasks in batches. If a new task fails, applies the
  * service's failure action. Scans all of the service's slots.
@@ -25,7 +40,7 @@ export function isUpdating({ update }: Pick<ServiceRecord, "update">): boolean {
 export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const { update, taskVersion, spec } = service;
   if (update === undefined || !isUpdating(service)) return;
-  const { Parallelism, Delay, FailureAction, Monitor } = spec.Update;
+  const { Parallelism, Delay, FailureAction, Monitor } = rolloutConfig(service);
   const { leadsSince, maxSlots } = board.facts;
   const isRollback = update.state === "rolling-back";
   const isNew = ({ spec: { version, serviceVersion } }: TaskRecord) =>
@@ -44,10 +59,10 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     .filter((task) => board.timeOf(task.status.changed) <= monitoredUntil(task))
     .sort(byAge);
   const outcome = failed && {
-    message: `task ${failed.name} failed: ${failed.status.message}`,
+    message: `task ${failed.name} failed: ${messageWithHint(failed)}`,
     failure: { task: failed.name, version: service.version },
   };
-  if (failed !== undefined && (isRollback || FailureAction !== "continue")) {
+  if (failed !== undefined && FailureAction !== "continue") {
     const state = FailureAction === "rollback" && !isRollback ? "rolling-back" : "paused";
     board.endUpdate(service, { ...update, ...outcome, state });
     return;

@@ -98,6 +98,12 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     { Memory: 1024, NanoCpus: 1e8 },
   ],
   ["deploy: { placement: { max_replicas_per_node: 2 } }", "Services.0.MaxReplicasPerNode", 2],
+  ["deploy: { rollback_config: { order: start-first } }", "Services.0.Rollback.Order", "start-first"],
+  [
+    "deploy: { placement: { preferences: [{ spread: node.labels.zone }] } }",
+    "Services.0.SpreadOver.0",
+    "node.labels.zone",
+  ],
   ["deploy: { mode: global-job }", "Services.0.Mode", "global-job"],
   ["networks: [a]\nnetworks: { a: { external: true, driver_opts: { b: c } } }", "Networks", []],
   [

@@ -75,3 +75,13 @@ test("updating a port published on one host address leaves the same port on othe
   );
   assert.throws(() => after({ RemovedPorts: ["80"] }), /Specify \[::1\]:80:80\/tcp or eth0:80:80\/tcp/);
 });
+
+test("merges placement preferences and rollback options into the existing ones", () => {
+  const previous = ServiceSpec.parse({ Name: "web", SpreadOver: ["a", "b"], Rollback: { Delay: 3 } });
+  const { SpreadOver, Rollback } = changedSpec(previous, [], {
+    SpreadOver: ["c"],
+    RemovedSpreadOver: ["a"],
+    RollbackParallelism: 0,
+  });
+  assert.deepEqual([SpreadOver, Rollback?.Delay, Rollback?.Parallelism], [["b", "c"], 3, 0]);
+});

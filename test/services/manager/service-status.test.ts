@@ -34,3 +34,17 @@ for (const [failedSlot, Replicas, isSettled, problems] of [
     const status = world.services.status(world.services.all())[0] ?? assert.fail();
     assert.deepEqual([status.isSettled, status.problems.length], [isSettled, problems]);
   });
+
+test("suggests a job when a service keeps exiting with code 0", async () => {
+  const world = await worldOf(1);
+  await world.put({});
+  for (const warningCount of [0, 1]) {
+    await world.run(7000);
+    const { node = assert.fail(), id } = world.running[0] ?? assert.fail();
+    await world.services.report(node, { Tasks: [{ Task: id, State: "complete", Message: "exited" }] });
+    await world.decide();
+    const { problems, warnings } = world.services.status()[0] ?? assert.fail();
+    assert.match(problems.join(), /exited\. .* use mode replicated-job/);
+    assert.equal(warnings.length, warningCount);
+  }
+});

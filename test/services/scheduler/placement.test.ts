@@ -141,3 +141,24 @@ test("expands Task.Slot to the node ID in a global service so that hostnames are
     world.nodes.map(({ id }) => `es-${shortId(id)}`).sort(),
   );
 });
+
+test("spreads tasks over each level of placement preferences", async () => {
+  const world = await worldOf(0);
+  for (const rack of ["1", "1", "2"]) await world.addNode({ labels: { zone: "a", rack } });
+  await world.addNode({ labels: { zone: "b", rack: "1" } });
+  await world.addNode();
+  await assert.rejects(world.put({ SpreadOver: ["zone"] }), /invalid placement preference "zone"/);
+  await world.put({
+    Replicas: 12,
+    SpreadOver: ["node.labels.zone", "node.labels.rack"],
+    Update: { Monitor: 0 },
+  });
+  for (const ForceUpdate of [0, 1]) {
+    await world.put({ ForceUpdate });
+    await world.run(30_000);
+    assert.deepEqual(
+      world.nodes.map(({ id }) => world.running.filter(({ node }) => node === id).length),
+      [1, 1, 2, 4, 4],
+    );
+  }
+});

@@ -320,3 +320,13 @@ test("reports a new service as stable only after its tasks have stayed up for se
   await world.run(2000);
   assert.equal(world.services.status()[0]?.isStable, true);
 });
+
+test("a rollback uses its own settings", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 3, Rollback: { Parallelism: 0, Order: "start-first" } });
+  await world.put({ ForceUpdate: 1 });
+  await world.run(30_000);
+  await world.services.rollBack("web");
+  await world.run(500);
+  assert.equal(world.running.length, 6);
+});
