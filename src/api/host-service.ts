@@ -60,6 +60,8 @@ import type {
   ServiceChange,
   ServiceProgress,
   ServiceRequest,
+  ServiceRun,
+  ServiceRunEvent,
   StackChange,
   StackSpec,
   Task,
@@ -275,6 +277,10 @@ export interface ServiceOperations {
   /** Streams the logs of a service's tasks from all nodes. `tail` applies per task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
   rollbackService(reference: string): Promise<ServiceChange>;
+  /** Replaces a service's tasks with a rolling update, or runs a job again. */
+  restartService(reference: string): Promise<ServiceChange>;
+  /** Runs a one-off command with a service's settings. Aborting `signal` stops it. */
+  runService(reference: string, request: ServiceRun, signal: AbortSignal): AsyncIterable<ServiceRunEvent>;
   removeService(reference: string): Promise<void>;
   /** Atomically creates or updates a stack's networks and services. */
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;

@@ -1,26 +1,23 @@
-import {
-  enumFilter,
-  type Filters,
-  filterBy,
-  hasLabel,
-  identityKeys,
-  type LogQuery,
-  type NodeVolumes,
-  RegistryAccess,
-  type Service,
-  type ServiceChange,
-  type ServiceOperations,
-  type ServiceProgress,
-  type ServiceRequest,
-  type ServiceSpec,
-  type StackChange,
-  type StackSpec,
-  serviceModes,
-  type Task,
-  type TaskOutput,
-  type VolumeMove,
-  type VolumeRelease,
+import type {
+  Filters,
+  LogQuery,
+  NodeVolumes,
+  Service,
+  ServiceChange,
+  ServiceOperations,
+  ServiceProgress,
+  ServiceRequest,
+  ServiceRun,
+  ServiceRunEvent,
+  ServiceSpec,
+  StackChange,
+  StackSpec,
+  Task,
+  TaskOutput,
+  VolumeMove,
+  VolumeRelease,
 } from "../api/index.ts";
+import { enumFilter, filterBy, hasLabel, identityKeys, RegistryAccess, serviceModes } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { parseImageName } from "../containers/images/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
@@ -50,6 +47,7 @@ import { exampleContainer } from "./model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./model/records.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
 import { prunePolicies, removeStack } from "./remove-stack.ts";
+import { runOneOff } from "./run-one-off.ts";
 import { boundNodes } from "./scheduler/volume-placement.ts";
 import { loginTable } from "./secrets/index.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
@@ -93,7 +91,7 @@ export class HostServices implements ServiceOperations {
       mode: enumFilter("mode", serviceModes, ({ spec }) => spec.Mode),
     });
     const found = services
-      .all()
+      .listed()
       .filter((service) => passes({ ...service, name: service.spec.Name }))
       .sort((a, b) => (a.spec.Name < b.spec.Name ? -1 : 1));
     // Work in batches, since computing a service's status scans its tasks.
@@ -215,6 +213,15 @@ export class HostServices implements ServiceOperations {
   async rollbackService(reference: string): Promise<ServiceChange> {
     const { id, version } = await this.#services.rollBack(reference);
     return { Id: id, Version: version, Warnings: [] };
+  }
+
+  async restartService(reference: string): Promise<ServiceChange> {
+    const { id, version } = await this.#services.restart(reference);
+    return { Id: id, Version: version, Warnings: [] };
+  }
+
+  runService(reference: string, request: ServiceRun, signal: AbortSignal): AsyncIterable<ServiceRunEvent> {
+    return runOneOff(this.#node, reference, request, signal);
   }
 
   removeService(reference: string): Promise<void> {
@@ -346,8 +353,8 @@ export class HostServices implements ServiceOperations {
           Message: update.message,
           Changed: timeText(update.changed),
           Version: update.since,
-          ...(service.previous === undefined && { IsRollback: true as const }),
-          ...compact({ FailedVersion: update.failure?.version }),
+          ...(service.previous === undefined && !update.isRestart && { IsRollback: true as const }),
+          ...compact({ IsRestart: update.isRestart, FailedVersion: update.failure?.version }),
         },
       }),
     }));

@@ -479,6 +479,11 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },
     updateService: async () => ({ Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] }),
+    restartService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
+    async *runService() {
+      yield { Kind: "output", Stream: "stdout", Text: "hello\n" };
+      yield { Kind: "exited", ExitCode: 3 };
+    },
     rollbackService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
     clusterVolumes: async () => [
       {

@@ -34,7 +34,9 @@ function leavesOf(command: Command, path: readonly string[]): readonly Leaf[] {
 }
 
 const usageExitCode = ({ path }: Leaf): number =>
-  ["run", "exec", "container run", "container exec", "lab exec", "service exec"].includes(path.join(" "))
+  ["run", "exec", "container run", "container exec", "lab exec", "service exec", "service run"].includes(
+    path.join(" "),
+  )
     ? 125
     : 2;
 

@@ -94,3 +94,14 @@ test("doesn't wait for convergence with --detach", async () => {
   const { status, stderr } = await weft(["service", "scale", "-d", "web=2"], { service: { service } });
   assert.deepEqual([status, stderr], [0, ""]);
 });
+
+test("reports a failed service while an earlier one is still pending", async () => {
+  const service = async (name: string) => ({
+    ...sampleWebService,
+    ...(name === "web" ? broken : { Converged: false }),
+  });
+  const { status, stderr } = await weft(["service", "restart", "-q", "slow", "web"], {
+    service: { service },
+  });
+  assert.deepEqual([status, stderr], [1, `${failed("no node fits")}\n`]);
+});

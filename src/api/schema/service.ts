@@ -171,6 +171,7 @@ const UpdateStatus = z
       .literal(true)
       .optional()
       .meta({ description: "Set for a rollback, which cannot be undone." }),
+    IsRestart: z.literal(true).optional().meta({ description: "Set for a rolling restart." }),
     FailedVersion: z
       .number()
       .int()
@@ -315,3 +316,26 @@ export const TaskOutput = z
   })
   .meta({ id: "TaskOutput" });
 export type TaskOutput = z.infer<typeof TaskOutput>;
+
+/** Overrides for a one-off command. All other settings come from the service. */
+export const ServiceRun = z
+  .strictObject({
+    Args: z.array(z.string()).default([]).meta({ description: "If empty, runs the service's command." }),
+    Entrypoint: z.array(z.string()).optional(),
+    Env: z.array(z.string()).default([]).meta({ description: "Additional variables, as NAME=value." }),
+    User: z.string().optional(),
+    WorkingDir: z.string().optional(),
+  })
+  .meta({ id: "ServiceRun" });
+export type ServiceRun = z.infer<typeof ServiceRun>;
+
+/** Progress of a one-off command: the name of its temporary job, then its output, then the result. */
+export const ServiceRunEvent = z
+  .discriminatedUnion("Kind", [
+    z.strictObject({ Kind: z.literal("created"), Job: z.string() }),
+    z.strictObject({ Kind: z.literal("output"), Stream: TaskOutput.shape.Stream, Text: z.string() }),
+    z.strictObject({ Kind: z.literal("exited"), ExitCode: z.number().int() }),
+    z.strictObject({ Kind: z.literal("failed"), Message: z.string() }),
+  ])
+  .meta({ id: "ServiceRunEvent" });
+export type ServiceRunEvent = z.infer<typeof ServiceRunEvent>;

@@ -27,6 +27,7 @@ import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from ".
 import { serviceExecCommand } from "./exec.ts";
 import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 import { printObjects } from "./inspect.ts";
+import { serviceRunCommand } from "./service-run.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
 import {
@@ -43,8 +44,10 @@ export function serviceCommand(command: WeftCommand, context: CliContext): void 
   inspectCommand(command.command("inspect"), context);
   logsCommand(command.command("logs"), context);
   serviceExecCommand(command.command("exec"), context);
+  serviceRunCommand(command.command("run"), context);
   scaleCommand(command.command("scale"), context);
   updateCommand(command.command("update"), context);
+  restartCommand(command.command("restart"), context);
   rollBackCommand(command.command("rollback"), context);
   removeCommand(command.command("rm").alias("remove"), context);
 }
@@ -279,6 +282,21 @@ const updateHelp = `
 Options with an -rm counterpart add to the existing values, as do --cap-add and --cap-drop.
 Docker's -add forms, such as --env-add, are aliases. All other options replace the current value.
 To turn off a boolean option, set it to false, as in --init=false.`;
+
+function restartCommand(command: Command, context: CliContext): void {
+  addWaitOptions(command)
+    .description("Perform a rolling restart, or run a job again")
+    .argument("<service...>", "Names or IDs")
+    .action(async (names: readonly string[], options: WaitOptions) => {
+      const changes: PendingChange[] = [];
+      await context.forEach(names, async (name) => {
+        const { Version: version } = await context.client.restartService(name);
+        changes.push({ name, version });
+        await context.print(`${name}\n`);
+      });
+      await waitForServices(context, changes, options);
+    });
+}
 
 function rollBackCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)

@@ -111,7 +111,7 @@ export function rolloutState(service: Service, version: number): RolloutState {
   } = service;
   const failed = (reason: string, task?: string): RolloutState => {
     const undo =
-      update?.State === "paused" && !update.IsRollback
+      update?.State === "paused" && !update.IsRollback && !update.IsRestart
         ? `, or undo the update with weft service rollback ${Name}`
         : "";
     const pending = update?.State === "updating" ? " The update continues in the background." : "";

@@ -105,7 +105,7 @@ export const containerOptions = {
 
 const { Memory, NanoCpus, PidsLimit, GroupAdd } = commandOptions;
 
-const taskCommandOptions = {
+export const taskCommandOptions = {
   ...commandOptions,
   // As in Docker, a service's entrypoint is split into arguments, while `weft run` takes a single executable.
   Entrypoint: { flags: "--entrypoint <args>", help: "Override the image's entrypoint", parse: commandArgs },

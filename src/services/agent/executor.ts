@@ -65,6 +65,11 @@ export interface ExecutorContainer extends CheckTarget {
 
 export type TaskLogLine = Omit<LogLine, "Task">;
 
+/** Converts a full or partial line of container output, removing the line ending. */
+export function logLine(Time: string, Stream: LogLine["Stream"], text: string): TaskLogLine {
+  return { Time, Stream, Text: text.replace(/\r?\n$/, ""), ...(!text.endsWith("\n") && { IsPartial: true }) };
+}
+
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
 export interface Executors {
   readonly runtime: TaskExecutor & { has(task: string): boolean };

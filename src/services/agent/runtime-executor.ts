@@ -1,3 +1,4 @@
+import { StringDecoder } from "node:string_decoder";
 import {
   type AuthConfig,
   ContainerCreate,
@@ -22,7 +23,7 @@ import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.
 import { hasMeshPorts } from "../../network/load-balancer/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { virtualIdOf, virtualTable } from "../model/records.ts";
-import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
+import { type ExecutorContainer, logLine, type StoredVolume, type TaskExecutor } from "./executor.ts";
 
 export interface RuntimeExecutorInit {
   readonly manager: ContainerManager;
@@ -129,14 +130,10 @@ export class RuntimeExecutor implements TaskExecutor {
           follow,
           signal,
         });
+        // A partial line can end in the middle of a character.
+        const decoders = { stdout: new StringDecoder(), stderr: new StringDecoder() };
         for await (const { time, stream, text } of logLinesOf(chunks))
-          yield {
-            Time: time,
-            Stream: stream,
-            Text: Buffer.from(text)
-              .toString()
-              .replace(/\r?\n$/, ""),
-          };
+          yield logLine(time, stream, decoders[stream].write(Buffer.from(text)));
       },
       stop: () => manager.stopContainer(id, { timeout: undefined }),
       remove: () => manager.removeContainer(id, { force: true }),

@@ -19,6 +19,7 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem>
   return async (request, signal, send) => {
     setMaxListeners(0, signal);
     if (request.follow && request.tail !== undefined) await send({ Started: deps.clock.now() });
+    const awaitsTasks = request.follow && !request.untilExit;
     const sending = new Map<string, Promise<void>>();
     const sendOutput = async (task: FilledTask) => {
       const cursor = request.cursors?.[task.id];
@@ -31,16 +32,17 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem>
     };
     const streamNewTasks = () => {
       for (const task of localTasks(records)) {
-        const isEarly = request.follow && isBeingPrepared(task);
+        const isEarly = awaitsTasks && isBeingPrepared(task);
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
           task.id,
-          sendOutput(task).catch(() => {}), // client or manager disconnected
+          // Only `untilExit` promises complete output. Otherwise, an error means that the reader disconnected.
+          request.untilExit ? sendOutput(task) : sendOutput(task).catch(() => {}),
         );
       }
     };
     streamNewTasks();
-    if (request.follow)
+    if (awaitsTasks)
       await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(streamNewTasks));
     await Promise.all(sending.values());
     return [];
@@ -57,8 +59,14 @@ async function* linesOf(
     const container = await executorFor(executors, task).find(task.id);
     for await (const line of container?.output(request, signal) ?? [])
       for (let at = 0; at === 0 || at < line.Text.length; at += maxLineLength)
-        yield { ...line, Task: task.id, Text: line.Text.slice(at, at + maxLineLength) };
+        yield {
+          ...line,
+          Task: task.id,
+          Text: line.Text.slice(at, at + maxLineLength),
+          ...(at + maxLineLength < line.Text.length && { IsPartial: true }),
+        };
   } catch (error) {
+    if (request.untilExit) throw error;
     const Time = new Date(clock.now()).toISOString();
     yield { Task: task.id, Time, Stream: "stderr", Text: `weft: cannot read logs: ${messageOf(error)}` };
   }

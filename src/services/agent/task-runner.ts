@@ -194,7 +194,7 @@ async function untilExit(container: ExecutorContainer, signal: AbortSignal): Pro
   // 137 means SIGKILL. Podman 4.3 with conmon 2.1.6 never reports an OOM kill, so it cannot be ruled out.
   const hint = code === 137 ? " (killed, possibly out of memory)" : "";
   const cause = (await container.wasOomKilled()) ? " (out of memory)" : hint;
-  return { State: "failed", Message: `exited with code ${code}${cause}` };
+  return { State: "failed", Message: `exited with code ${code}${cause}`, ExitCode: code };
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   type NodeRecord,
 } from "../../cluster/index.ts";
 import { type IpAddress, isIpv4, lengthOf, timeText, WeftError } from "../../core/index.ts";
-import { type FilledTask, type ServiceRecord, Services, serviceTable, virtualTable } from "../index.ts";
+import { type FilledTask, type ServiceRecord, Services, virtualTable } from "../index.ts";
 
 /** The cluster state exposed on the Docker API socket. */
 export type Swarm = Awaited<ReturnType<typeof readSwarm>>;
@@ -43,7 +43,11 @@ export async function readSwarm(node: ClusterNode) {
     for (const key of endpoint.names.map((name) => `${endpoint.node} ${name}`))
       taskEndpoints.set(key, [...(taskEndpoints.get(key) ?? []), endpoint]);
 
-  const services = new Map(serviceTable.list(store).map((service) => [service.id, service]));
+  const services = new Map(
+    Services.of(manager)
+      .listed()
+      .map((service) => [service.id, service]),
+  );
   const vipsOf = ({ id }: ServiceRecord) =>
     virtualTable
       .list(store, id)

@@ -139,6 +139,15 @@ export function rollbackService(
   return rolledBack;
 }
 
+/** Returns the record that replaces all of a service's tasks. The spec and the rollback target stay the same. */
+export function restarted(service: ServiceRecord, now: number): ServiceRecord {
+  const next = withNewSpec(service, service.spec, now);
+  // Restarting an unfinished update resumes it, and it can still be rolled back.
+  const update =
+    next.update && !isUnfinished(service) ? { ...next.update, isRestart: true as const } : next.update;
+  return { ...next, taskVersion: next.version, update };
+}
+
 /** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
 export function deleteService(transaction: Transaction, service: ServiceRecord): void {
   releaseStaticIps(transaction, service, undefined);
@@ -160,6 +169,10 @@ export function assertNoServices(reader: StoreReader, { id, name }: ClusterNetwo
 /** Whether the current configuration failed to roll out. Repeating the request then retries the update. */
 function hasFailedUpdate({ update }: ServiceRecord): boolean {
   return update?.state === "paused" || (update?.state === "completed" && update.failure !== undefined);
+}
+
+function isUnfinished(service: ServiceRecord): boolean {
+  return service.update?.state === "updating" || hasFailedUpdate(service);
 }
 
 /** Gives a job's failed slots a new set of attempts. Returns whether there were any. */
@@ -191,10 +204,11 @@ function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): Se
     const { update: _, previous: __, ...job } = next;
     return haveSameTasks(spec, service.spec) ? job : { ...job, taskVersion: version };
   }
-  if (deepEqual(spec, service.spec)) return { ...next, update }; // repeating a request resumes a paused update
+  // Repeating a request resumes a paused update.
+  const isRestart = service.update?.isRestart;
+  if (deepEqual(spec, service.spec)) return { ...next, update: { ...update, ...compact({ isRestart }) } };
   // Never make a partially rolled-out spec the rollback target.
-  const isUnfinished = service.update?.state === "updating" || hasFailedUpdate(service);
-  const previous = (isUnfinished && service.previous) || {
+  const previous = (isUnfinished(service) && !isRestart && service.previous) || {
     spec: service.spec,
     taskVersion: service.taskVersion,
   };

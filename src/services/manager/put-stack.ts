@@ -4,6 +4,7 @@ import { compact, deepEqual, lengthOf, stackLabel, WeftError, withErrorContext }
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
+import { isOneOff } from "../model/jobs.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import type { Binding } from "../model/storage.ts";
@@ -56,7 +57,7 @@ export function putStack(
     throw new WeftError("INVALID_REQUEST", "the stack defines the same service more than once");
   const deployed = serviceTable
     .list(transaction)
-    .filter(({ spec }) => spec.Labels[stackLabel] === stack.name);
+    .filter((service) => service.spec.Labels[stackLabel] === stack.name && !isOneOff(service));
   const stays = ({ spec }: ServiceRecord) => names.includes(spec.Name);
 
   const deployedAs = (name: string) => deployed.find(({ spec }) => spec.Name === name);

@@ -1,4 +1,4 @@
-import type { AuthConfig, ListedTaskState, ServiceSpec, StackChange } from "../../api/index.ts";
+import type { AuthConfig, ListedTaskState, ServiceRun, ServiceSpec, StackChange } from "../../api/index.ts";
 import {
   type Abort,
   addNetwork,
@@ -21,6 +21,7 @@ import {
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../core/store/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import { isOneOff } from "../model/jobs.ts";
 import { type FilledTask, fillTask } from "../model/placeholders.ts";
 import type { TaskReports } from "../model/protocol.ts";
 import {
@@ -35,7 +36,8 @@ import {
 import { bindingTable, claimTable, putClaims, type VolumeClaims } from "../model/storage.ts";
 import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { Orchestrator } from "./orchestrator.ts";
-import { deleteService, putService, rollbackService, type ServiceDeps } from "./put-service.ts";
+import { putOneOff } from "./put-one-off.ts";
+import { deleteService, putService, restarted, rollbackService, type ServiceDeps } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { pruneUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
@@ -82,6 +84,11 @@ export class Services {
     return serviceTable.list(this.#store);
   }
 
+  /** Returns all services except one-off jobs. */
+  listed(): readonly ServiceRecord[] {
+    return this.all().filter((service) => !isOneOff(service));
+  }
+
   /** Returns all tasks, including finished ones. */
   tasks(): readonly TaskRecord[] {
     return taskTable.list(this.#store);
@@ -113,7 +120,7 @@ export class Services {
   }
 
   /** Returns each service's status as shown in listings. */
-  status(services = this.all()): readonly ServiceStatus[] {
+  status(services = this.listed()): readonly ServiceStatus[] {
     const isUnknown = (task: TaskRecord) => this.listedState(task) === "unknown";
     return statusOfServices(this.#store, this.index, services, this.#deps.clock.now(), isUnknown);
   }
@@ -165,6 +172,23 @@ export class Services {
       const service = rollbackService(transaction, { ...this.#deps, abort }, findIn(transaction, reference));
       checkVolumePlacement(transaction, service);
       return service;
+    });
+  }
+
+  /** Starts a rolling restart, or a new run of a job. Throws SERVICE_NOT_FOUND. */
+  restart(reference: string): Promise<ServiceRecord> {
+    return this.#change((transaction) => {
+      const service = restarted(findIn(transaction, reference), this.#deps.clock.now());
+      serviceTable.put(transaction, service.id, service);
+      return service;
+    });
+  }
+
+  /** Creates a one-off job from a service. Throws SERVICE_NOT_FOUND or {@link putService} errors. */
+  createOneOff(reference: string, request: ServiceRun, claims: VolumeClaims): Promise<ServiceRecord> {
+    return this.#change((transaction, abort) => {
+      putClaims(transaction, claims);
+      return putOneOff(transaction, { ...this.#deps, abort }, findIn(transaction, reference), request);
     });
   }
 

@@ -13,7 +13,7 @@ import {
 import { bindingKey, bindingTable } from "../model/storage.ts";
 import type { Slot } from "../scheduler/slot.ts";
 import type { TaskBoard } from "../scheduler/task-board.ts";
-import { rollbackService, type ServiceDeps } from "./put-service.ts";
+import { deleteService, rollbackService, type ServiceDeps } from "./put-service.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
 
 /**
@@ -26,6 +26,7 @@ export function writeBoard(transaction: Transaction, board: TaskBoard, deps: Ser
     leaveUnusedNetworks(transaction, board.index, service);
   }
   for (const [service, update] of board.endedUpdates) writeUpdate(transaction, deps, service, update);
+  for (const service of board.expired) deleteService(transaction, service);
   for (const binding of board.bindings)
     bindingTable.put(transaction, bindingKey(binding.service, binding.slot, binding.volume), binding);
   for (const slot of board.slots) {

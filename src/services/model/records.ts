@@ -23,6 +23,8 @@ const UpdateProgress = recordOf({
   since: z.number(),
   /** The task that failed the update, and the service version at that time. Kept after a rollback. */
   failure: recordOf({ task: z.string(), version: z.number() }).optional(),
+  /** Set if the spec did not change, so a failure is no reason to roll back. */
+  isRestart: z.literal(true).optional(),
   /** When this state was entered, in Unix ms. */
   changed: z.number(),
 });
@@ -42,6 +44,8 @@ const ServiceRecord = recordOf({
   previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
   /** Unset until the first rolling update. */
   update: UpdateProgress.optional(),
+  /** Set on the temporary job of `weft service run`: the source service's name, and the last lease renewal. */
+  oneOff: recordOf({ service: z.string(), renewed: z.number() }).optional(),
 });
 export type ServiceRecord = z.infer<typeof ServiceRecord>;
 
@@ -127,6 +131,8 @@ export type TaskSpec = z.infer<typeof TaskSpec>;
 const TaskStatus = recordOf({
   state: TaskState,
   message: z.string(),
+  /** Set if the container exited with a nonzero code. */
+  exitCode: z.number().optional(),
   /** When the task entered its current state. */
   changed: z.number(),
   /** The service version when the task became blocked. If the service is newer, `message` is stale. */

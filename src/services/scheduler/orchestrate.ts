@@ -1,13 +1,13 @@
 import { isGlobal, isJob } from "../../api/index.ts";
-import { isReleased, jobProgress } from "../model/jobs.ts";
-import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
+import { isReleased, jobProgress, oneOffLeaseMs } from "../model/jobs.ts";
+import { hasEnded, mayBeRunning, mayReturn, type ServiceRecord, type TaskRecord } from "../model/records.ts";
 import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { handOver, isExclusive } from "./handover.ts";
 import { place } from "./placement.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { markOrphans, orphanUnstopped, rejectUnstarted, settleOrphans } from "./unresponsive-nodes.ts";
-import { cancelPausedStep, continueUpdate } from "./update.ts";
+import { cancelPausedStep, continueUpdate, wholeService } from "./update.ts";
 
 /** Task history limit per slot. */
 const historyLimit = 4;
@@ -35,7 +35,10 @@ export function orchestrate(board: TaskBoard): void {
       scaleSlot(slot);
     }
   }
-  for (const service of board.completeServices) continueUpdate(board, service);
+  for (const service of board.completeServices) {
+    continueUpdate(board, service);
+    expireOneOff(board, service);
+  }
   for (const slot of board.serviceSlots) {
     if (!board.endedUpdates.has(slot.service.id)) handOver(board, slot);
     stopReplaced(slot);
@@ -121,6 +124,13 @@ function startJobTask(slot: ServiceSlot): void {
   if (!needsTask(slot)) return;
   if (progress.state === "due") slot.add();
   else restartWithBackoff(slot, progress.task, progress.task.spec.failures + 1);
+}
+
+function expireOneOff(board: TaskBoard, service: ServiceRecord): void {
+  if (service.oneOff === undefined) return;
+  const due = board.deadline(service.oneOff.renewed, oneOffLeaseMs);
+  board.slot(service, wholeService).requeueAt(due);
+  if (board.now >= due) board.expired.push(service);
 }
 
 function slotExists({ cluster, service, key }: ServiceSlot): boolean {

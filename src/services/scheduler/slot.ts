@@ -115,7 +115,10 @@ export class ServiceSlot extends Slot {
         : { template: cluster.newTemplate(service).id, version: service.taskVersion };
     const task: TaskRecord = {
       id,
-      name: taskName(service.spec.Name, slot, id),
+      // Labels and placeholders derive from the name, so a one-off gets its service's network policies.
+      name: service.oneOff
+        ? taskName(`${service.oneOff.service}.run`, 0, id)
+        : taskName(service.spec.Name, slot, id),
       service: service.id,
       slot,
       onlyNode: typeof key === "number" ? undefined : key,

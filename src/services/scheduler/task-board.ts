@@ -24,6 +24,8 @@ export interface DueSlots {
 export class TaskBoard extends ClusterView {
   /** Rolling updates that end in this pass, by service ID. */
   readonly endedUpdates = new Map<Id, UpdateProgress>();
+  /** One-off jobs whose lease has expired. */
+  readonly expired: ServiceRecord[] = [];
   /** Volume bindings created in this pass. */
   readonly bindings: Binding[] = [];
   /** Services with no work left in the queue after this pass, so their rolling updates can advance. */

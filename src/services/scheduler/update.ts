@@ -63,7 +63,8 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     failure: { task: failed.name, version: service.version },
   };
   if (failed !== undefined && FailureAction !== "continue") {
-    const state = FailureAction === "rollback" && !isRollback ? "rolling-back" : "paused";
+    const state =
+      FailureAction === "rollback" && !isRollback && !update.isRestart ? "rolling-back" : "paused";
     board.endUpdate(service, { ...update, ...outcome, state });
     return;
   }

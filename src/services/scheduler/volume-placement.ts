@@ -4,6 +4,7 @@ import { isGlobal } from "../../api/index.ts";
 import { nodeTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { isOneOff } from "../model/jobs.ts";
 import { hasEnded, type ServiceRecord, serviceTable, type TaskRecord } from "../model/records.ts";
 import {
   type Binding,
@@ -221,7 +222,7 @@ export function requiredVolumes(
 export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Binding[] {
   const { cluster } = slot;
   const [node, service] = [cluster.node(task.node), slot.service.spec.Name];
-  if (node === undefined || task.onlyNode !== undefined) return [];
+  if (node === undefined || task.onlyNode !== undefined || isOneOff(slot.service)) return [];
   const { id, hostname } = node;
   const written = cluster.writtenMounts(task);
   return localVolumes(serviceAsOf(slot, task), task.slot, node)
@@ -235,5 +236,6 @@ export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Bindi
 
 /** Returns the service with the task's own container spec, which may be an earlier version. */
 function serviceAsOf({ cluster, service }: ServiceSlot, task: TaskRecord): ServiceRecord {
-  return { ...service, spec: { ...service.spec, Container: cluster.templateOf(task).container } };
+  const Name = service.oneOff?.service ?? service.spec.Name; // a one-off follows its service's bindings
+  return { ...service, spec: { ...service.spec, Name, Container: cluster.templateOf(task).container } };
 }

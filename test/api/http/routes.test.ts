@@ -47,6 +47,7 @@ import {
   Service,
   ServiceChange,
   ServiceProgress,
+  ServiceRunEvent,
   StackChange,
   Task,
   TaskOutput,
@@ -459,6 +460,17 @@ const cases: readonly Case[] = [
     operation: "rollbackService",
     ask: (client) => client.rollbackService("web"),
     call: ["rollbackService", "web"],
+  },
+  {
+    operation: "restartService",
+    ask: (client) => client.restartService("web"),
+    call: ["restartService", "web"],
+  },
+  {
+    operation: "runService",
+    ask: (client) => collectAll(client.runService("web", { Args: ["ls"] })),
+    call: ["runService", "web", { Args: ["ls"], Env: [] }],
+    answer: ServiceRunEvent.array(),
   },
   {
     operation: "removeService",

@@ -118,3 +118,12 @@ test("a service can become a job, which has no health check, and a service again
   await world.run(10_000);
   assert.deepEqual([world.running[0]?.health?.Args, statusOf(world).isSettled], [["check"], true]);
 });
+
+test("restarting a completed job runs it again", async () => {
+  const world = await startJob();
+  await complete(world);
+  await world.services.restart("web");
+  assert.equal(statusOf(world).isSettled, false);
+  await world.run(2000);
+  assert.equal(placementOf(world), "web.1@1");
+});

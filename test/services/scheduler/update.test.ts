@@ -330,3 +330,22 @@ test("a rollback uses its own settings", async () => {
   await world.run(500);
   assert.equal(world.running.length, 6);
 });
+
+test("a restart keeps the rollback target, and pauses instead of rolling back", async () => {
+  const world = await worldOf(1);
+  await world.put({ Replicas: 2, Update: { FailureAction: "rollback" } });
+  await world.put({ ForceUpdate: 1 });
+  await world.run(20_000);
+  const before = world.services.find("web");
+  for (const [fault, state] of [
+    [undefined, "completed"],
+    ["crashed", "paused"],
+  ]) {
+    world.fault = () => fault;
+    await world.services.restart("web");
+    await world.run(20_000);
+    const { spec, previous, update } = world.services.find("web");
+    assert.deepEqual([spec, previous, update?.state], [before.spec, before.previous, state]);
+    assert.equal(world.running[0]?.spec.version, 3);
+  }
+});

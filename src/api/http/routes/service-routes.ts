@@ -5,6 +5,8 @@ import {
   ServiceProgress,
   ServiceProgressRequest,
   ServiceRequest,
+  ServiceRun,
+  ServiceRunEvent,
   Task,
   TaskOutput,
 } from "../../schema/index.ts";
@@ -100,6 +102,23 @@ export const serviceRoutes: readonly AnyRoute[] = [
     summary: "Rolls back a service to its previous configuration.",
     response: { kind: "json", status: 200, schema: ServiceChange },
     run: ({ services }, { reference }) => services.rollbackService(reference),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/services/{service}/restart",
+    operation: "restartService",
+    summary: "Replaces a service's tasks with a rolling update, or runs a job again.",
+    response: { kind: "json", status: 200, schema: ServiceChange },
+    run: ({ services }, { reference }) => services.restartService(reference),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/services/{service}/run",
+    operation: "runService",
+    summary: "Runs a one-off command with a service's settings. Closing the connection stops it.",
+    body: ServiceRun,
+    response: { kind: "lines", item: ServiceRunEvent },
+    run: ({ services }, { reference, body, signal }) => services.runService(reference, body, signal),
   }),
   route({
     method: "DELETE",

@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { serviceLabel } from "../../../src/core/index.ts";
+import { oneOffLeaseMs } from "../../../src/services/model/jobs.ts";
+import { bindingTable } from "../../../src/services/model/storage.ts";
+import { worldOf } from "./service-world.ts";
+import { placementOf, specWith, volume } from "./stateful-world.ts";
+
+const db = specWith("db", [volume()], { Ports: [{ Target: 80 }] });
+const stack = { name: "app", networks: [], services: [db], prune: true };
+
+async function startOneOff() {
+  const world = await worldOf(2);
+  await world.services.deploy(stack);
+  await world.run(2000);
+  const job = await world.services.createOneOff("db", { Args: ["dump"], Env: [] }, new Map());
+  await world.run(2000);
+  return { world, job };
+}
+
+test("a one-off has its service's data and policy label, but no ports or bindings", async () => {
+  const { world, job } = await startOneOff();
+  assert.equal(placementOf(world), "db.1@1 db.run@1");
+  for (const { container } of world.running) assert.equal(container.Labels[serviceLabel], "db");
+  assert.deepEqual(
+    [job.spec.Ports, bindingTable.list(world.store).length, world.services.status().length],
+    [[], 1, 1],
+  );
+});
+
+test("a deploy neither prunes a one-off nor mistakes it for a renamed service", async () => {
+  const { world, job } = await startOneOff();
+  await world.services.deploy({ ...stack, services: [db, specWith("worker", [volume()])], prune: false });
+  await world.services.deploy(stack);
+  assert.ok(world.services.find(job.id));
+});
+
+test("removes a one-off whose lease has expired", async () => {
+  const { world } = await startOneOff();
+  await world.run(oneOffLeaseMs);
+  assert.deepEqual([placementOf(world), world.services.all().length], ["db.1@1", 1]);
+});
