@@ -10,6 +10,7 @@ import type { AnyTable } from "./records/cluster-table.ts";
 import type { NodeRecords } from "./records/node-records.ts";
 import type { ClusterNetwork, NodeRecord } from "./records/records.ts";
 import type { ManagerCaller, ManagerRoute } from "./rpc/manager-route.ts";
+import type { NodeRpc } from "./rpc/node-rpc.ts";
 
 /** Dependencies available to a feature on a manager. */
 export interface ManagerDeps {
@@ -82,7 +83,7 @@ export interface ClusterFeature {
   readonly tables: readonly AnyTable[];
   readonly routes?: readonly NodeRoute[];
   /** Called on becoming the leader. When leadership is lost, the jobs stop and `signal` fires. */
-  leaderJobs?(manager: ManagerDeps, signal: AbortSignal): readonly LeaderJob[];
+  leaderJobs?(manager: ManagerDeps, signal: AbortSignal, nodeRpc: NodeRpc): readonly LeaderJob[];
   /** Called when a manager opens the store. Returns a cleanup function to run when it closes. */
   watchRecords?(manager: ManagerDeps): Unsubscribe | undefined;
   /** Called when the host starts running as a cluster node. */

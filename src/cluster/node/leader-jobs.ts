@@ -10,6 +10,7 @@ import { pluginJob } from "../plugins/plugin-jobs.ts";
 import { leaderOf, leaderTable, settingsKey } from "../records/cluster-records.ts";
 import { etcdOf } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
+import type { NodeRpc } from "../rpc/node-rpc.ts";
 import { endpointJobs } from "../wireguard/seen-endpoints.ts";
 import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 
@@ -17,6 +18,7 @@ export interface LeaderDeps {
   readonly records: NodeRecords;
   readonly controller: Pick<Controller, "drivers">;
   readonly log: NodeLog;
+  readonly nodeRpc: NodeRpc;
   readonly etcd: Pick<EtcdProcess, "client">;
   readonly wireguard: WireguardPeers;
 }
@@ -33,7 +35,9 @@ export function runLeaderJobs(manager: Manager, deps: LeaderDeps, jobs: Jobs): v
   for (const feature of manager.features)
     void jobs
       .add("leader jobs")
-      .retry({ delayMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
+      .retry({ delayMs: 1000 }, () =>
+        run(manager, feature.leaderJobs?.(manager, jobs.signal, deps.nodeRpc) ?? [], jobs),
+      );
   const plugins = pluginJob({ manager, drivers: deps.controller.drivers, log: deps.log }, jobs);
   run(manager, [...builtinJobs(manager, deps), plugins, ...endpointJobs(manager, deps.wireguard)], jobs);
 }

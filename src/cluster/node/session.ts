@@ -49,7 +49,7 @@ export interface SessionInit
   readonly facts: HostFacts;
   /** The name servers in the daemon's configuration, which new subnets must avoid. */
   readonly nameservers?: readonly IpAddress[];
-  readonly nodeRpc: Pick<NodeRpc, "serve">;
+  readonly nodeRpc: NodeRpc;
 }
 
 /**

@@ -13,13 +13,13 @@ import {
   unlessAborted,
   WeftError,
 } from "../../core/index.ts";
-import type { Manager } from "../manager/manager.ts";
+import type { Store } from "../../core/store/index.ts";
 import { maxMessageLength, StatusMessage } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { isResponsive } from "../records/node-status.ts";
+import { isResponsive, type NodeStatus } from "../records/node-status.ts";
 import { nodeTable, uniqueNameOf } from "../records/records.ts";
 import type { RpcReply, RpcRequest } from "./connection.ts";
-import { isDisconnected } from "./node-connections.ts";
+import { isDisconnected, type NodeConnections } from "./node-connections.ts";
 import {
   type MethodHandler,
   type NodeMethod,
@@ -27,7 +27,7 @@ import {
   readResponse,
   writeResponse,
 } from "./node-method.ts";
-import { closeSignal } from "./stream.ts";
+import { closeSignal, loopbackPair } from "./stream.ts";
 
 export interface NodeRpcInit {
   readonly records: NodeRecords;
@@ -35,7 +35,11 @@ export interface NodeRpcInit {
   readonly hostname: () => string;
   readonly node: {
     /** Throws NOT_IN_CLUSTER, NOT_A_MANAGER or NO_QUORUM if no manager is running on this host. */
-    readonly manager: Pick<Manager, "store" | "statusOf" | "connections">;
+    readonly manager: {
+      readonly store: Store;
+      readonly connections: NodeConnections;
+      statusOf(node: Id): NodeStatus;
+    };
     readonly isManager: boolean;
   };
 }
@@ -174,7 +178,7 @@ export class NodeRpc {
   }
 
   /**
-   * Opens a two-way stream to another node. It closes when the node goes down or is removed, or when
+   * Opens a two-way stream to a node. It closes when the node goes down or is removed, or when
    * `signal` aborts. Throws NODE_UNREACHABLE or `signal.reason`.
    */
   async openStream(node: Id, name: string, body: unknown, signal: AbortSignal): Promise<Duplex> {
@@ -282,9 +286,9 @@ export class NodeRpc {
   async #connect(request: NodeRequest, signal: AbortSignal): Promise<Duplex> {
     const { node, records, clock } = this.#init;
     if (request.node === this.own) {
-      const loopback = new PassThrough().on("error", () => {}); // the reader gets the error
-      (await this.#accept(JSON.parse(JSON.stringify(request))))(loopback);
-      return loopback;
+      const [near, far] = loopbackPair();
+      (await this.#accept(JSON.parse(JSON.stringify(request))))(far);
+      return near;
     }
     for (; ; await clock.sleep(pollMs, signal)) {
       const { manager } = node;

@@ -101,3 +101,14 @@ export function closeSignal(stream: Writable): AbortSignal {
   stream.once("close", () => closed.abort());
   return closed.signal;
 }
+
+/** Returns the two ends of a stream from a node to itself. */
+export function loopbackPair(): readonly [RpcStream, RpcStream] {
+  const sendTo =
+    (peer: () => RpcStream): SendFrame =>
+    (type, payload = Buffer.alloc(0)) =>
+      queueMicrotask(() => peer().receive(type, payload));
+  const near: RpcStream = new RpcStream(sendTo(() => far));
+  const far: RpcStream = new RpcStream(sendTo(() => near));
+  return [near, far];
+}
