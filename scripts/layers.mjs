@@ -24,6 +24,7 @@ export const layers = {
     "docker-api",
     "exec",
     ".",
+    "volumes",
     "agent",
     "shipping",
     "manager",

@@ -72,6 +72,7 @@ import type {
   Volume,
   VolumeCreate,
   VolumeMove,
+  VolumeMoveProgress,
   VolumeRelease,
   VolumeRemoval,
   WaitResult,
@@ -131,6 +132,7 @@ export interface HostService {
   readonly images: ImageOperations;
   readonly shipping: ShippingOperations;
   readonly volumes: VolumeOperations;
+  readonly volumeData: VolumeDataOperations;
   readonly cluster: ClusterOperations;
   readonly secrets: SecretOperations;
   readonly configs: SecretOperations;
@@ -215,6 +217,16 @@ export interface VolumeOperations {
   removeVolume(name: string): Promise<void>;
   /** Removes unused volumes that match the filters. */
   pruneVolumes(filters: Filters): Promise<VolumeRemoval>;
+}
+
+/** Operations on the volumes of any engine. Choosing another `node` requires a manager. */
+export interface VolumeDataOperations {
+  /** The connection carries a tar archive; see client/transfer.ts. */
+  exportVolume(name: string, node: string | undefined): Promise<UpgradeHandler>;
+  importVolume(name: string, node: string | undefined): Promise<UpgradeHandler>;
+  removeNodeVolume(name: string, node: string, signal: AbortSignal): Promise<void>;
+  /** Starts a move unless it is already running, and follows it. `signal` doesn't cancel the move. */
+  moveVolume(name: string, node: string, signal: AbortSignal): Promise<AsyncIterable<VolumeMoveProgress>>;
 }
 
 /** Operations shared by secrets and configs. All can throw NOT_IN_CLUSTER or NOT_A_MANAGER. */

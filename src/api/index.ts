@@ -6,6 +6,7 @@ export { channelOptions, channelPaths, widenWindow } from "./channel-protocol.ts
 
 export { errorOfResponse } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
+export { type Bytes, serveTransfer, transfer } from "./client/transfer.ts";
 export { containerLabel } from "./container-label.ts";
 export type {
   CaptureQuery,
@@ -26,6 +27,7 @@ export type {
   ServiceOperations,
   ShippingOperations,
   UpgradeHandler,
+  VolumeDataOperations,
   VolumeOperations,
 } from "./host-service.ts";
 export type { HttpOptions } from "./http/http-options.ts";

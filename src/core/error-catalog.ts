@@ -207,12 +207,16 @@ export const errorCatalog = {
   VOLUME_NOT_FOUND: entry("NotFound", "The host has no volume with this name."),
   VOLUME_EXISTS: entry(
     "Conflict",
-    "A volume with this name already exists on the host with different options.",
+    "A volume with this name already exists on the host with different options, or has data that would be overwritten.",
   ),
   VOLUME_IN_USE: entry("Conflict", "The volume is in use by a container. Remove the container first."),
   VOLUME_CONFLICT: entry(
     "Conflict",
     "The request would separate a service from its data, or the volume exists on multiple nodes and you must specify one.",
+  ),
+  VOLUME_COPY_FAILED: entry(
+    "Unavailable",
+    "A volume could not be archived, extracted or verified. Existing data is unchanged.",
   ),
   VOLUME_UNAVAILABLE: entry("Unavailable", "The kernel cannot mount the volume. Check its options."),
   POLICY_NOT_FOUND: entry("NotFound", "No policy with this name exists on this host or in its cluster."),

@@ -4,6 +4,7 @@ import type { HostService } from "../api/index.ts";
 import { usedByOthers } from "../cluster/index.ts";
 import { checkOwner } from "../containers/index.ts";
 import { HostDns, HostNetworks } from "../containers/networking/index.ts";
+import { VolumeFiles } from "../containers/volumes/index.ts";
 import { weftVersion } from "../core/index.ts";
 import {
   checkTraffic,
@@ -23,6 +24,8 @@ import {
   BlobStore,
   EngineExecutor,
   HostServices,
+  HostVolumeData,
+  LocalVolumes,
   RuntimeExecutor,
   ShippedImages,
   servicesWith,
@@ -115,6 +118,12 @@ export async function openOperations(
     closing,
   );
   await engines.restore();
+  const files = new VolumeFiles(join(realpathSync(root), "run/tar"));
+  const localVolumes = new LocalVolumes({ ...executors, files, nodeRpc: node.nodeRpc });
+  void jobs
+    .group(closing)
+    .add("volume cleanup")
+    .retry({ delayMs: 60_000 }, () => localVolumes.removeLeftovers());
   const service: HostService = {
     host,
     networks,
@@ -123,6 +132,7 @@ export async function openOperations(
     images,
     volumes,
     shipping: shipped,
+    volumeData: new HostVolumeData(node),
     cluster: new HostCluster(node, prober),
     secrets: new HostSecrets("secret", node, servicesWith),
     configs: new HostSecrets("config", node, servicesWith),

@@ -29,6 +29,7 @@ import {
   statefulSlots,
   type VolumeClaims,
 } from "./model/storage.ts";
+import { assertNotMoving } from "./model/volume-move.ts";
 
 const allNodes = { nodes: "all", idleMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
@@ -153,6 +154,7 @@ export async function releaseVolume(
 
   await store.transact(
     (transaction) => {
+      assertNotMoving(transaction, name);
       putClaims(transaction, new Map([[name, claims]]));
       // With --to, bind the volume to that node now, so that the scheduler can't pick another copy.
       const target = claimants(transaction, name, "data").find(({ hostname }) => hostname === move.to);

@@ -32,3 +32,5 @@ export { BlobStore } from "./shipping/blob-store.ts";
 export { ShippedImages } from "./shipping/shipped-images.ts";
 export { shippingFeature } from "./shipping/shipping-feature.ts";
 export { matchTasks, whereTasksRun } from "./task-names.ts";
+export { HostVolumeData } from "./volumes/host-volume-data.ts";
+export { LocalVolumes } from "./volumes/local-volumes.ts";

@@ -14,6 +14,8 @@ import {
   virtualTable,
 } from "./model/records.ts";
 import { bindingTable, claimTable, pendingServiceTable } from "./model/storage.ts";
+import { moveTable } from "./model/volume-move.ts";
+import { moveJob } from "./volumes/move-job.ts";
 
 /**
  * The cluster feature for services. The daemon starts the TaskAgent separately, because the agent must also
@@ -30,9 +32,13 @@ export const serviceFeature: ClusterFeature = {
     bindingTable,
     claimTable,
     pendingServiceTable,
+    moveTable,
   ],
   routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained],
-  leaderJobs: (manager, signal) => [Services.of(manager).orchestratorJob(signal)],
+  leaderJobs: (manager, signal, nodeRpc) => [
+    Services.of(manager).orchestratorJob(signal),
+    moveJob(manager, nodeRpc, signal),
+  ],
   // Build the task index on every manager, so that leader failover doesn't have to wait for it.
   watchRecords: (manager) => void Services.of(manager),
   nodeJobs: (node) => [balancingJob(node)],

@@ -31,6 +31,7 @@ import {
   type Task,
   type Trace,
   type Volume,
+  type VolumeDataOperations,
   type VolumeOperations,
 } from "../../src/api/index.ts";
 
@@ -52,6 +53,7 @@ export type AllOperations = HostOperations &
   SecretAndConfigOperations &
   ServiceOperations &
   ChannelOperations &
+  VolumeDataOperations &
   EngineOperations &
   ExplainOperations;
 
@@ -500,6 +502,11 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
         ],
       },
     ],
+    exportVolume: async () => ({ peer: "volume data on node2", take: (connection) => connection.end() }),
+    importVolume: async () => ({ peer: "volume data on node2", take: (connection) => connection.end() }),
+    removeNodeVolume: async () => {},
+    moveVolume: async (name, To) =>
+      toAsync([{ State: "done" as const, Message: "", Volumes: [name], Services: [], From: "node2", To }]),
     releaseVolume: async () => ({ Node: "node2", Copies: [], ReleasedCopies: ["node2"] }),
     removeService: async () => {},
     deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created", Version: 1 }],
@@ -552,6 +559,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     images: all,
     shipping: all,
     volumes: all,
+    volumeData: all,
     cluster: all,
     secrets: { create: all.createSecret, list: all.secrets, inspect: all.secret, remove: all.removeSecret },
     configs: { create: all.createConfig, list: all.configs, inspect: all.config, remove: all.removeConfig },

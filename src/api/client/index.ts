@@ -4,4 +4,5 @@ export type { ClientOptions } from "./base-client.ts";
 export type { Channel } from "./channel.ts";
 export { logLinesOf } from "./lines.ts";
 export { PlanningClient } from "./planning-client.ts";
+export { type Bytes, transfer } from "./transfer.ts";
 export { WeftClient } from "./weft-client.ts";

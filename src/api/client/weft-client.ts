@@ -297,6 +297,31 @@ export class WeftClient extends BaseClient {
     },
   ): Promise<api.VolumeRelease> =>
     this.json("POST", "/v1/cluster/volumes/{volume}/release", { reference: volume, query });
+  /** Opens a stream that sends a volume as a framed tar archive. */
+  readonly exportVolume = (
+    volume: string,
+    query?: {
+      /** Default: the node that has the volume. */
+      readonly node?: string | undefined;
+    },
+  ): Promise<Duplex> => this.duplex("POST", "/v1/volumes/{volume}/export", { reference: volume, query });
+  /** Opens a stream that fills a new or empty volume from a framed tar archive. */
+  readonly importVolume = (
+    volume: string,
+    query?: {
+      /** Default: the node that has the volume. */
+      readonly node?: string | undefined;
+    },
+  ): Promise<Duplex> => this.duplex("POST", "/v1/volumes/{volume}/import", { reference: volume, query });
+  /** Removes a volume and its data from a node, even if it belongs to Docker or Podman. */
+  readonly removeNodeVolume = (volume: string, body: z.input<typeof api.VolumeNode>): Promise<void> =>
+    this.json("POST", "/v1/cluster/volumes/{volume}/remove", { reference: volume, body });
+  /** Moves a volume and its tasks to a node. The move continues if the client disconnects. */
+  readonly moveVolume = (
+    volume: string,
+    body: z.input<typeof api.VolumeNode>,
+  ): AsyncGenerator<api.VolumeMoveProgress> =>
+    this.lines("POST", "/v1/cluster/volumes/{volume}/move", { reference: volume, body });
   /** Creates a cluster with this host as its first manager. */
   readonly initCluster = (body: z.input<typeof api.ClusterInit>): Promise<api.ClusterMembership> =>
     this.json("POST", "/v1/cluster/init", { body });

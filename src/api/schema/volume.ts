@@ -69,3 +69,19 @@ export const VolumeRelease = z
   })
   .meta({ id: "VolumeRelease" });
 export type VolumeRelease = z.infer<typeof VolumeRelease>;
+
+export const VolumeNode = z
+  .strictObject({ Node: z.string().meta({ description: "A hostname or node ID." }) })
+  .meta({ id: "VolumeNode" });
+
+export const VolumeMoveProgress = z
+  .strictObject({
+    State: z.enum(["moving", "done", "failed"]),
+    Message: z.string().meta({ description: "The current step, or why the move failed." }),
+    Volumes: z.array(z.string()).meta({ description: "The volume and those that must move with it." }),
+    Services: z.array(z.string()).meta({ description: "The services that mount them." }),
+    From: z.string(),
+    To: z.string(),
+  })
+  .meta({ id: "VolumeMoveProgress" });
+export type VolumeMoveProgress = z.infer<typeof VolumeMoveProgress>;

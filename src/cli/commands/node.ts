@@ -145,7 +145,7 @@ function updateCommand(command: Command, context: CliContext): void {
         throw new UsageError(`no changes specified. See \`${commandPath(command)} --help\``);
       const stranded =
         changes.Availability === "drain"
-          ? await strandedServices(context, node, "the node is active again")
+          ? await strandedServices(context, node, "the node is active again or you run weft volume move")
           : [];
       await context.client.updateNode(node, changes);
       await context.print(`${node}\n`);

@@ -15,6 +15,7 @@ import { addFormatOption } from "../text/template.ts";
 import { collectFilters, collectKeyValues, collectPairs } from "../weft-command.ts";
 import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
 import { printObjects } from "./inspect.ts";
+import { exportCommand, importCommand, moveCommand } from "./volume-data.ts";
 
 export function volumeCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
@@ -22,6 +23,9 @@ export function volumeCommand(command: Command, context: CliContext): void {
   inspectCommand(command.command("inspect"), context);
   removeCommand(command.command("rm").alias("remove"), context);
   pruneCommand(command.command("prune"), context);
+  exportCommand(command.command("export"), context);
+  importCommand(command.command("import"), context);
+  moveCommand(command.command("move"), context);
   releaseCommand(command.command("release"), context);
 }
 
@@ -112,13 +116,21 @@ function removeCommand(command: Command, context: CliContext): void {
     .description("Remove volumes and their data")
     .argument("<volume...>", "Names")
     .option("-f, --force", "Do not fail if a volume does not exist")
-    .action((names: readonly string[], { force = false }: { readonly force?: boolean }) =>
-      context.forEach(names, async (name) => {
-        await context.client.removeVolume(name).catch((error: unknown) => {
-          if (!force || !isWeftError(error, "VOLUME_NOT_FOUND")) throw error;
-        });
-        await context.print(`${name}\n`);
-      }),
+    .option("--node <node>", "Remove from this node, including Docker and Podman volumes")
+    .action(
+      (
+        names: readonly string[],
+        { force = false, node }: { readonly force?: boolean; readonly node?: string },
+      ) =>
+        context.forEach(names, async (name) => {
+          const { client } = context;
+          const removal =
+            node === undefined ? client.removeVolume(name) : client.removeNodeVolume(name, { Node: node });
+          await removal.catch((error: unknown) => {
+            if (!force || !isWeftError(error, "VOLUME_NOT_FOUND")) throw error;
+          });
+          await context.print(`${name}\n`);
+        }),
     );
 }
 

@@ -20,6 +20,8 @@ export interface Confinement {
   readonly writable: readonly string[];
   /** A file to mount at {@link confinedInput}. If set, the process has no network access. */
   readonly inputFile?: string | undefined;
+  /** Denies network access even without an input file. */
+  readonly isOffline?: boolean;
   /** Capability names without the `CAP_` prefix. */
   readonly capabilities: readonly string[];
 }
@@ -79,7 +81,15 @@ export class ConfinedProcess {
 }
 
 function configOf(confinement: Confinement, id: string) {
-  const { binary, args, environment, readable, writable, inputFile } = confinement;
+  const {
+    binary,
+    args,
+    environment,
+    readable,
+    writable,
+    inputFile,
+    isOffline = inputFile !== undefined,
+  } = confinement;
   const path = realpathSync(binary);
   const prefix = dirname(dirname(path)); // such as /opt/tool, with the binary's libraries
   const visible = new Set(
@@ -106,7 +116,7 @@ function configOf(confinement: Confinement, id: string) {
       ...(inputFile === undefined ? [] : [bind(inputFile, confinedInput, ["ro"])]),
     ],
     linux: {
-      namespaces: ["mount", "pid", "ipc", ...(inputFile === undefined ? [] : ["network"])].map((type) => ({
+      namespaces: ["mount", "pid", "ipc", ...(isOffline ? ["network"] : [])].map((type) => ({
         type,
       })),
       cgroupsPath: `/weft-${id}`,

@@ -153,6 +153,10 @@ export class EngineExecutor implements TaskExecutor {
     await createVolume(api, volume);
   }
 
+  removeVolume(name: string): Promise<void> {
+    return this.#requireApi().delete(`/volumes/${name}`);
+  }
+
   async find(task: string): Promise<ExecutorContainer | undefined> {
     const api = this.#api;
     const [listed] = await this.#listByLabel(`${taskLabel}=${task}`);

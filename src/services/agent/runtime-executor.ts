@@ -31,7 +31,7 @@ export interface RuntimeExecutorInit {
   readonly launcher: Launcher;
   readonly host: Pick<HostOperations, "logs">;
   readonly images: Pick<Images, "find" | "pull" | "loadShipped" | "unusedTaskImages">;
-  readonly volumes: Pick<Volumes, "existing" | "createVolume" | "tryMount">;
+  readonly volumes: Pick<Volumes, "existing" | "createVolume" | "removeVolume" | "tryMount">;
   readonly records: Pick<NodeRecords, "all">;
 }
 
@@ -107,6 +107,10 @@ export class RuntimeExecutor implements TaskExecutor {
     const volume = volumes.existing().find(({ Name }) => Name === request.Name) ?? request;
     if (volume.Options.device !== undefined) await volumes.tryMount(volume); // first, because options cannot be corrected later
     await volumes.createVolume(request);
+  }
+
+  removeVolume(name: string): Promise<void> {
+    return this.#init.volumes.removeVolume(name);
   }
 
   async find(task: string): Promise<ExecutorContainer | undefined> {

@@ -67,7 +67,7 @@ async function isDirectory(what: string, path: string, isCreatedAtStart = false)
 }
 
 /** Assumes that any non-local volume driver provides network storage. */
-function kindOfVolume(volume: StoredVolume): StorageKind {
+export function kindOfVolume(volume: StoredVolume): StorageKind {
   return volume.Driver === "local" ? volumeKind(volume) : "network";
 }
 
@@ -110,7 +110,12 @@ export async function nodeVolumes(
   return found;
 }
 
-function contentOf({ Driver, Options, Mountpoint }: StoredVolume): Pick<NodeVolume, "IsEmpty" | "Created"> {
+/** Returns whether a volume is empty, and when its directory was created. */
+export function contentOf({
+  Driver,
+  Options,
+  Mountpoint,
+}: StoredVolume): Pick<NodeVolume, "IsEmpty" | "Created"> {
   if (Driver !== "local" || Options.device !== undefined) return { IsEmpty: false }; // it may not be mounted now
   try {
     const directory = opendirSync(Mountpoint);

@@ -43,7 +43,7 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
         .filter((node) => !matches(node, Constraints));
       if (excluded !== undefined)
         throw conflict(
-          `${where(location)}, which the constraints of ${Name} exclude. To move the service, scale it to 0, copy the data, and run weft volume release --node ${excluded.hostname} ${name}`,
+          `${where(location)}, which the constraints of ${Name} exclude. To move the service, allow both nodes and run weft volume move ${name} NODE. To leave the data behind, scale it to 0 and run weft volume release --node ${excluded.hostname} ${name}`,
         );
 
       const usable = location.nodes.filter(({ id }) => required.every((other) => isOn(other, id)));

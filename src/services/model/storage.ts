@@ -50,6 +50,8 @@ const Claim = recordOf({
   content: z.enum(["data", "empty", "network", "released", "unknown"]),
   /** Creation time, to distinguish a released copy from a new volume with the same name. */
   created: z.number().optional(),
+  /** Set if a failed move may have left this copy behind, in which case the next move can replace it. */
+  copyId: z.string().optional(),
 });
 export type Claim = z.infer<typeof Claim>;
 

@@ -17,6 +17,7 @@ import {
   type TaskTemplate,
   virtualTable,
 } from "../model/records.ts";
+import { activeMove, type MoveRecord } from "../model/volume-move.ts";
 import { loginTable } from "../secrets/index.ts";
 import { NodeLoad } from "./node-load.ts";
 import { type TaskChange, type TaskIndex, templateFor } from "./task-index.ts";
@@ -58,6 +59,8 @@ export class ClusterView {
    */
   readonly assignedMs: number;
   readonly reader: StoreReader;
+  /** The volume move in progress. */
+  readonly move: MoveRecord | undefined;
   /** Cached by template ID. A service's current template is also cached by service ID. */
   readonly #templates = new Map<Id, TaskTemplate>();
 
@@ -68,6 +71,7 @@ export class ClusterView {
     this.load = new NodeLoad(index.load);
     this.assignedMs = Math.max(30_000, 3 * heartbeatTimeoutIn(reader));
     this.reader = reader;
+    this.move = activeMove(reader);
   }
 
   /** The time of this pass, in Unix ms. */

@@ -3,6 +3,7 @@ import { isReleased, jobProgress, oneOffLeaseMs } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type ServiceRecord, type TaskRecord } from "../model/records.ts";
 import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { handOver, isExclusive } from "./handover.ts";
+import { stopFenced } from "./move-fence.ts";
 import { place } from "./placement.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
@@ -40,6 +41,7 @@ export function orchestrate(board: TaskBoard): void {
     expireOneOff(board, service);
   }
   for (const slot of board.serviceSlots) {
+    stopFenced(slot);
     if (!board.endedUpdates.has(slot.service.id)) handOver(board, slot);
     stopReplaced(slot);
   }

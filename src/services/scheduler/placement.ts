@@ -5,6 +5,7 @@ import { hasEnded, type TaskRecord } from "../model/records.ts";
 import { mayPersistWrites } from "../model/storage.ts";
 import { acceptsTasks } from "./constraints.ts";
 import { awaitsOrphan, predecessorsOf } from "./handover.ts";
+import { isFenced } from "./move-fence.ts";
 import { type Demand, unmetRequirement } from "./node-filters.ts";
 import type { KnownNode } from "./node-index.ts";
 import { NodeLoad } from "./node-load.ts";
@@ -86,7 +87,7 @@ function replaceStuck(slot: ServiceSlot, task: TaskRecord, message: string): Tas
 function isSchedulable(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
-  if (awaitsOrphan(slot)) return false;
+  if (awaitsOrphan(slot) || isFenced(slot, task)) return false;
   const delayMs = task.spec.notBefore - task.created; // both come from the same clock
   if (delayMs <= 0) return true;
   const due = cluster.timeOf(task.created) + delayMs;

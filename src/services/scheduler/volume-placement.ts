@@ -185,7 +185,7 @@ export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undef
     if (state !== "ready")
       return `is ${state} (${reason}). Bring the node back, or leave the data behind with`;
     if (node.availability !== "active")
-      return `is set to ${node.availability}. Run weft node update --availability active ${node.hostname}, or leave the data behind with`;
+      return `is set to ${node.availability}. Run weft node update --availability active ${node.hostname}, use weft volume move, or leave the data behind with`;
     if (matches(node, service.spec.Constraints)) return undefined;
     return "does not match the service's constraints. Fix them or the node's labels, or leave the data behind with";
   };

@@ -13,6 +13,7 @@ import {
   templateTable,
 } from "../model/records.ts";
 import { bindingTable, claimTable } from "../model/storage.ts";
+import { activeMove, moveTable } from "../model/volume-move.ts";
 import { heartbeatTimeoutIn } from "./cluster-view.ts";
 import type { Slot } from "./slot.ts";
 import { SlotMap } from "./slot-map.ts";
@@ -47,6 +48,7 @@ interface Timer {
  * - A node change queues the slots of the node's tasks, and the node's slot in every global service.
  * - Unschedulable tasks are queued when nodes, load, volume locations or volume sharing change.
  * - Tasks that are stuck on a node are also queued when any node accepts a task.
+ * - The start or end of a volume move queues every slot.
  * - An expired timer queues its slot.
  * - Changing the heartbeat timeout queues every slot, because the timers depend on it.
  *
@@ -79,6 +81,7 @@ export class WorkQueue {
     this.#limits = limits;
     this.queueAll();
     let timeout = heartbeatTimeoutIn(store);
+    let move = activeMove(store)?.id;
     this.#stops = [
       index.changes.subscribe((change) => this.#onTask(change)),
       index.nodes.changes.subscribe((id) => this.#onNode(id)),
@@ -90,6 +93,10 @@ export class WorkQueue {
           for (const service of this.#unplaced.services) this.#retried.add(service);
         }),
       ),
+      moveTable.watch(store, () => {
+        if (activeMove(store)?.id !== move) this.queueAll();
+        move = activeMove(store)?.id;
+      }),
       fabricTable.watch(store, () => {
         if (heartbeatTimeoutIn(store) !== timeout) this.queueAll();
         timeout = heartbeatTimeoutIn(store);

@@ -592,6 +592,26 @@ const cases: readonly Case[] = [
   { operation: "removeVolume", ask: (client) => client.removeVolume("data"), call: ["removeVolume", "data"] },
   { operation: "clusterVolumes", ask: (client) => client.clusterVolumes(), call: ["clusterVolumes", {}] },
   {
+    operation: "exportVolume",
+    ask: async (client) => (await client.exportVolume("data", { node: "node2" })).destroy(),
+    call: ["exportVolume", "data", "node2"],
+  },
+  {
+    operation: "importVolume",
+    ask: async (client) => (await client.importVolume("data", { node: "node2" })).destroy(),
+    call: ["importVolume", "data", "node2"],
+  },
+  {
+    operation: "removeNodeVolume",
+    ask: (client) => client.removeNodeVolume("data", { Node: "node2" }),
+    call: ["removeNodeVolume", "data", "node2"],
+  },
+  {
+    operation: "moveVolume",
+    ask: (client) => collectAll(client.moveVolume("data", { Node: "node2" })),
+    call: ["moveVolume", "data", "node2"],
+  },
+  {
     operation: "releaseVolume",
     ask: (client) => client.releaseVolume("data", { node: "node2" }),
     call: ["releaseVolume", "data", { node: "node2" }],

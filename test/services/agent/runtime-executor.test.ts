@@ -21,7 +21,12 @@ containerTest(
     };
     const { registry, manager } = fixture;
     const executor = new RuntimeExecutor({
-      volumes: { existing: () => [], createVolume: () => assert.fail(), tryMount: () => assert.fail() },
+      volumes: {
+        existing: () => [],
+        createVolume: () => assert.fail(),
+        removeVolume: () => assert.fail(),
+        tryMount: () => assert.fail(),
+      },
       registry,
       manager,
       host,

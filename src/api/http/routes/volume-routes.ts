@@ -4,10 +4,16 @@ import {
   Volume,
   VolumeCreate,
   VolumeMove,
+  VolumeMoveProgress,
+  VolumeNode,
   VolumeRelease,
   VolumeRemoval,
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersParam, route } from "../route.ts";
+
+const NodeQuery = z.strictObject({
+  node: z.string().optional().meta({ description: "Default: the node that has the volume." }),
+});
 
 export const volumeRoutes: readonly AnyRoute[] = [
   route({
@@ -70,5 +76,42 @@ export const volumeRoutes: readonly AnyRoute[] = [
     query: VolumeMove,
     response: { kind: "json", status: 200, schema: VolumeRelease },
     run: ({ services }, { reference, query }) => services.releaseVolume(reference, query),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/volumes/{volume}/export",
+    operation: "exportVolume",
+    summary: "Opens a stream that sends a volume as a framed tar archive.",
+    query: NodeQuery,
+    response: { kind: "upgrade", isRaw: true },
+    run: ({ volumeData }, { reference, query }) => volumeData.exportVolume(reference, query.node),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/volumes/{volume}/import",
+    operation: "importVolume",
+    summary: "Opens a stream that fills a new or empty volume from a framed tar archive.",
+    query: NodeQuery,
+    response: { kind: "upgrade", isRaw: true },
+    run: ({ volumeData }, { reference, query }) => volumeData.importVolume(reference, query.node),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/cluster/volumes/{volume}/remove",
+    operation: "removeNodeVolume",
+    summary: "Removes a volume and its data from a node, even if it belongs to Docker or Podman.",
+    body: VolumeNode,
+    response: { kind: "nothing" },
+    run: ({ volumeData }, { reference, body, signal }) =>
+      volumeData.removeNodeVolume(reference, body.Node, signal),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/cluster/volumes/{volume}/move",
+    operation: "moveVolume",
+    summary: "Moves a volume and its tasks to a node. The move continues if the client disconnects.",
+    body: VolumeNode,
+    response: { kind: "lines", item: VolumeMoveProgress },
+    run: ({ volumeData }, { reference, body, signal }) => volumeData.moveVolume(reference, body.Node, signal),
   }),
 ];

@@ -187,6 +187,15 @@ export function runDatabaseScenario(
       task = await current(task.id);
       await client.verify("a power loss");
 
+      if (!sharedDirectory) {
+        const source = task.node;
+        const target = source === nodes[1] ? nodes[2] : nodes[1];
+        await weft(["volume", "move", "app_data", target.name]);
+        await weft(["volume", "rm", "--node", source.name, "app_data"]);
+        task = await current(task.id);
+        await client.verify("a volume move");
+      }
+
       await weft(["stack", "rm", "app"]);
       await deploy();
       await client.verify("a removal and a new deploy");

@@ -1,0 +1,99 @@
+// Carries a volume archive over a two-way stream, between a client and a daemon or between nodes.
+//
+// Each side sends one message: any number of `data` frames, then `end` or `error`. A frame is a type byte, a
+// 32-bit big-endian length and the payload. Only `end` means success, so a lost connection never looks like a
+// complete archive. The caller closes the connection.
+
+import type { Duplex } from "node:stream";
+import { drained, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { errorOfResponse } from "./connection.ts";
+
+export type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+const frameTypes = { data: 0, end: 1, error: 2, warning: 3 } as const;
+const headerBytes = 5;
+const maxPayloadBytes = 64 * 1024;
+
+/** Sends `input` and yields the response. Throws RESPONSE_LOST, the peer's error, or the error of `input`. */
+export async function* transfer(
+  connection: Duplex,
+  input: Bytes,
+  onWarning?: (warning: string) => Promise<void>,
+): AsyncIterable<Uint8Array> {
+  let inputError: unknown;
+  send(connection, input).catch((error: unknown) => {
+    inputError = error;
+    connection.destroy();
+  });
+  try {
+    yield* receive(connection, onWarning);
+  } catch (error) {
+    throw inputError ?? error;
+  } finally {
+    connection.destroy();
+  }
+}
+
+/** Responds to {@link transfer}. `signal` aborts when the connection closes. Never rejects. */
+export async function serveTransfer(
+  connection: Duplex,
+  respond: (input: Bytes, signal: AbortSignal) => Bytes,
+  warnings: readonly string[] = [],
+): Promise<void> {
+  const closed = new AbortController();
+  connection.once("close", () => closed.abort());
+  try {
+    for (const warning of warnings) await writeFrame(connection, "warning", Buffer.from(warning));
+    await send(connection, respond(receive(connection), closed.signal));
+  } catch (error) {
+    const body = { code: isWeftError(error) ? error.code : "VOLUME_COPY_FAILED", message: messageOf(error) };
+    await writeFrame(connection, "error", Buffer.from(JSON.stringify(body)));
+  }
+  connection.resume(); // unread input would hide the caller's disconnect
+}
+
+async function send(connection: Duplex, chunks: Bytes): Promise<void> {
+  for await (const chunk of chunks) {
+    if (connection.destroyed) return;
+    for (let at = 0; at < chunk.length; at += maxPayloadBytes)
+      await writeFrame(connection, "data", chunk.subarray(at, at + maxPayloadBytes));
+  }
+  await writeFrame(connection, "end", Buffer.alloc(0));
+}
+
+async function writeFrame(connection: Duplex, type: keyof typeof frameTypes, payload: Uint8Array) {
+  const header = Buffer.alloc(headerBytes);
+  header.writeUInt8(frameTypes[type]);
+  header.writeUInt32BE(payload.length, 1);
+  if (!connection.write(Buffer.concat([header, payload]))) await drained(connection);
+}
+
+async function* receive(connection: Duplex, onWarning?: (warning: string) => Promise<void>) {
+  let pending = Buffer.alloc(0);
+  for await (const chunk of chunksOf(connection)) {
+    pending = Buffer.concat([pending, chunk]);
+    while (pending.length >= headerBytes) {
+      const [type, length] = [pending.readUInt8(), pending.readUInt32BE(1)];
+      if (type > frameTypes.warning || length > maxPayloadBytes)
+        throw new WeftError("VOLUME_COPY_FAILED", "received an invalid frame");
+      if (pending.length < headerBytes + length) break;
+      const payload = pending.subarray(headerBytes, headerBytes + length);
+      pending = pending.subarray(headerBytes + length);
+      if (type === frameTypes.end) return;
+      if (type === frameTypes.error) throw errorOfResponse(500, payload.toString());
+      if (type === frameTypes.warning) await onWarning?.(payload.toString());
+      else yield payload;
+    }
+  }
+}
+
+/** Yields incoming bytes, and throws RESPONSE_LOST no matter how the connection closes. */
+async function* chunksOf(connection: Duplex): AsyncIterable<Buffer> {
+  let cause: unknown;
+  try {
+    yield* connection.iterator({ destroyOnReturn: false });
+  } catch (error) {
+    cause = error;
+  }
+  throw new WeftError("RESPONSE_LOST", "the connection closed before the transfer finished", { cause });
+}

@@ -1,0 +1,126 @@
+import { once } from "node:events";
+import { createWriteStream, openSync, renameSync, rmSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+import type { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import type { Command } from "commander";
+import { type Bytes, transfer } from "../../api/client/index.ts";
+import type { VolumeMoveProgress } from "../../api/index.ts";
+import { isWeftError, readText } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+import { ExitError, UsageError } from "../failures.ts";
+import { streamUserFile } from "../options/user-file.ts";
+import { Progress } from "../text/progress.ts";
+import { waitForServices } from "./wait-for-services.ts";
+
+const nodeOption = ["--node <node>", "Node to use (default: the node that has the volume)"] as const;
+/** RFC 1952 §2.3.1. No tar archive starts with this control character. */
+const gzipFirstByte = 0x1f;
+
+export function exportCommand(command: Command, context: CliContext): void {
+  command
+    .description("Export a volume's files as a tar archive")
+    .argument("<volume>", "Name")
+    .option("-o, --output <file>", "Write to a file instead of stdout")
+    .option(...nodeOption)
+    .action(async (name: string, { output, node }: { readonly output?: string; readonly node?: string }) => {
+      const { environment, client } = context;
+      if (output === undefined && environment.terminals().stdout)
+        throw new UsageError("refusing to write an archive to a terminal. Use -o or redirect stdout");
+      const connection = await client.exportVolume(name, { node });
+      const archive = transfer(connection, [], (warning) => context.printWarnings([warning]));
+      try {
+        if (output === undefined) await pipeline(archive, environment.stdout, { end: false });
+        else await writeAtomically(resolve(environment.cwd(), output), archive);
+      } finally {
+        connection.destroy();
+      }
+    });
+}
+
+async function writeAtomically(path: string, chunks: Bytes): Promise<void> {
+  // Renaming would replace a device or pipe, such as /dev/null.
+  if (statSync(path, { throwIfNoEntry: false })?.isFile() === false)
+    return pipeline(chunks, createWriteStream(path));
+  const partial = `${path}.${process.pid}.partial`;
+  try {
+    await pipeline(chunks, createWriteStream(partial, { fd: openSync(partial, "wx", 0o600), flush: true }));
+    renameSync(partial, path);
+  } finally {
+    rmSync(partial, { force: true });
+  }
+}
+
+export function importCommand(command: Command, context: CliContext): void {
+  command
+    .description("Import a tar archive into a new or empty volume")
+    .argument("<volume>", "Name")
+    .argument("<file>", "Tar archive, optionally gzipped, or - for stdin")
+    .option(...nodeOption)
+    .action(async (name: string, file: string, { node }: { readonly node?: string }) => {
+      const { environment, client } = context;
+      const input = file === "-" ? environment.stdin : streamUserFile(resolve(environment.cwd(), file));
+      const connection = await client.importVolume(name, { node });
+      await readText(transfer(connection, decompressed(input)), 0);
+      await context.print(`${name}\n`);
+    });
+}
+
+async function* decompressed(input: Readable): AsyncIterable<Uint8Array> {
+  await once(input, "readable");
+  const first: Buffer | null = input.read();
+  if (first === null) return;
+  input.unshift(first);
+  if (first[0] !== gzipFirstByte) return yield* input;
+  const gunzip = process.getBuiltinModule("node:zlib").createGunzip(); // loaded lazily, for a fast CLI startup
+  yield* input.on("error", (error) => gunzip.destroy(error)).pipe(gunzip);
+}
+
+export function moveCommand(command: Command, context: CliContext): void {
+  command
+    .description("Move a volume and the tasks that use it to another node")
+    .argument("<volume>", "Name")
+    .argument("<node>", "Destination node")
+    .option("-q, --quiet", "Suppress progress output")
+    .action(async (name: string, node: string, { quiet = false }: { readonly quiet?: boolean }) => {
+      const { State, Message, Volumes, Services, From, To } = await followMove(context, name, node, quiet);
+      if (State === "failed")
+        throw new ExitError(
+          1,
+          `failed to move volume ${name}, which stays on ${From} with its tasks: ${Message}`,
+        );
+      await context.print(
+        From === To
+          ? `Volume ${name} is already on ${To}\n`
+          : `Moved ${Volumes.join(", ")} to ${To}. To delete the old data, run weft volume rm --node ${From} ${Volumes.join(" ")}\n`,
+      );
+      const services = await Promise.all(Services.map((service) => context.client.service(service)));
+      const changes = services.map(({ Spec, Version }) => ({ name: Spec.Name, version: Version }));
+      await waitForServices(context, changes, { quiet });
+    });
+}
+
+/** Starts or rejoins a move, and returns its outcome. */
+async function followMove(
+  context: CliContext,
+  name: string,
+  to: string,
+  quiet: boolean,
+): Promise<VolumeMoveProgress> {
+  const progress = new Progress(context.environment);
+  try {
+    for await (const update of context.client.moveVolume(name, { Node: to })) {
+      if (update.State !== "moving") return update;
+      const { Volumes, From, To, Message } = update;
+      const note = Volumes.length > 1 ? " (tasks use them together)" : "";
+      if (!quiet)
+        await progress.show([[`Moving ${Volumes.join(", ")} from ${From} to ${To}${note}`]], Message);
+    }
+  } catch (error) {
+    if (!isWeftError(error, "RESPONSE_LOST")) throw error;
+  }
+  throw new ExitError(
+    1,
+    `lost connection to the manager. The move continues in the background. To follow it, run weft volume move ${name} ${to}`,
+  );
+}

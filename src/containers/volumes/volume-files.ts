@@ -1,0 +1,171 @@
+// Reads and writes volume directories with GNU tar. Archives and volume contents are both untrusted, so tar
+// runs confined to the one directory, without network access.
+
+import { execFile } from "node:child_process";
+import { createHash } from "node:crypto";
+import { once } from "node:events";
+import { chmodSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import type { Bytes } from "../../api/index.ts";
+import { drained, findBinary, readText, WeftError } from "../../core/index.ts";
+import { ConfinedProcess } from "../runtime/index.ts";
+
+/** ACLs travel as extended attributes. `--acls` would store user names, which differ between hosts. */
+const xattrOptions = ["--xattrs", "--xattrs-include=*"];
+/** The kernel hides `trusted.*` attributes from processes without SYS_ADMIN. */
+const capabilities = {
+  create: ["DAC_OVERRIDE", "SYS_ADMIN"],
+  extract: ["DAC_OVERRIDE", "SYS_ADMIN", "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"],
+} as const;
+const idleTimeoutMs = 600_000;
+const maxReasonLength = 300;
+/** A tar archive ends with two blocks of zeros. */
+const endMarker = Buffer.alloc(1024);
+
+/** File operations on volume directories. All throw VOLUME_COPY_FAILED and RUNTIME_MISSING. */
+export class VolumeFiles {
+  readonly #runDir: string;
+
+  /** `runDir` holds temporary files. Those of a previous daemon are removed. */
+  constructor(runDir: string) {
+    this.#runDir = runDir;
+    rmSync(runDir, { recursive: true, force: true });
+  }
+
+  /** Checks that a suitable tar can run on this host. */
+  async check(signal: AbortSignal): Promise<void> {
+    await readText(
+      this.#tar("create", this.#runDir, [...xattrOptions, "--sort=name", "--version"], signal),
+      4096,
+    );
+  }
+
+  archive(dir: string, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    return this.#tar("create", dir, ["--format=posix", "--sparse", ...xattrOptions, "."], signal);
+  }
+
+  /**
+   * Hashes names, contents, owners, modes, links and modification times. Holes and extended attributes are
+   * left out, because their layout depends on the file system.
+   */
+  async digest(dir: string, signal: AbortSignal): Promise<string> {
+    const hash = createHash("sha256");
+    for await (const chunk of this.#tar("create", dir, ["--format=gnu", "--sort=name", "."], signal))
+      hash.update(chunk);
+    return hash.digest("hex");
+  }
+
+  /** Creates `dir` from an archive and flushes it to disk. */
+  async extract(dir: string, archive: Bytes, signal: AbortSignal): Promise<void> {
+    mkdirSync(dir);
+    chmodSync(dir, 0o755); // in case the archive has no entry for its root
+    const options = [...xattrOptions, "--delay-directory-restore", "--warning=xattr-write"];
+    await readText(this.#tar("extract", dir, options, signal, rejectTruncated(archive)), 0);
+    await syncFilesystem(dir);
+  }
+
+  /** Atomically replaces the directory `to`. The kernel refuses unless it is empty. */
+  async publish(from: string, to: string): Promise<void> {
+    renameSync(from, to);
+    await syncFilesystem(to);
+  }
+
+  /** Runs tar in `dir` and yields its output. */
+  async *#tar(
+    mode: keyof typeof capabilities,
+    dir: string,
+    options: readonly string[],
+    signal: AbortSignal,
+    input: Bytes = [],
+  ): AsyncIterable<Uint8Array> {
+    signal.throwIfAborted();
+    const confinement = {
+      binary: requireBinary("tar"),
+      args: [`--${mode}`, "--file=-", `--directory=${dir}`, "--numeric-owner", "--warning=none", ...options],
+      environment: {},
+      readable: mode === "create" ? [dir] : [],
+      writable: mode === "extract" ? [dir] : [],
+      isOffline: true,
+      capabilities: capabilities[mode],
+    };
+    mkdirSync(this.#runDir, { recursive: true, mode: 0o700 });
+    const bundle = mkdtempSync(join(this.#runDir, "tar-"));
+    try {
+      // Exit code 1 means that a file changed while tar read it, which is expected if the volume is in use.
+      yield* outputOf(
+        new ConfinedProcess(confinement, bundle),
+        input,
+        mode === "create" ? [0, 1] : [0],
+        signal,
+      );
+    } finally {
+      rmSync(bundle, { recursive: true, force: true });
+    }
+  }
+}
+
+/** Feeds tar and yields its output. Any message is a failure, since tar only warns about a lost attribute. */
+async function* outputOf(
+  tar: ConfinedProcess,
+  input: Bytes,
+  exitCodes: readonly number[],
+  signal: AbortSignal,
+) {
+  const { stdin, stdout, stderr } = tar.runtime;
+  const closed = once(tar.runtime, "close");
+  let reason = "";
+  const fail = (text: string) => {
+    reason = (reason + text).slice(0, maxReasonLength);
+  };
+  const kill = () => tar.kill();
+  const idle = setTimeout(() => {
+    fail(`no progress for ${idleTimeoutMs / 1000}s`);
+    kill();
+  }, idleTimeoutMs);
+  signal.addEventListener("abort", kill);
+  stderr.setEncoding("utf8").on("data", fail);
+  stdin.on("error", () => {}); // tar stops reading at the end marker or when it fails
+  try {
+    for await (const chunk of input) {
+      if (reason !== "") break;
+      idle.refresh();
+      if (!stdin.write(chunk)) await drained(stdin);
+    }
+    stdin.end();
+    for await (const chunk of stdout) {
+      idle.refresh();
+      yield chunk;
+    }
+    const [code] = await closed;
+    if (reason !== "" || !exitCodes.includes(code))
+      throw new WeftError("VOLUME_COPY_FAILED", reason.split("\n")[0] || `tar exited with code ${code}`);
+  } finally {
+    clearTimeout(idle);
+    signal.removeEventListener("abort", kill);
+    kill();
+    stdin.destroy();
+    await closed;
+  }
+}
+
+/** Requires an end marker. tar detects an archive that is cut off within a file, but not between two files. */
+async function* rejectTruncated(archive: Bytes): AsyncIterable<Uint8Array> {
+  let tail = Buffer.alloc(0);
+  for await (const chunk of archive) {
+    tail = Buffer.concat([tail, chunk.subarray(-endMarker.length)]).subarray(-endMarker.length);
+    yield chunk;
+  }
+  if (!tail.equals(endMarker))
+    throw new WeftError("VOLUME_COPY_FAILED", "the input is truncated or is not a tar archive");
+}
+
+async function syncFilesystem(path: string): Promise<void> {
+  await promisify(execFile)(requireBinary("sync"), ["-f", path], { cwd: "/", timeout: idleTimeoutMs });
+}
+
+function requireBinary(name: string): string {
+  const path = findBinary(name);
+  if (path !== undefined) return path;
+  throw new WeftError("RUNTIME_MISSING", `${name} was not found. Install GNU ${name} to copy volumes`);
+}

@@ -1,0 +1,152 @@
+import {
+  serveTransfer,
+  type UpgradeHandler,
+  type VolumeDataOperations,
+  type VolumeMoveProgress,
+} from "../../api/index.ts";
+import { type ClusterNode, findNode, type NodeRecord, nodeTable } from "../../cluster/index.ts";
+import { checkVolume } from "../../containers/volumes/index.ts";
+import { deepEqual, type Id, readText, WeftError } from "../../core/index.ts";
+import { bindingTable, claimants } from "../model/storage.ts";
+import {
+  activeMove,
+  assertNotMoving,
+  includesVolume,
+  type MoveRecord,
+  moveKey,
+  moveTable,
+  type VolumeRef,
+} from "../model/volume-move.ts";
+import { engineOf, planMove, replicasUsing } from "./plan-move.ts";
+import { inspectOn, inspectRpc, runOn, type TransferRequest, usersOf } from "./protocol.ts";
+
+const pollMs = 200;
+
+/** Implements the API operations that export, import and move volumes. */
+export class HostVolumeData implements VolumeDataOperations {
+  readonly #node: ClusterNode;
+
+  constructor(node: ClusterNode) {
+    this.#node = node;
+  }
+
+  async exportVolume(name: string, reference: string | undefined): Promise<UpgradeHandler> {
+    const { node, volume } = await this.#locate(name, reference);
+    const users = usersOf(await inspectOn(this.#node.nodeRpc, node, volume)).slice(0, 3);
+    const warning = `volume ${name} is in use by ${users.join(", ")}, so the archive may be inconsistent`;
+    return this.#relay(node, { ...volume, operation: "read" }, users.length > 0 ? [warning] : []);
+  }
+
+  async importVolume(name: string, reference: string | undefined): Promise<UpgradeHandler> {
+    const { node, volume } = await this.#locate(name, reference);
+    return this.#relay(node, { ...volume, operation: "write" }, []);
+  }
+
+  async removeNodeVolume(name: string, reference: string, signal: AbortSignal): Promise<void> {
+    const { node, volume } = await this.#locate(name, reference);
+    if (this.#node.isManager) assertNotMoving(this.#node.manager.store, name);
+    await readText(runOn(this.#node.nodeRpc, node, { ...volume, operation: "remove" }, signal), 0);
+  }
+
+  async moveVolume(
+    name: string,
+    reference: string,
+    signal: AbortSignal,
+  ): Promise<AsyncIterable<VolumeMoveProgress>> {
+    const target = findNode(nodeTable.list(this.#node.manager.store), reference);
+    return this.#follow(name, target, await this.#startOrJoin(name, target, signal), signal);
+  }
+
+  async *#follow(
+    name: string,
+    target: NodeRecord,
+    move: MoveRecord | undefined,
+    signal: AbortSignal,
+  ): AsyncIterable<VolumeMoveProgress> {
+    const { nodeRpc, manager } = this.#node;
+    const Volumes = move?.volumes.map((volume) => volume.name) ?? [name];
+    const replicas = replicasUsing(manager.store, move?.from ?? target.id, Volumes);
+    const summary = {
+      Volumes,
+      Services: [...new Set(replicas.flatMap(({ service }) => service?.spec.Name ?? []))],
+      From: nodeRpc.hostnameOf(move?.from ?? target.id),
+      To: nodeRpc.hostnameOf(target.id),
+    };
+    let step: string | undefined;
+    for (; ; await manager.clock.sleep(pollMs, signal)) {
+      const latest = moveTable.get(this.#node.manager.store, moveKey);
+      if (latest === undefined || latest.id !== move?.id) break;
+      if (latest.state === "failed") return yield { ...summary, State: "failed", Message: latest.message };
+      if (latest.message !== step) yield { ...summary, State: "moving", Message: latest.message };
+      step = latest.message;
+    }
+    // The next move may have replaced the record of a failed one, so check the outcome.
+    if ((await this.#holderOf(name)) === target.id) yield { ...summary, State: "done", Message: "" };
+    else yield { ...summary, State: "failed", Message: "the move was interrupted" };
+  }
+
+  /** Returns the move that takes a volume to `target`, or undefined if the volume is already there. */
+  async #startOrJoin(name: string, target: NodeRecord, signal: AbortSignal): Promise<MoveRecord | undefined> {
+    checkVolume({ Name: name, Options: {} });
+    const { store } = this.#node.manager;
+    const running = await store.transact(activeMove);
+    if (running?.to === target.id && includesVolume(running, name)) return running;
+    assertNotMoving(store);
+    const bindings = bindingTable.find(store, "volume", name);
+    const from = await this.#holderOf(name);
+    if (from === undefined)
+      throw new WeftError("VOLUME_NOT_FOUND", `no such volume: ${name}. See weft volume ls --all-nodes`);
+    if (from === target.id) return undefined;
+
+    const move = await planMove(this.#node, name, from, target, signal);
+    await store.transact((transaction) => {
+      assertNotMoving(transaction);
+      if (!deepEqual(bindings, bindingTable.find(transaction, "volume", name)))
+        throw new WeftError("VOLUME_CONFLICT", `the bindings of volume ${name} just changed. Try again`);
+      moveTable.put(transaction, moveKey, move);
+    });
+    return move;
+  }
+
+  /** Picks the copy that a request refers to. Only a manager can choose another node. */
+  async #locate(name: string, reference: string | undefined): Promise<{ node: Id; volume: VolumeRef }> {
+    const { nodeRpc, isManager } = this.#node;
+    if (!isManager && (reference === undefined || reference === nodeRpc.hostnameOf(nodeRpc.own)))
+      return { node: nodeRpc.own, volume: { name, engine: "any" } };
+    const { store } = this.#node.manager;
+    const chosen =
+      reference === undefined ? await this.#holderOf(name) : findNode(nodeTable.list(store), reference).id;
+    const node = chosen ?? nodeRpc.own;
+    return { node, volume: { name, engine: engineOf(replicasUsing(store, node, [name])) } };
+  }
+
+  /** Returns the node that a volume is bound to, or else the only reachable node with a current copy. */
+  async #holderOf(name: string): Promise<Id | undefined> {
+    const { nodeRpc, manager } = this.#node;
+    const holders = new Set(bindingTable.find(manager.store, "volume", name).map(({ node }) => node.id));
+    if (holders.size === 0) {
+      const responses = await nodeRpc.collect(
+        inspectRpc,
+        { name, engine: "any" },
+        { nodes: "all", idleMs: 15_000 },
+      );
+      for (const { node, items } of responses) if (items.length > 0) holders.add(node);
+      for (const { id } of claimants(manager.store, name, "released")) holders.delete(id);
+    }
+    if (holders.size <= 1) return [...holders][0];
+    const hostnames = Array.from(holders, (id) => nodeRpc.hostnameOf(id)).sort();
+    throw new WeftError(
+      "VOLUME_CONFLICT",
+      `volume ${name} has separate copies on ${hostnames.join(", ")}. Export or import one of them with --node`,
+    );
+  }
+
+  #relay(node: Id, request: TransferRequest, warnings: readonly string[]): UpgradeHandler {
+    const { nodeRpc } = this.#node;
+    return {
+      peer: `volume ${request.name} on ${nodeRpc.hostnameOf(node)}`,
+      take: (client) =>
+        void serveTransfer(client, (input, signal) => runOn(nodeRpc, node, request, signal, input), warnings),
+    };
+  }
+}

@@ -1,0 +1,202 @@
+// Reads and writes this node's volumes, whichever engine owns them.
+//
+// An archive is extracted into a staging volume of the same engine, and therefore on the same file system. The
+// real volume is created only after that, and receives the files in one rename. A partial copy is never visible
+// under the real name.
+
+import { randomUUID } from "node:crypto";
+import { join } from "node:path";
+import { type Bytes, serveTransfer } from "../../api/index.ts";
+import type { NodeRpc } from "../../cluster/index.ts";
+import { checkVolume, type VolumeFiles } from "../../containers/volumes/index.ts";
+import { isId, KeyedLock, shortId, WeftError } from "../../core/index.ts";
+import type { ExecutorContainer, StoredVolume, TaskExecutor } from "../agent/executor.ts";
+import { contentOf, kindOfVolume } from "../agent/task-storage.ts";
+import type { VolumeRef } from "../model/volume-move.ts";
+import {
+  assertUnused,
+  inspectRpc,
+  TransferRequest,
+  transferRpc,
+  usersOf,
+  type VolumeCopy,
+} from "./protocol.ts";
+
+export interface VolumeOwner
+  extends Pick<TaskExecutor, "volumes" | "usersOf" | "prepareVolume" | "tasks" | "find"> {
+  removeVolume(name: string): Promise<void>;
+}
+
+export interface LocalVolumesInit {
+  readonly runtime: VolumeOwner;
+  readonly engine: VolumeOwner & { readonly isAdded: boolean };
+  readonly files: Pick<VolumeFiles, keyof VolumeFiles>;
+  readonly nodeRpc: NodeRpc;
+}
+
+/** Marks a staging volume. The value identifies the daemon process that created it. */
+const stagingLabel = "weft.staging";
+/** Holds the `copyId` of the move that wrote a volume. */
+const copyLabel = "weft.copy";
+
+/** Serves the requests in protocol.ts. */
+export class LocalVolumes {
+  readonly #init: LocalVolumesInit;
+  readonly #lock = new KeyedLock();
+  readonly #instance = randomUUID();
+
+  constructor(init: LocalVolumesInit) {
+    this.#init = init;
+    init.nodeRpc.handle(inspectRpc, async (volume) => {
+      const copy = await inspect(await this.#ownerOf(volume), volume.name);
+      return copy === undefined ? [] : [copy];
+    });
+    init.nodeRpc.handleStream(transferRpc, async (body) => {
+      const request = TransferRequest.parse(body);
+      return (stream) => void serveTransfer(stream, (input, signal) => this.#run(request, input, signal));
+    });
+  }
+
+  /** Removes the staging volumes of a previous daemon. */
+  removeLeftovers(): Promise<void> {
+    return this.#lock.run("/leftovers", () => this.#removeLeftovers());
+  }
+
+  async #removeLeftovers(): Promise<void> {
+    const { runtime, engine } = this.#init;
+    // An engine that is down is reported elsewhere. The next write cleans up after it.
+    const inEngine = engine.isAdded ? await engine.volumes().catch(() => []) : [];
+    const isLeftover = ({ Labels }: StoredVolume) =>
+      stagingLabel in Labels && Labels[stagingLabel] !== this.#instance;
+    for (const { Name } of inEngine.filter(isLeftover)) await engine.removeVolume(Name);
+    for (const { Name } of (await runtime.volumes()).filter(isLeftover)) await runtime.removeVolume(Name);
+  }
+
+  async *#run(request: TransferRequest, input: Bytes, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    const { files } = this.#init;
+    const { name } = request;
+    checkVolume({ Name: name, Options: {} });
+    const owner = await this.#ownerOf(request);
+    switch (request.operation) {
+      case "check-read":
+        await directoryOf(owner, name);
+        return files.check(signal);
+      case "check-write":
+        await this.#checkWritable(owner, request);
+        return files.check(signal);
+      case "read":
+        return yield* files.archive(await directoryOf(owner, name), signal);
+      case "digest":
+        return yield Buffer.from(await files.digest(await directoryOf(owner, name), signal));
+      case "write":
+        return this.#lock.run(name, () => this.#write(owner, request, input, signal));
+      case "remove":
+        return this.#lock.run(name, () => remove(owner, name));
+    }
+  }
+
+  async #write(owner: VolumeOwner, request: TransferRequest, archive: Bytes, signal: AbortSignal) {
+    const { files } = this.#init;
+    const { name, digest, labels, copyId } = request;
+    await this.#checkWritable(owner, request);
+    await this.removeLeftovers();
+    const staging = `weft-staging-${randomUUID()}`;
+    await owner.prepareVolume({ Name: staging, Labels: { [stagingLabel]: this.#instance }, Options: {} });
+    try {
+      const staged = join(await directoryOf(owner, staging), "files");
+      await files.extract(staged, archive, signal);
+      if (digest !== undefined && digest !== (await files.digest(staged, signal)))
+        throw new WeftError("VOLUME_COPY_FAILED", `the copy of volume ${name} differs from the original`);
+
+      const existing = await this.#checkWritable(owner, request); // extracting may have taken hours
+      signal.throwIfAborted();
+      // A move recreates even an empty volume, because labels can't be changed.
+      if (existing !== undefined && copyId !== undefined) await remove(owner, name);
+      const Labels = { ...labels, ...(copyId !== undefined && { [copyLabel]: copyId }) };
+      await owner.prepareVolume({ Name: name, Labels, Options: {} });
+      await files.publish(staged, await directoryOf(owner, name));
+    } finally {
+      await owner.removeVolume(staging);
+    }
+  }
+
+  /** Returns the copy that a write would replace. Throws VOLUME_IN_USE or VOLUME_EXISTS if it must be kept. */
+  async #checkWritable(
+    owner: VolumeOwner,
+    { name, copyId }: TransferRequest,
+  ): Promise<VolumeCopy | undefined> {
+    const copy = await inspect(owner, name);
+    assertUnused(name, usersOf(copy));
+    if (copy === undefined || copy.content === "empty") return copy;
+    if (copy.content === "mounted") throw notPlain(name);
+    if (copyId !== undefined && copy.labels[copyLabel] === copyId) return copy;
+    const { nodeRpc } = this.#init;
+    throw new WeftError(
+      "VOLUME_EXISTS",
+      `volume ${name} already contains data. To delete it, run weft volume rm --node ${nodeRpc.hostnameOf(nodeRpc.own)} ${name}`,
+    );
+  }
+
+  async #ownerOf(volume: VolumeRef): Promise<VolumeOwner> {
+    const { runtime, engine } = this.#init;
+    if (volume.engine === "built-in" || !engine.isAdded) return runtime;
+    if (volume.engine === "images" || (await find(engine, volume.name))) return engine;
+    return (await find(runtime, volume.name)) ? runtime : engine;
+  }
+}
+
+async function find(owner: VolumeOwner, name: string): Promise<StoredVolume | undefined> {
+  return (await owner.volumes()).find(({ Name }) => Name === name);
+}
+
+async function directoryOf(owner: VolumeOwner, name: string): Promise<string> {
+  const volume = await find(owner, name);
+  if (volume === undefined) throw new WeftError("VOLUME_NOT_FOUND", `no such volume: ${name}`);
+  if (!isPlain(volume)) throw notPlain(name);
+  return volume.Mountpoint;
+}
+
+function isPlain({ Driver, Options }: StoredVolume): boolean {
+  return Driver === "local" && Object.keys(Options).length === 0;
+}
+
+function notPlain(name: string): WeftError {
+  return new WeftError(
+    "INVALID_OPTION",
+    `volume ${name} has a driver or mount options. Copy the files on its underlying storage instead`,
+  );
+}
+
+async function inspect(owner: VolumeOwner, name: string): Promise<VolumeCopy | undefined> {
+  const volume = await find(owner, name);
+  if (volume === undefined) return undefined;
+  const { IsEmpty, Created } = contentOf(volume);
+  const { runningTasks, containers } = await classifyUsers(owner, name);
+  const content = !isPlain(volume) ? "mounted" : IsEmpty ? "empty" : "data";
+  const isLocal = kindOfVolume(volume) === "local";
+  return { labels: volume.Labels, content, isLocal, created: Created, runningTasks, containers };
+}
+
+/** Removes a volume, along with the containers of exited tasks, which are only kept for their logs. */
+async function remove(owner: VolumeOwner, name: string): Promise<void> {
+  if (!(await find(owner, name))) throw new WeftError("VOLUME_NOT_FOUND", `no such volume: ${name}`);
+  const { runningTasks, containers, exitedTasks } = await classifyUsers(owner, name);
+  assertUnused(name, [...runningTasks, ...containers]);
+  for (const container of exitedTasks) await container.remove();
+  await owner.removeVolume(name);
+}
+
+async function classifyUsers(owner: VolumeOwner, volume: string) {
+  const containers: string[] = [];
+  const runningTasks: string[] = [];
+  const exitedTasks: ExecutorContainer[] = [];
+  const tasks = (await owner.tasks()).filter(isId);
+  for (const name of await owner.usersOf(volume)) {
+    const task = tasks.find((id) => name.endsWith(`.${shortId(id)}`));
+    const container = task && (await owner.find(task));
+    if (task === undefined) containers.push(name);
+    else if (container?.pid !== undefined) runningTasks.push(name);
+    else if (container !== undefined) exitedTasks.push(container);
+  }
+  return { containers, runningTasks, exitedTasks };
+}

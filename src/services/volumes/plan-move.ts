@@ -1,0 +1,140 @@
+// Decides what a move includes, and checks what it can before any task is stopped.
+
+import { type ClusterNode, type NodeRecord, nodeTable } from "../../cluster/index.ts";
+import { groupBy, type Id, newId, readText, WeftError } from "../../core/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { Services } from "../manager/services.ts";
+import { type ServiceRecord, serviceTable } from "../model/records.ts";
+import { bindingKey, bindingTable, claimTable, localVolumes, statefulSlots } from "../model/storage.ts";
+import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
+import { matches } from "../scheduler/constraints.ts";
+import { unmetRequirement } from "../scheduler/node-filters.ts";
+import { NodeLoad } from "../scheduler/node-load.ts";
+import { templateOf } from "../scheduler/task-template.ts";
+import { assertUnused, inspectOn, runOn } from "./protocol.ts";
+
+/** The volumes that one replica needs on the same node. `service` is unset if it has been removed. */
+interface Replica {
+  readonly service?: ServiceRecord;
+  readonly slot: number;
+  readonly volumes: readonly string[];
+}
+
+/** Returns the replicas that use any of `names` on a node, or would if they were running. */
+export function replicasUsing(reader: StoreReader, id: Id, names: readonly string[]): readonly Replica[] {
+  const node = nodeTable.get(reader, id);
+  const services = serviceTable.list(reader);
+  const bindings = bindingTable.list(reader).filter((binding) => binding.node.id === id);
+  const current = services.flatMap((service) => {
+    const bound = bindings.filter((binding) => binding.service === service.spec.Name).map(({ slot }) => slot);
+    const eligible = node && matches(node, service.spec.Constraints) ? [1, ...statefulSlots(service)] : [];
+    return Array.from(new Set([...bound, ...eligible]), (slot) => ({
+      service,
+      slot,
+      volumes: localVolumes(service, slot, node).map(({ name }) => name),
+    }));
+  });
+  const orphaned = bindings.filter(({ service }) => !services.some(({ spec }) => spec.Name === service));
+  const removed = Array.from(
+    groupBy(orphaned, ({ service, slot }) => bindingKey(service, slot)).values(),
+    (group) => ({
+      slot: 0,
+      volumes: group.map(({ volume }) => volume),
+    }),
+  );
+  return [...current, ...removed].filter(({ volumes }) => volumes.some((name) => names.includes(name)));
+}
+
+/** Plans to move a volume and those tied to it. Throws VOLUME_CONFLICT and the errors of both nodes. */
+export async function planMove(
+  node: ClusterNode,
+  requested: string,
+  from: Id,
+  target: NodeRecord,
+  signal: AbortSignal,
+): Promise<MoveRecord> {
+  const { nodeRpc, manager } = node;
+  const { store } = manager;
+  const id = newId(manager.random);
+  const volumes: MoveRecord["volumes"][number][] = [];
+  const tied = new Set([requested]);
+  for (const name of tied) {
+    const bindings = bindingTable.find(store, "volume", name);
+    if (bindings.some((binding) => "directory" in binding))
+      throw conflict(
+        `a service that uses it is tied to its node by a relative bind mount. Use a named volume instead`,
+      );
+    const replicas = replicasUsing(store, from, [name]);
+    const volume = { name, engine: engineOf(replicas) };
+    const copy = await inspectOn(nodeRpc, from, volume);
+    if (name !== requested && bindings.length === 0 && !copy?.isLocal) continue;
+    if (bindings.some((binding) => binding.node.id !== from))
+      throw conflict(`${name} has separate copies in use on several nodes. See weft volume ls --all-nodes`);
+    assertUnused(name, copy?.containers ?? []);
+    const claims = claimTable.get(store, name) ?? [];
+    const leftover = claims.find((claim) => claim.node === target.id && claim.content === "released");
+    volumes.push({ ...volume, copyId: leftover?.copyId ?? id });
+    for (const other of replicas.flatMap((replica) => replica.volumes)) tied.add(other);
+  }
+
+  checkTarget(
+    node,
+    target,
+    replicasUsing(
+      store,
+      from,
+      volumes.map(({ name }) => name),
+    ),
+  );
+  for (const volume of volumes) {
+    await readText(runOn(nodeRpc, from, { ...volume, operation: "check-read" }, signal), 0);
+    await readText(runOn(nodeRpc, target.id, { ...volume, operation: "check-write" }, signal), 0);
+  }
+  return { id, from, to: target.id, volumes, state: "active", message: "stopping tasks" };
+}
+
+/** Returns the engine whose volumes the replicas mount. */
+export function engineOf(replicas: readonly Replica[]): VolumeRef["engine"] {
+  const command = replicas[0]?.service?.spec.Container.Command;
+  if (command === undefined) return "any";
+  return command.Image === undefined ? "built-in" : "images";
+}
+
+/** Throws VOLUME_CONFLICT unless all of the replicas can run on the target together. */
+function checkTarget({ manager }: ClusterNode, target: NodeRecord, replicas: readonly Replica[]): void {
+  const { id, hostname, availability } = target;
+  const { state, reason } = manager.statusOf(id);
+  if (state !== "ready") throw conflict(`node ${hostname} is ${state} (${reason})`);
+  if (availability !== "active")
+    throw conflict(
+      `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`,
+    );
+
+  const { index } = Services.of(manager);
+  const load = new NodeLoad(index.load);
+  for (const { service, slot, volumes } of replicas) {
+    if (service === undefined) continue;
+    const { Name, Mode, Constraints } = service.spec;
+    if (Mode.startsWith("global")) throw conflict(`global service ${Name} uses it. Remove the service first`);
+    if (!matches(target, Constraints))
+      throw conflict(
+        `the constraints of service ${Name} exclude node ${hostname}. Change them to allow both nodes`,
+      );
+    if (localVolumes(service, slot, target).some(({ name }) => !volumes.includes(name)))
+      throw conflict(
+        `the volume names of service ${Name} depend on the node. Use weft volume export and import`,
+      );
+
+    const template = templateOf(service, []);
+    const tasks = index.tasksOf(service.id).filter(({ spec }) => spec.desiredState === "running");
+    const spread = { count: () => tasks.filter(({ node }) => node === id).length };
+    const unmet = unmetRequirement(target, { service, template, load, spread });
+    if (unmet !== undefined) throw conflict(`service ${Name} needs a node that ${unmet}, unlike ${hostname}`);
+    const task = tasks.findLast((one) => one.slot === slot);
+    if (task !== undefined) load.count({ ...task, node: id }, template, 1);
+  }
+}
+
+function conflict(reason: string): WeftError {
+  return new WeftError("VOLUME_CONFLICT", `cannot move the volume: ${reason}`);
+}

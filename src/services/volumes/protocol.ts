@@ -1,0 +1,78 @@
+// The requests that copy volumes. Nodes serve them in local-volumes.ts.
+
+import { z } from "zod";
+import { type Bytes, transfer } from "../../api/index.ts";
+import { type NodeRpc, nodeMethod, StatusMessage } from "../../cluster/index.ts";
+import { type Id, isWeftError, WeftError, withErrorContext } from "../../core/index.ts";
+import { VolumeRef } from "../model/volume-move.ts";
+
+/** A node's copy of a volume. */
+const VolumeCopy = z.object({
+  labels: z.record(z.string(), z.string()),
+  /** `mounted`: the volume has mount options or a driver, so it is not a plain directory. */
+  content: z.enum(["data", "empty", "mounted"]),
+  /** Whether the data is tied to the node, unlike that of a network or disposable volume. */
+  isLocal: z.boolean(),
+  created: z.number().optional(),
+  runningTasks: z.array(StatusMessage),
+  /** The containers that mount the volume and are not tasks, whether running or not. */
+  containers: z.array(StatusMessage),
+});
+export type VolumeCopy = z.infer<typeof VolumeCopy>;
+
+/** Responds with no item if the node doesn't have the volume. */
+export const inspectRpc = nodeMethod({ name: "inspect-volume", body: VolumeRef, item: VolumeCopy });
+
+export const transferRpc = "transfer-volume";
+export const TransferRequest = VolumeRef.extend({
+  /** `check-read` and `check-write` only test whether the operation could start. */
+  operation: z.enum(["check-read", "check-write", "read", "digest", "write", "remove"]),
+  /** Identifies a copy that a move writes. A later write with the same ID may replace it. */
+  copyId: z.string().optional(),
+  /** The digest that the written files must have. */
+  digest: z.string().optional(),
+  labels: z.record(z.string(), z.string()).optional(),
+});
+export type TransferRequest = z.infer<typeof TransferRequest>;
+
+/** Returns a node's copy of a volume, if it has one. Throws NODE_UNREACHABLE. */
+export async function inspectOn(rpc: NodeRpc, node: Id, volume: VolumeRef): Promise<VolumeCopy | undefined> {
+  const [response] = await rpc.collect(inspectRpc, volume, { nodes: [node], idleMs: 15_000 });
+  if (response?.failure === undefined) return response?.items[0];
+  throw new WeftError(
+    "NODE_UNREACHABLE",
+    `cannot look up volume ${volume.name} on node ${response.hostname}: ${response.failure}`,
+  );
+}
+
+/** Runs a request on any node, including this one, and yields its output. */
+export async function* runOn(
+  rpc: NodeRpc,
+  node: Id,
+  request: TransferRequest,
+  signal: AbortSignal,
+  input: Bytes = [],
+): AsyncIterable<Uint8Array> {
+  const stream = await rpc.openStream(node, transferRpc, request, signal);
+  try {
+    yield* transfer(stream, input);
+  } catch (error) {
+    if (isWeftError(error) && "part" in error.details) throw error; // the node that supplies `input` failed
+    withErrorContext("node", rpc.hostnameOf(node), () => {
+      throw error;
+    });
+  }
+}
+
+/** Throws VOLUME_IN_USE unless `users` is empty. */
+export function assertUnused(volume: string, users: readonly string[]): void {
+  if (users.length > 0)
+    throw new WeftError(
+      "VOLUME_IN_USE",
+      `volume ${volume} is in use by ${users.slice(0, 3).join(", ")}. Remove the container, or scale its service to 0`,
+    );
+}
+
+export function usersOf(copy: VolumeCopy | undefined): readonly string[] {
+  return copy === undefined ? [] : [...copy.runningTasks, ...copy.containers];
+}

@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import { type TestContext, test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { type Bytes, serveTransfer } from "../../src/api/index.ts";
+import { weft } from "./cli-fixture.ts";
+
+function serving(respond: (input: Bytes, connection: Duplex) => Bytes, warnings?: readonly string[]) {
+  const take = (connection: Duplex) =>
+    void serveTransfer(connection, (input) => respond(input, connection), warnings);
+  const open = async () => ({ peer: "", take });
+  return { service: { exportVolume: open, importVolume: open } };
+}
+
+function tempFile(t: TestContext) {
+  const dir = mkdtempSync(join(tmpdir(), "weft-volume-cli-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  return { dir, file: join(dir, "data.tar") };
+}
+
+test("volume export writes the archive to stdout and warnings to stderr", async () => {
+  const archive = "x".repeat(200_000);
+  const { stdout, stderr } = await weft(
+    ["volume", "export", "data"],
+    serving(() => [Buffer.from(archive)], ["in use"]),
+  );
+  assert.deepEqual([stdout, stderr], [archive, "weft: warning: in use\n"]);
+});
+
+for (const [cause, fail, message] of [
+  ["tar fails", () => assert.fail("disk error"), /disk error/],
+  ["the connection ends", (connection: Duplex) => connection.end(), /closed before the transfer finished/],
+  ["a frame is invalid", (connection: Duplex) => connection.write("garbage"), /invalid frame/],
+] as const)
+  test(`volume export keeps the previous file if ${cause}`, async (t) => {
+    const { dir, file } = tempFile(t);
+    const args = ["volume", "export", "data", "-o", file];
+    await weft(
+      args,
+      serving(() => [Buffer.from("previous")]),
+    );
+    const failing = serving(function* (_, connection) {
+      yield Buffer.from("partial");
+      fail(connection);
+    });
+    assert.match((await weft(args, failing)).stderr, message);
+    assert.deepEqual([readdirSync(dir), readFileSync(file, "utf8")], [["data.tar"], "previous"]);
+  });
+
+test("volume import accepts plain and gzipped input, but not truncated gzip", async (t) => {
+  const { file } = tempFile(t);
+  const imported: string[] = [];
+  const options = serving(async function* (input) {
+    let text = "";
+    for await (const chunk of input) text += chunk;
+    imported.push(text);
+    yield* [];
+  });
+  await weft(["volume", "import", "data", "-"], { ...options, input: "plain" });
+  writeFileSync(file, gzipSync("zipped"));
+  assert.equal((await weft(["volume", "import", "data", file], options)).status, 0);
+  writeFileSync(file, gzipSync("cut").subarray(0, -4));
+  assert.match((await weft(["volume", "import", "data", file], options)).stderr, /unexpected end of file/);
+  assert.deepEqual(imported, ["plain", "zipped"]);
+});
+
+for (const [State, status, message] of [
+  ["done", 0, /weft volume rm --node a data logs/],
+  ["failed", 1, /stays on a .*disk full/],
+  ["moving", 1, /together.*lost connection.*weft volume move data b/s],
+] as const)
+  test(`volume move reports a move that was last seen ${State}`, async () => {
+    async function* updates() {
+      yield { State, Message: "disk full", Volumes: ["data", "logs"], Services: [], From: "a", To: "b" };
+    }
+    const result = await weft(["volume", "move", "data", "b"], {
+      service: { moveVolume: async () => updates() },
+    });
+    assert.equal(result.status, status);
+    assert.match(result.stdout + result.stderr, message);
+  });

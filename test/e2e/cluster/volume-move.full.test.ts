@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { until } from "../until.ts";
+import { clusterTests } from "./test-cluster.ts";
+import { runningTasks } from "./test-services.ts";
+
+clusterTests()("moves a volume intact when any daemon is killed during the copy", async ({ lab, nodes }) => {
+  const [manager, second, third] = nodes;
+  const rootfs = ["--rootfs", "/var/lib/rootfs"];
+  const checksum = "busybox md5sum /data/file";
+  const fill = `busybox dd if=/dev/urandom of=/data/file bs=1M count=64; ${checksum}`;
+  const runWith = async (volume: string, script: string) =>
+    (
+      await lab.ok(
+        "exec",
+        second.name,
+        "weft",
+        "run",
+        "--rm",
+        "-v",
+        `${volume}:/data`,
+        ...rootfs,
+        "sh",
+        "-c",
+        script,
+      )
+    ).trim();
+  const expected = await runWith("data", fill);
+  const options = "--name db --mount src=data,dst=/data --update-monitor 0s --stop-grace-period 1s".split(
+    " ",
+  );
+  await manager.ok("service", "create", ...options, ...rootfs, "sleep", "100000");
+
+  for (const [from, to, victim] of [
+    [second, third, second],
+    [third, second, second],
+    [second, third, manager],
+  ] as const) {
+    for await (const { State, Message } of manager.client.moveVolume("data", { Node: to.name })) {
+      assert.equal(State, "moving", Message);
+      if (Message.startsWith("copying")) break;
+    }
+    await lab.ok("kill", victim.name);
+    await lab.ok("start", victim.name);
+    await until("the manager is back", async () => (await manager.weft("service", "ls")).status === 0);
+    await manager.ok("volume", "move", "data", to.name);
+    assert.equal((await runningTasks(manager, "db"))[0]?.Node, to.name);
+    assert.equal(await manager.ok("service", "exec", "db", "sh", "-c", checksum), expected);
+    assert.match(await manager.fails("volume", "move", "data", from.name), /already contains data/);
+    assert.match(await manager.fails("volume", "rm", "--node", to.name, "data"), /in use by db/);
+    await manager.ok("volume", "rm", "--node", from.name, "data");
+    assert.equal(await manager.ok("volume", "ls", "--all-nodes", "-q"), "data");
+  }
+
+  const file = join(lab.dir, "data.tar");
+  assert.match((await manager.weft("volume", "export", "data", "-o", file)).stderr, /warning.*in use by db/);
+  await second.ok("volume", "import", "restored", file);
+  assert.match(await manager.fails("volume", "import", "restored", file), /already contains data/);
+  assert.equal(await runWith("restored", checksum), expected);
+});

@@ -1,0 +1,124 @@
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import type { VolumeMoveProgress } from "../../../src/api/index.ts";
+import { HostVolumeData, LocalVolumes, Services } from "../../../src/services/index.ts";
+import type { LocalVolumesInit } from "../../../src/services/volumes/local-volumes.ts";
+import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
+import { specWith, volume } from "../manager/stateful-world.ts";
+
+export const steps = ["digest", "archive", "extracted", "published"] as const;
+export const signal: AbortSignal = new AbortController().signal;
+
+/**
+ * A simulated cluster whose service `db` uses the volume `data` on host 2. Each volume holds one file, which
+ * also serves as its archive and its digest.
+ */
+export async function moveFixture(t: TestContext) {
+  const root = mkdtempSync(join(tmpdir(), "weft-move-"));
+  t.after(() => rmSync(root, { recursive: true }));
+  const fixture = await ServiceFixture.create(3);
+  const hooks = new Map<(typeof steps)[number] | "check", (dir: string) => unknown>();
+  const users: string[] = [];
+  const volumesOn = (number: number) => fixture.host(number).containers.volumes;
+  const dirOf = (number: number, name: string) => join(root, `${number}-${name}`);
+  const create = (number: number, Name: string, Labels = {}) => {
+    const Mountpoint = dirOf(number, Name);
+    mkdirSync(Mountpoint, { recursive: true });
+    volumesOn(number).set(Name, { Name, Labels, Options: {}, Engine: "weft", Driver: "local", Mountpoint });
+  };
+
+  const serve = (number: number) => {
+    const host = fixture.host(number);
+    const { node } = host;
+    const reach = async (step: Parameters<typeof hooks.get>[0], dir: string) => {
+      const hook = hooks.get(step);
+      hooks.delete(step);
+      await hook?.(dir);
+      if (!host.isUp || host.node !== node) await new Promise(() => {}); // a killed daemon does nothing more
+    };
+    const owner: LocalVolumesInit["engine"] = {
+      isAdded: false,
+      volumes: async () => [...volumesOn(number).values()],
+      usersOf: async () => users,
+      tasks: async () => [],
+      find: async () => undefined,
+      prepareVolume: async ({ Name, Labels }) => create(number, Name, Labels),
+      async removeVolume(name) {
+        volumesOn(number).delete(name);
+        rmSync(dirOf(number, name), { recursive: true });
+      },
+    };
+    const files: LocalVolumesInit["files"] = {
+      check: () => reach("check", ""),
+      async digest(dir) {
+        await reach("digest", dir);
+        return readFileSync(join(dir, "file"), "utf8");
+      },
+      async *archive(dir) {
+        assert.deepEqual(fixture.counts(), [0, 0, 0]);
+        yield readFileSync(join(dir, "file"));
+        await reach("archive", dir);
+      },
+      async extract(dir, archive) {
+        mkdirSync(dir);
+        for await (const chunk of archive) writeFileSync(join(dir, "file"), chunk, { flag: "a" });
+        await reach("extracted", dir);
+      },
+      async publish(from, to) {
+        renameSync(from, to);
+        await reach("published", to);
+      },
+    };
+    new LocalVolumes({ runtime: owner, engine: owner, files, nodeRpc: node.nodeRpc });
+  };
+
+  const during = <T>(work: Promise<T>) => fixture.cluster.during(work);
+  const api = () => new HostVolumeData(fixture.host(1).node);
+  const write = (number: number, name: string, text: string) => {
+    create(number, name);
+    writeFileSync(join(dirOf(number, name), "file"), text);
+  };
+  const deploy = async (name: string, volumes: readonly string[], fields = {}) => {
+    const claims = new Map([["data", [{ node: fixture.idOf(2), content: "data" as const }]]]);
+    const spec = specWith(
+      name,
+      volumes.map((one) => volume(one)),
+      fields,
+    );
+    await during(Services.of(fixture.manager).create(spec, [], claims));
+    await fixture.pass(2);
+  };
+  const start = (to = "host3", name = "data") => during(api().moveVolume(name, to, signal));
+  const finish = async (updates: AsyncIterable<VolumeMoveProgress>) => {
+    for await (const update of updates) if (update.State !== "moving") return update;
+    return assert.fail();
+  };
+  for (const number of [1, 2, 3]) serve(number);
+  write(2, "data", "rows");
+  await deploy("db", ["data"]);
+  return {
+    fixture,
+    hooks,
+    users,
+    during,
+    api,
+    write,
+    deploy,
+    start,
+    read: (number: number, name = "data") => readFileSync(join(dirOf(number, name), "file"), "utf8"),
+    namesOn: (number: number) => [...volumesOn(number).keys()],
+    async move(to?: string, name?: string) {
+      const outcome = await during(finish(await start(to, name)));
+      await fixture.pass(3);
+      return outcome;
+    },
+    async restart(number: number) {
+      await during(fixture.host(number).start());
+      serve(number);
+      await fixture.pass(8);
+    },
+  };
+}

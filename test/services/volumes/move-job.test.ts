@@ -1,0 +1,108 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
+import { serviceTable } from "../../../src/services/index.ts";
+import { moveFixture, signal, steps } from "./move-fixture.ts";
+
+test("moves tied volumes together without changing specs or rerunning completed tasks", async (t) => {
+  const { fixture, write, read, deploy, move } = await moveFixture(t);
+  write(2, "logs-1", "lines");
+  await deploy("worker", ["data", "logs-{{.Task.Slot}}"], { Restart: { Condition: "none" } });
+  await deploy("tail", ["logs-{{.Task.Slot}}"]);
+  await deploy("once", ["data"], { Restart: { Condition: "none" } });
+  const { containers } = fixture.host(2);
+  for (const { name, task } of containers.running()) if (name.startsWith("once")) containers.exit(task, 0);
+  await fixture.pass(1);
+  const services = serviceTable.list(fixture.manager.store);
+
+  const { State, Volumes } = await move();
+  assert.deepEqual([State, Volumes, fixture.counts()], ["done", ["data", "logs-1"], [0, 0, 3]]);
+  assert.deepEqual([read(2), read(3), read(3, "logs-1")], ["rows", "rows", "lines"]);
+  assert.deepEqual(serviceTable.list(fixture.manager.store), services);
+  const tasks = fixture.tasks();
+  assert.deepEqual([(await move()).From, fixture.tasks()], ["host3", tasks]);
+});
+
+test("moves back only after the old copy is removed", async (t) => {
+  const { fixture, move, during, api } = await moveFixture(t);
+  await move("host1");
+  await move("host3");
+  await assert.rejects(move("host1"), /weft volume rm --node host1 data/);
+  await during(api().removeNodeVolume("data", "host1", signal));
+  await move("host1");
+  assert.deepEqual(fixture.counts(), [1, 0, 0]);
+});
+
+test("rejects an impossible move before stopping any task", async (t) => {
+  const { fixture, move, deploy, users, hooks } = await moveFixture(t);
+  const [task = assert.fail()] = fixture.tasks().flat();
+  await assert.rejects(move("host3", "typo"), { code: "VOLUME_NOT_FOUND" });
+  users.push("shell");
+  await assert.rejects(move(), /in use by shell/);
+  users.pop();
+  hooks.set("check", () => assert.fail("no tar"));
+  await assert.rejects(move(), /node host2: no tar/);
+  await deploy("pinned", ["data"], { Constraints: ["node.hostname!=host3"] });
+  await assert.rejects(move(), /constraints of service pinned exclude node host3/);
+  await deploy("backup", ["data"], { Mode: "global" });
+  await assert.rejects(move("host1"), /global service backup/);
+  await fixture.host(3).stop();
+  await fixture.pass(1);
+  await assert.rejects(move(), /node host3 is away/);
+  assert.ok(fixture.tasks().flat().includes(task));
+});
+
+for (const [role, number] of [
+  ["manager", 1],
+  ["source", 2],
+  ["target", 3],
+] as const)
+  for (const step of ["start", ...steps] as const)
+    test(`finishes after the ${role} is killed at step "${step}"`, async (t) => {
+      const { fixture, hooks, start, restart, read, namesOn } = await moveFixture(t);
+      const host = fixture.host(number);
+      if (step !== "start") hooks.set(step, () => host.kill());
+      await start();
+      if (step === "start") await host.kill();
+      for (let seconds = 0; host.isUp && seconds < 20; seconds++) await fixture.pass(1);
+      await fixture.pass(1);
+      assert.deepEqual([host.isUp, fixture.counts()[2]], [false, 0]);
+      await restart(number);
+      assert.deepEqual(
+        [fixture.counts(), read(2), read(3), namesOn(3)],
+        [[0, 0, 1], "rows", "rows", ["data"]],
+      );
+    });
+
+test("joins a running move, and rejects other changes to its volume", async (t) => {
+  const { fixture, hooks, start, move, during, api } = await moveFixture(t);
+  hooks.set("archive", () => fixture.manager.clock.sleep(5000));
+  await start();
+  await assert.rejects(start("host1"), /is being moved/);
+  await assert.rejects(during(api().removeNodeVolume("data", "host2", signal)), /is being moved/);
+  await assert.rejects(during(releaseVolume(fixture.host(1).node, "data", {})), /is being moved/);
+  const { State, From } = await move();
+  assert.deepEqual([State, From], ["done", "host2"]);
+});
+
+test("discards a corrupt copy and restarts the tasks on the source", async (t) => {
+  const { fixture, hooks, move, namesOn } = await moveFixture(t);
+  hooks.set("extracted", (dir) => writeFileSync(join(dir, "file"), "junk"));
+  assert.match((await move()).Message, /differs from the original/);
+  assert.deepEqual([fixture.counts(), namesOn(3)], [[0, 1, 0], []]);
+});
+
+test("gives up on a lost target, whose stale copy is neither used nor blocks a retry", async (t) => {
+  const { fixture, hooks, start, restart, move, write, read, during } = await moveFixture(t);
+  hooks.set("published", () => fixture.host(3).kill());
+  await start();
+  await fixture.pass(330);
+  assert.deepEqual(fixture.counts(), [0, 1, 0]);
+  write(2, "data", "more rows");
+  await restart(3);
+  await assert.rejects(during(releaseVolume(fixture.host(1).node, "data", {})), /earlier copy on host3/);
+  await move();
+  assert.deepEqual([fixture.counts(), read(3)], [[0, 0, 1], "more rows"]);
+});
