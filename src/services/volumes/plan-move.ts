@@ -1,10 +1,11 @@
 // Decides what a move includes, and checks what it can before any task is stopped.
 
+import { isGlobal, isJob } from "../../api/index.ts";
 import { type ClusterNode, type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { groupBy, type Id, newId, readText, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { Services } from "../manager/services.ts";
-import { type ServiceRecord, serviceTable } from "../model/records.ts";
+import { mayBeRunning, type ServiceRecord, serviceTable } from "../model/records.ts";
 import { bindingKey, bindingTable, claimTable, localVolumes, statefulSlots } from "../model/storage.ts";
 import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
 import { matches } from "../scheduler/constraints.ts";
@@ -60,7 +61,7 @@ export async function planMove(
   const tied = new Set([requested]);
   for (const name of tied) {
     const bindings = bindingTable.find(store, "volume", name);
-    if (bindings.some((binding) => "directory" in binding))
+    if (bindings.some(({ directory }) => directory !== undefined))
       throw conflict(
         `a service that uses it is tied to its node by a relative bind mount. Use a named volume instead`,
       );
@@ -114,8 +115,11 @@ function checkTarget({ manager }: ClusterNode, target: NodeRecord, replicas: rea
   const load = new NodeLoad(index.load);
   for (const { service, slot, volumes } of replicas) {
     if (service === undefined) continue;
-    const { Name, Mode, Constraints } = service.spec;
-    if (Mode.startsWith("global")) throw conflict(`global service ${Name} uses it. Remove the service first`);
+    const { Name, Constraints } = service.spec;
+    // The move would interrupt the job and run it a second time.
+    if (isJob(service.spec) && index.tasksOf(service.id).some(mayBeRunning))
+      throw conflict(`job ${Name} is using it. Try again when the job has finished`);
+    if (isGlobal(service.spec)) throw conflict(`global service ${Name} uses it. Remove the service first`);
     if (!matches(target, Constraints))
       throw conflict(
         `the constraints of service ${Name} exclude node ${hostname}. Change them to allow both nodes`,

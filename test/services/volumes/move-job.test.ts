@@ -106,3 +106,14 @@ test("gives up on a lost target, whose stale copy is neither used nor blocks a r
   await move();
   assert.deepEqual([fixture.counts(), read(3)], [[0, 0, 1], "more rows"]);
 });
+
+test("neither interrupts a running job nor reruns a completed one", async (t) => {
+  const { fixture, deploy, move } = await moveFixture(t);
+  await deploy("migrate", ["data"], { Mode: "replicated-job" });
+  await assert.rejects(move(), /job migrate is using it/);
+  const { containers } = fixture.host(2);
+  for (const { name, task } of containers.running()) if (name.startsWith("migrate")) containers.exit(task, 0);
+  await fixture.pass(1);
+  await move();
+  assert.deepEqual(fixture.counts(), [0, 0, 1]);
+});
