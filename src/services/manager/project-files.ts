@@ -4,7 +4,7 @@
 
 import { relative, resolve } from "node:path";
 import { bundleLabel, type SecretCreate, type ServiceSpec, type StackChange } from "../../api/index.ts";
-import { stackLabel } from "../../core/index.ts";
+import { stackLabel, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import { serviceTable } from "../model/records.ts";
 import { type Binding, bindingKey, bindingTable, projectOf } from "../model/storage.ts";
@@ -13,31 +13,45 @@ import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 /**
  * Binds a service to the node that has its project directory, which is `origin` on the first deploy. Returns
  * the spec with that node's paths, since another manager may keep the Compose file in a different directory.
+ * Throws VOLUME_CONFLICT if the bound node itself deploys from a different directory.
  */
 export function bindProject(
   transaction: Transaction,
-  spec: ServiceSpec,
+  requested: ServiceSpec,
   origin: Binding["node"] | undefined,
 ): ServiceSpec {
+  const spec = withExistingPin(transaction, requested);
   const project = projectOf(spec);
   if (project === undefined || origin === undefined) return spec;
   const volume = project.Volume;
   const bindings = bindingTable.find(transaction, "volume", volume);
-  const elsewhere = bindings.find(({ node }) => node.id !== origin.id);
-  const node = elsewhere?.node ?? { id: origin.id, hostname: origin.hostname };
-  const directory = elsewhere?.directory ?? project.Dir;
+  const { node = { id: origin.id, hostname: origin.hostname }, directory = project.Dir } = bindings[0] ?? {};
+  if (node.id === origin.id && directory !== project.Dir)
+    throw new WeftError(
+      "VOLUME_CONFLICT",
+      `the stack's relative bind mounts are in ${directory}, not ${project.Dir}. Deploy from there, or stop the services, move the data and run weft volume release ${volume}`,
+    );
   // Binding the first replica is enough, because the others follow a shared volume.
-  for (const service of new Set([spec.Name, ...bindings.map((binding) => binding.service)])) {
-    const key = bindingKey(service, 1, volume);
-    if (bindingTable.get(transaction, key)?.directory !== directory)
-      bindingTable.put(transaction, key, { volume, service, slot: 1, node, directory });
-  }
+  const key = bindingKey(spec.Name, 1, volume);
+  if (!bindingTable.has(transaction, key))
+    bindingTable.put(transaction, key, { volume, service: spec.Name, slot: 1, node, directory });
 
   const Mounts = spec.Container.Command.Mounts.map((mount) => {
     if (mount.Project === undefined) return mount;
     const Source = resolve(directory, relative(project.Dir, mount.Source));
     return { ...mount, Source, Project: { Volume: volume, Dir: directory } };
   });
+  return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container.Command, Mounts } } };
+}
+
+/** Keeps a pinned service with its data after the Compose file starts to place it with constraints. */
+function withExistingPin(transaction: Transaction, spec: ServiceSpec): ServiceSpec {
+  const pin = bindingTable.list(transaction, bindingKey(spec.Name, 1)).find(({ directory }) => directory);
+  if (pin?.directory === undefined || projectOf(spec) !== undefined) return spec;
+  const Project = { Volume: pin.volume, Dir: pin.directory };
+  const Mounts = spec.Container.Command.Mounts.map((mount) =>
+    mount.Type === "bind" && `${mount.Source}/`.startsWith(`${Project.Dir}/`) ? { ...mount, Project } : mount,
+  );
   return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container.Command, Mounts } } };
 }
 

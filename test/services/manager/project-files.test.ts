@@ -70,3 +70,15 @@ test("new content updates the service, and an upload is removed once no rollback
     "stack rm removes configs after the tasks stop",
   );
 });
+
+test("neither a new directory nor a new constraint separates a service from its files", async () => {
+  const world = await worldOf(2);
+  await deployFrom(world, 2, "/srv");
+  await assert.rejects(deployFrom(world, 2, "/tmp/checkout"), /are in \/srv, not \/tmp\/checkout/);
+  const mount = { Type: "bind", Source: "/srv/web", Target: "/data" };
+  const services = [specWith("web", [mount], { Constraints: [`node.id==${nodeAt(world, 1).id}`] })];
+  await assert.rejects(
+    world.services.deploy({ ...stack, services, origin: nodeAt(world, 2) }),
+    /constraints of web exclude/,
+  );
+});
