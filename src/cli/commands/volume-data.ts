@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { createWriteStream, openSync, renameSync, rmSync, statSync } from "node:fs";
+import { createWriteStream, lstatSync, openSync, renameSync, rmSync } from "node:fs";
 import { resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -39,8 +39,8 @@ export function exportCommand(command: Command, context: CliContext): void {
 }
 
 async function writeAtomically(path: string, chunks: Bytes): Promise<void> {
-  // Renaming would replace a device or pipe, such as /dev/null.
-  if (statSync(path, { throwIfNoEntry: false })?.isFile() === false)
+  // Renaming would replace a symlink, device or pipe, such as /dev/null.
+  if (lstatSync(path, { throwIfNoEntry: false })?.isFile() === false)
     return pipeline(chunks, createWriteStream(path));
   const partial = `${path}.${process.pid}.partial`;
   try {
@@ -90,13 +90,15 @@ export function moveCommand(command: Command, context: CliContext): void {
           `failed to move volume ${name}, which stays on ${From} with its tasks: ${Message}`,
         );
       await context.print(
-        From === To
-          ? `Volume ${name} is already on ${To}\n`
-          : `Moved ${Volumes.join(", ")} to ${To}. To delete the old data, run weft volume rm --node ${From} ${Volumes.join(" ")}\n`,
+        From === To ? `Volume ${name} is already on ${To}\n` : `Moved ${Volumes.join(", ")} to ${To}\n`,
       );
       const services = await Promise.all(Services.map((service) => context.client.service(service)));
       const changes = services.map(({ Spec, Version }) => ({ name: Spec.Name, version: Version }));
       await waitForServices(context, changes, { quiet });
+      if (From !== To)
+        await context.print(
+          `To delete the old data, run weft volume rm --node ${From} ${Volumes.join(" ")}\n`,
+        );
     });
 }
 

@@ -7,6 +7,8 @@ import {
 import { type ClusterNode, findNode, type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { checkVolume } from "../../containers/volumes/index.ts";
 import { deepEqual, type Id, readText, WeftError } from "../../core/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { serviceTable } from "../model/records.ts";
 import { bindingTable, claimants } from "../model/storage.ts";
 import {
   activeMove,
@@ -44,7 +46,7 @@ export class HostVolumeData implements VolumeDataOperations {
 
   async removeNodeVolume(name: string, reference: string, signal: AbortSignal): Promise<void> {
     const { node, volume } = await this.#locate(name, reference);
-    if (this.#node.isManager) assertNotMoving(this.#node.manager.store, name);
+    if (this.#node.isManager) assertRemovable(this.#node.manager.store, name, node);
     await readText(runOn(this.#node.nodeRpc, node, { ...volume, operation: "remove" }, signal), 0);
   }
 
@@ -148,5 +150,18 @@ export class HostVolumeData implements VolumeDataOperations {
       take: (client) =>
         void serveTransfer(client, (input, signal) => runOn(nodeRpc, node, request, signal, input), warnings),
     };
+  }
+}
+
+/** Throws VOLUME_IN_USE for the current copy of an active service, even while its task is between restarts. */
+function assertRemovable(reader: StoreReader, volume: string, node: Id): void {
+  assertNotMoving(reader, volume);
+  for (const binding of bindingTable.find(reader, "volume", volume)) {
+    const [service] = serviceTable.find(reader, "name", binding.service.toLowerCase());
+    if (binding.node.id === node && binding.slot <= (service?.spec.Replicas ?? 0))
+      throw new WeftError(
+        "VOLUME_IN_USE",
+        `${binding.node.hostname} has the current copy of volume ${volume}, which is in use by ${binding.service}. To delete its data, first remove the service or scale it to 0`,
+      );
   }
 }

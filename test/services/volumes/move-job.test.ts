@@ -30,6 +30,7 @@ test("moves back only after the old copy is removed", async (t) => {
   await move("host1");
   await move("host3");
   await assert.rejects(move("host1"), /weft volume rm --node host1 data/);
+  await assert.rejects(during(api().removeNodeVolume("data", "host3", signal)), /has the current copy/);
   await during(api().removeNodeVolume("data", "host1", signal));
   await move("host1");
   assert.deepEqual(fixture.counts(), [1, 0, 0]);
