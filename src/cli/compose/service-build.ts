@@ -13,6 +13,8 @@ export interface Build {
   readonly context: string;
   /** Options that both Docker and Podman accept. */
   readonly options: readonly string[];
+  /** Unset if the builder looks for the default file in the context. */
+  readonly file: string | undefined;
   readonly inlineDockerfile: string | undefined;
   /** Whether the service names an image, which can be pulled if it can't be built. */
   readonly canPull: boolean;
@@ -64,7 +66,7 @@ function buildOf(service: ComposeValue, variables: Variables): Build | undefined
   ];
   // Swarm ignores `build`, so an unsupported key must not reject a file that has an image to pull.
   const unsupported = build.unread().find(({ path }) => !path.at(-1)?.startsWith("x-"));
-  if (unsupported === undefined || !canPull) return { context, options, inlineDockerfile, canPull };
+  if (unsupported === undefined || !canPull) return { context, options, file, inlineDockerfile, canPull };
   unsupported.warn("unsupported key. The image will not be built");
   build.entries(); // marks all keys as read
   return undefined;

@@ -121,12 +121,19 @@ async function findSources(
 }
 
 function buildObstacle(
-  { context }: Build,
+  { context, file, inlineDockerfile }: Build,
   builder: Builder | undefined,
   options: ShipOptions,
 ): string | undefined {
   if (options.build === false) return "--no-build is set";
   if (isAbsolute(context) && !existsSync(context)) return `build context ${context} does not exist`;
+  // With `build: .`, the context exists even if only the Compose file was copied to the server.
+  const files =
+    file === undefined
+      ? ["Dockerfile", "dockerfile", "Containerfile"].map((name) => join(context, name))
+      : [file];
+  if (isAbsolute(context) && inlineDockerfile === undefined && !files.some(existsSync))
+    return `${files[0]} does not exist`;
   return builder === undefined ? "neither Docker nor Podman is available on this machine" : undefined;
 }
 

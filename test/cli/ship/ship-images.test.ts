@@ -35,7 +35,7 @@ async function run(t: TestContext, command: string, setup: Setup) {
   const dir = scratchDir(t);
   const manifest = JSON.stringify([{ Config: "config", Layers: ["link", "gzip", "plain"] }]);
   const files = { "manifest.json": manifest, config: image.config, plain: "base", gzip: gzipSync("app") };
-  for (const [name, content] of Object.entries({ ...files, log: "", [builder]: fakeBuilder }))
+  for (const [name, content] of Object.entries({ ...files, log: "", Dockerfile: "", [builder]: fakeBuilder }))
     writeFileSync(join(dir, name), content, { mode: 0o755 });
   symlinkSync("plain", join(dir, "link"));
   await create({ cwd: dir, file: join(dir, "saved.tar") }, [...Object.keys(files), "link"]);
@@ -58,7 +58,11 @@ async function run(t: TestContext, command: string, setup: Setup) {
     },
     ...setup.service,
   };
-  const { status, stderr } = await weft(command.split(" "), { service, input, env: { PATH: dir, ...env } });
+  const { status, stderr } = await weft(command.split(" "), {
+    service,
+    input,
+    env: { PATH: dir, APP: dir, ...env },
+  });
   return {
     status,
     stderr,
@@ -75,7 +79,7 @@ const deploy = (t: TestContext, services: string, setup: Setup = {}, flags = "")
 test("builds identical images once, and pins every service that uses them", async (t) => {
   const result = await deploy(
     t,
-    "a: { image: app }, b: { image: app, build: / }, c: { build: / }, d: { image: db }",
+    "a: { image: app }, b: { image: app, build: $APP }, c: { build: $APP }, d: { image: db }",
   );
   assert.deepEqual(result.images, [pinned("app"), pinned("app"), pinned("shop-c"), "db"], result.stderr);
   assert.deepEqual([result.builds, result.isUploaded], [1, true]);
@@ -85,9 +89,10 @@ test("builds identical images once, and pins every service that uses them", asyn
 
 for (const [reason, context, env, flags, warning] of [
   ["the context is missing", "/missing", {}, "", /will pull app .*\/missing does not exist/],
-  ["Docker is not running", "/", { FAILS: "version" }, "", /will pull app .*neither Docker nor Podman/],
-  ["builders are disabled", "/", { WEFT_BUILDER: "none" }, "", /will pull app/],
-  ["--no-build is set", "/", {}, "--no-build ", /^$/],
+  ["the Dockerfile is missing", "/proc", {}, "", /will pull app .*Dockerfile does not exist/],
+  ["Docker is not running", "$APP", { FAILS: "version" }, "", /will pull app .*neither Docker nor Podman/],
+  ["builders are disabled", "$APP", { WEFT_BUILDER: "none" }, "", /will pull app/],
+  ["--no-build is set", "$APP", {}, "--no-build ", /^$/],
 ] as const)
   test(`pulls if ${reason}, and fails if there is no image to pull`, async (t) => {
     const pulled = await deploy(t, `web: { image: app, build: ${context} }`, { env }, flags);
@@ -102,7 +107,7 @@ for (const [reason, setup, message] of [
   ["no node can run the image", { architecture: "arm64" }, /built for amd64.*platform: linux\/arm64/],
 ] as const)
   test(`changes nothing if ${reason}`, async (t) => {
-    const { status, stderr, images, isUploaded } = await deploy(t, "web: { image: app, build: / }", setup);
+    const { status, stderr, images, isUploaded } = await deploy(t, "web: { image: app, build: $APP }", setup);
     assert.deepEqual([status, images, isUploaded], [1, [], false]);
     assert.match(stderr, message);
   });
@@ -126,7 +131,7 @@ for (const [origin, builder, env, isShipped] of [
   });
 
 test("--resolve-image never ships only built images", async (t) => {
-  const services = "a: { image: app }, b: { build: / }";
+  const services = "a: { image: app }, b: { build: $APP }";
   const { images } = await deploy(t, services, { env: inspected("app") }, "--resolve-image never ");
   assert.deepEqual(images, ["app", pinned("shop-b")]);
 });
