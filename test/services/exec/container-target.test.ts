@@ -8,7 +8,7 @@ import { sys } from "../../../src/linux/kernel/index.ts";
 import { type ContainerTargetDeps, containerTarget } from "../../../src/services/exec/container-target.ts";
 import { withDir } from "../../api/http-fixture.ts";
 
-const record = { id: "1", name: "db" } as ContainerRecord; // no other fields are read
+const record = { id: "1", name: "db", config: { Netns: "" } } as ContainerRecord; // no other fields are read
 
 /** Returns fake daemon dependencies where container `db` shares the network namespace of `owner`. */
 function depsWith(host: object = {}) {
@@ -16,7 +16,12 @@ function depsWith(host: object = {}) {
   const kills: unknown[] = [];
   const openSandboxes = { ownerOf: () => ({ id: "owner" }), get: (id: string) => namespaces.get(id) };
   const manager = { openSandboxes, killContainer: async (...request: unknown[]) => void kills.push(request) };
-  const deps: object = { registry: { require: () => record }, manager, host, clock: systemClock };
+  const deps: object = {
+    registry: { require: () => record, find: () => record },
+    manager,
+    host,
+    clock: systemClock,
+  };
   return { deps: deps as ContainerTargetDeps, namespaces, kills }; // no other members are used
 }
 
