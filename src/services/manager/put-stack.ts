@@ -16,7 +16,7 @@ import { diffServices } from "./service-diff.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
-import { putPendingServices, takesOver } from "./stack-steps.ts";
+import { putPendingServices, takesOver, yieldPorts } from "./stack-steps.ts";
 import { checkRenamedWriter, checkVolumePlacement } from "./volume-checks.ts";
 
 /** The desired state of a stack. */
@@ -101,6 +101,8 @@ export function putStack(
       stack.services.find(({ Name }) => Name === service.spec.Name),
       deps.chosenAddresses,
     );
+  for (const spec of pending) yieldPorts(transaction, deps, deployedAs(spec.Name), spec, selected);
+
   // A published port may move between services. Temporarily delete its current owner to avoid a conflict.
   const holders = updated.filter((service) => holdsPortOfOther(service, selected));
   for (const { id } of holders) serviceTable.delete(transaction, id);

@@ -1,10 +1,12 @@
 // A stack with dependencies is deployed in steps. Each request carries the whole stack, but applies only the
 // services whose dependencies are ready. The client drives the steps; see cli/deploy/deploy-in-order.ts.
-import type { ServiceSpec } from "../../api/index.ts";
+import type { ServicePort, ServiceSpec } from "../../api/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import type { ServiceRecord } from "../model/records.ts";
 import { localVolumes, mayPersistWrites, pendingServiceTable } from "../model/storage.ts";
+import { putService, type ServiceDeps } from "./put-service.ts";
 
 /** Replaces the record of which services in a stack have yet to be deployed. */
 export function putPendingServices(
@@ -34,6 +36,24 @@ export function takesOver(
   const held = new Set(resourcesOf(obsolete));
   const alreadyShared = new Set(previous && resourcesOf(previous));
   return resourcesOf(spec).some((resource) => held.has(resource) && !alreadyShared.has(resource));
+}
+
+/** Unpublishes the ports that move from a pending service to one of the `selected` services. */
+export function yieldPorts(
+  transaction: Transaction,
+  deps: ServiceDeps,
+  service: ServiceRecord | undefined,
+  desired: ServiceSpec,
+  selected: readonly ServiceSpec[],
+): void {
+  if (service === undefined) return;
+  const publishes = ({ Ports }: ServiceSpec, { Published, Protocol }: ServicePort) =>
+    Ports.some((port) => port.Published === Published && port.Protocol === Protocol);
+  const Ports = service.spec.Ports.filter(
+    (port) => publishes(desired, port) || !selected.some((spec) => publishes(spec, port)),
+  );
+  if (Ports.length < service.spec.Ports.length)
+    putService(transaction, deps, { ...service.spec, Ports }, service);
 }
 
 function resourcesOf(spec: ServiceSpec): readonly string[] {

@@ -77,3 +77,11 @@ for (const number of [1, 2, 3])
     await world.services.deploy(stackOf());
     assert.deepEqual(pendingServiceTable.list(world.store), []);
   });
+
+test("a port can move to a service in an earlier step", async () => {
+  const { services } = await worldWith(specWith("web", [], port));
+  const next = stackOf(specWith("proxy", [], port), specWith("web", [], { Replicas: 2 }));
+  await services.deploy({ ...next, step: { Services: ["proxy"], Pending: ["web"] } });
+  const { Ports, Replicas } = services.find("web").spec;
+  assert.deepEqual([Ports, Replicas], [[], 1]);
+});
