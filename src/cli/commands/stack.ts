@@ -3,7 +3,7 @@ import type { Filters, Service, ServiceSpecInput, StackChange, StackSpecInput } 
 import { discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
-import { deployInOrder } from "../deploy/deploy-in-order.ts";
+import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, registryAccess } from "../options/registry-options.ts";
 import type { ShipOptions } from "../ship/ship-images.ts";
@@ -57,7 +57,12 @@ function deployCommand(command: Command, context: CliContext): void {
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
         );
       const { shipImages } = await import("../ship/ship-images.ts");
-      spec.Services = await shipImages(context, spec.Services, builds, options);
+      spec.Services = await shipImages(
+        context,
+        dependenciesFirst(spec.Services, dependencies),
+        builds,
+        options,
+      );
       const images = spec.Services.map(({ Container }) => Container?.Command?.Image);
       const request = {
         ...spec,

@@ -1,6 +1,6 @@
 // Deploys each service once its dependencies are ready. The managers don't store dependencies, so they never
 // affect restarts or rescheduling. If the command is interrupted, running it again finishes the deploy.
-import type { Service, StackChange, StackSpecInput, Task } from "../../api/index.ts";
+import type { Service, ServiceSpecInput, StackChange, StackSpecInput, Task } from "../../api/index.ts";
 import {
   follow,
   type PendingChange,
@@ -139,4 +139,20 @@ function rolloutsOf(changes: readonly StackChange[]): readonly PendingChange[] {
   return changes.flatMap(({ Name, Version }) =>
     Version === undefined ? [] : { name: Name, version: Version },
   );
+}
+
+/** Sorts services so that each comes after its dependencies, whose images its Dockerfile may build on. */
+export function dependenciesFirst(
+  services: readonly ServiceSpecInput[],
+  dependencies: readonly Dependency[],
+): readonly ServiceSpecInput[] {
+  const sorted = new Set<ServiceSpecInput>();
+  const visit = (spec: ServiceSpecInput | undefined) => {
+    if (spec === undefined || sorted.has(spec)) return;
+    for (const { service, on } of dependencies)
+      if (service === spec.Name) visit(services.find(({ Name }) => Name === on));
+    sorted.add(spec);
+  };
+  for (const spec of services) visit(spec);
+  return [...sorted];
 }

@@ -83,6 +83,7 @@ test("a failed dependency in the short syntax fails the command but holds nothin
 test("--dry-run only prints the plan", async () => {
   const { events, stdout } = await deploy("--dry-run");
   assert.equal(events, "plan");
+  assert.match(stdout, /s_db.*s_migrate.*s_web.*s_proxy/s);
   assert.match(stdout, /^service s_web would be updated and restarted \(Labels\)$/m);
   assert.match(stdout, /^service s_db would be updated in place \(Labels\)$/m);
 });
