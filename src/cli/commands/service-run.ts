@@ -22,12 +22,19 @@ export function serviceRunCommand(command: Command, context: CliContext): void {
         Args: args.slice(args[0] === "--" ? 1 : 0),
       };
       let exitCode: number | undefined;
+      let isGarbled = false;
       for await (const event of context.client.runService(name, request)) {
         if (event.Kind === "output") await write(context.environment[event.Stream], event.Text);
+        if (event.Kind === "output" && event.Stream === "stdout") isGarbled ||= event.Text.includes("\ufffd");
         if (event.Kind === "failed") throw new Error(event.Message);
         if (event.Kind === "exited") exitCode = event.ExitCode;
       }
       if (exitCode === undefined) throw new Error("the daemon stopped before the command exited");
       if (exitCode !== 0) throw new ExitError(exitCode);
+      // Logs hold only text, and a damaged backup must not look like a good one.
+      if (isGarbled && !context.environment.terminals().stdout)
+        throw new Error(
+          "the command succeeded, but its output is not UTF-8 and was altered. Use weft service exec for binary output",
+        );
     });
 }

@@ -25,6 +25,8 @@ export function putOneOff(
     Container: {
       ...Container,
       Command: commandOf(source, request),
+      // The output is read from the log, so it must not be rotated away or sent to another log driver.
+      LogConfig: { MaxSize: 2 ** 40 },
       Networks: Container.Networks.map(({ Aliases: _, IPv4Address: __, IPv6Address: ___, ...rest }) => rest),
     },
     Secrets,
