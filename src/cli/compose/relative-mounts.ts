@@ -31,6 +31,13 @@ export function resolveRelativeMounts(
         const config = configOf(stack, local.path, bundle.entries);
         configs.set(config.Name, config);
         Configs.push({ Name: config.Name, Target, Bundle: true });
+        // Swarm files use this to mount each node's own live copy, such as certificates that get renewed.
+        if (isPlaced(service))
+          service
+            ?.get("volumes")
+            ?.warn(
+              `./${local.path} is copied on each deploy. To mount the node's own files as Swarm does, use an absolute path`,
+            );
       } else if (isRemote)
         rejectRemote(service, Source, local.path, mount.ReadOnly ? bundle?.reason : undefined);
       else if (isPlaced(service)) Mounts.push({ ...mount, Source: resolve(Source) });

@@ -99,6 +99,8 @@ async function findSources(
     images.flatMap(({ service, image }) => (canonicalName(image) === name && builds.get(service)) || [])[0];
   const mayPin = options.resolveImage !== false && options.resolveImage !== "never";
   const sources = new Map<string, Source>();
+  /** Images that are probably in a registry too, where Swarm would get them. */
+  const overridden = new Set<string>();
   for (const { service, image } of images) {
     const build = builds.get(service) ?? buildOfImage(canonicalName(image));
     if (build === undefined) {
@@ -106,6 +108,7 @@ async function findSources(
       continue;
     }
     const obstacle = buildObstacle(build, builder, options);
+    if (obstacle === undefined && image.includes("/")) overridden.add(image);
     if (obstacle === undefined) sources.set(service, { image, build });
     else if (!build.canPull)
       throw new WeftError(
@@ -117,6 +120,10 @@ async function findSources(
         `service ${service} will pull ${image} instead of building it: ${obstacle}`,
       ]);
   }
+  if (overridden.size > 0)
+    await context.printWarnings([
+      `building ${[...overridden].join(", ")} from source. To pull instead, use --no-build`,
+    ]);
   return sources;
 }
 

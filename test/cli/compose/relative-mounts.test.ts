@@ -21,13 +21,13 @@ async function read(dir: string, web: string, other = "", isRemote = false) {
   const stdin = Readable.from([
     `services:\n  web: { image: box, ${web} }\n  other: { image: box, ${other} }`,
   ]);
-  const { spec, errors } = await readComposeFiles(
+  const { spec, errors, warnings } = await readComposeFiles(
     "app",
     { composeFile: ["-"] },
     { cwd: () => dir, env: {}, stdin, isRemote },
   );
   const { Services, Configs } = StackSpec.parse(spec);
-  return { service: Services[0] ?? assert.fail(), Configs, errors };
+  return { service: Services[0] ?? assert.fail(), Configs, errors, warnings };
 }
 
 for (const [web, other, outcome] of [
@@ -81,4 +81,11 @@ test("uploads a shared source once, with its modes and the owners of private fil
 test("uploads the same config from any checkout", async (t) => {
   const upload = () => read(project(t), "volumes: [./conf:/a:ro]");
   assert.deepEqual(await upload(), await upload());
+});
+
+test("warns about an upload only if the file places the service", async (t) => {
+  const warningsFor = async (more: string) =>
+    (await read(project(t), `volumes: [./conf:/a:ro], ${more}`)).warnings.join();
+  assert.equal(await warningsFor(""), "");
+  assert.match(await warningsFor("deploy: { mode: global }"), /conf is copied on each deploy/);
 });

@@ -146,3 +146,8 @@ test("updating to a registry image drops the architecture constraint", async (t)
   const { specs } = await run(t, "service update -d --image nginx web", { service: { service } });
   assert.deepEqual(specs[0]?.Constraints, Spec.Constraints.slice(0, -1));
 });
+
+test("warns when a build replaces a registry image", async (t) => {
+  const { stderr } = await deploy(t, "a: { image: example.org/app, build: $APP }, b: { build: $APP }");
+  assert.match(stderr, /warning: building example.org\/app from source/);
+});
