@@ -41,6 +41,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/examples.full.test.ts",
     "test/e2e/cluster/expose.full.test.ts",
     "test/e2e/cluster/faults.full.test.ts",
+    "test/e2e/cluster/jobs.full.test.ts",
     "test/e2e/cluster/lifecycle.full.test.ts",
     "test/e2e/cluster/macvlan.full.test.ts",
     "test/e2e/cluster/managers.full.test.ts",
