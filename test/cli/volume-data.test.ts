@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
@@ -37,7 +37,10 @@ for (const [cause, fail, message] of [
 ] as const)
   test(`volume export keeps the previous file if ${cause}`, async (t) => {
     const { dir, file } = tempFile(t);
-    const args = ["volume", "export", "data", "-o", file];
+    const link = tempFile(t).file;
+    writeFileSync(file, "");
+    symlinkSync(file, link);
+    const args = ["volume", "export", "data", "-o", link];
     await weft(
       args,
       serving(() => [Buffer.from("previous")]),

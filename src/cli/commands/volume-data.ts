@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { createWriteStream, lstatSync, openSync, renameSync, rmSync } from "node:fs";
+import { createWriteStream, openSync, realpathSync, renameSync, rmSync, statSync } from "node:fs";
 import { resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -38,10 +38,11 @@ export function exportCommand(command: Command, context: CliContext): void {
     });
 }
 
-async function writeAtomically(path: string, chunks: Bytes): Promise<void> {
-  // Renaming would replace a symlink, device or pipe, such as /dev/null.
-  if (lstatSync(path, { throwIfNoEntry: false })?.isFile() === false)
-    return pipeline(chunks, createWriteStream(path));
+async function writeAtomically(output: string, chunks: Bytes): Promise<void> {
+  const existing = statSync(output, { throwIfNoEntry: false });
+  // Renaming would replace a device or pipe, such as /dev/null, or a symlink instead of its target.
+  if (existing?.isFile() === false) return pipeline(chunks, createWriteStream(output));
+  const path = existing === undefined ? output : realpathSync(output);
   const partial = `${path}.${process.pid}.partial`;
   try {
     await pipeline(chunks, createWriteStream(partial, { fd: openSync(partial, "wx", 0o600), flush: true }));
