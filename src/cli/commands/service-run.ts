@@ -34,7 +34,7 @@ export function serviceRunCommand(command: Command, context: CliContext): void {
       // Logs hold only text, and a damaged backup must not look like a good one.
       if (isGarbled && !context.environment.terminals().stdout)
         throw new Error(
-          "the command succeeded, but its output is not UTF-8 and was altered. Use weft service exec for binary output",
+          "the command succeeded, but its output looks binary and may have been altered. Use weft service exec for binary output",
         );
     });
 }

@@ -65,9 +65,9 @@ export interface ExecutorContainer extends CheckTarget {
 
 export type TaskLogLine = Omit<LogLine, "Task">;
 
-/** Converts a full or partial line of container output, removing the line ending. */
+/** Converts a full or partial line of container output, removing the final newline. */
 export function logLine(Time: string, Stream: LogLine["Stream"], text: string): TaskLogLine {
-  return { Time, Stream, Text: text.replace(/\r?\n$/, ""), ...(!text.endsWith("\n") && { IsPartial: true }) };
+  return { Time, Stream, Text: text.replace(/\n$/, ""), ...(!text.endsWith("\n") && { IsPartial: true }) };
 }
 
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */

@@ -57,14 +57,17 @@ async function* linesOf(
 ): AsyncIterable<LogLine> {
   try {
     const container = await executorFor(executors, task).find(task.id);
-    for await (const line of container?.output(request, signal) ?? [])
-      for (let at = 0; at === 0 || at < line.Text.length; at += maxLineLength)
+    for await (const line of container?.output(request, signal) ?? []) {
+      // Logs drop a TTY's carriage returns, but a one-off command's output must stay exact.
+      const text = request.untilExit ? line.Text : line.Text.replace(/\r$/, "");
+      for (let at = 0; at === 0 || at < text.length; at += maxLineLength)
         yield {
           ...line,
           Task: task.id,
-          Text: line.Text.slice(at, at + maxLineLength),
-          ...(at + maxLineLength < line.Text.length && { IsPartial: true }),
+          Text: text.slice(at, at + maxLineLength),
+          ...(at + maxLineLength < text.length && { IsPartial: true }),
         };
+    }
   } catch (error) {
     if (request.untilExit) throw error;
     const Time = new Date(clock.now()).toISOString();

@@ -24,7 +24,7 @@ clusterTest("service run streams all output from another node and cleans up", as
   const { status, stdout, stderr } = await one.weft("service", "run", "-e", "B=3", "web", "sh", "-c", script);
   assert.deepEqual([status, stderr], [7, "13\n"]);
   assert.equal(stdout, Array.from({ length: 5000 }, (_, at) => `${at + 1}\n`).join("") + "0".repeat(20_000));
-  assert.equal(await one.ok("service", "run", "web", "echo", "quick"), "quick");
+  assert.equal(await one.ok("service", "run", "web", "echo", "a\r\nb"), "a\r\nb");
 
   const rejected = await one.weft("service", "run", "-u", "unknown", "web");
   assert.equal(rejected.status, 125);
