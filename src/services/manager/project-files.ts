@@ -49,9 +49,20 @@ function withExistingPin(transaction: Transaction, spec: ServiceSpec): ServiceSp
   const pin = bindingTable.list(transaction, bindingKey(spec.Name, 1)).find(({ directory }) => directory);
   if (pin?.directory === undefined || projectOf(spec) !== undefined) return spec;
   const Project = { Volume: pin.volume, Dir: pin.directory };
-  const Mounts = spec.Container.Command.Mounts.map((mount) =>
-    mount.Type === "bind" && `${mount.Source}/`.startsWith(`${Project.Dir}/`) ? { ...mount, Project } : mount,
-  );
+  const [deployed] = serviceTable.find(transaction, "name", spec.Name.toLowerCase());
+  const Mounts = spec.Container.Command.Mounts.map((mount) => {
+    if (mount.Type !== "bind") return mount;
+    const pinned = deployed?.spec.Container.Command.Mounts.find(
+      (one) => one.Project && one.Target === mount.Target,
+    );
+    if (mount.Source === pinned?.Source || `${mount.Source}/`.startsWith(`${Project.Dir}/`))
+      return { ...mount, Project };
+    if (pinned === undefined) return mount;
+    throw new WeftError(
+      "VOLUME_CONFLICT",
+      `the files of service ${spec.Name} are in ${pinned.Source} on ${pin.node.hostname}, not in ${mount.Source}. To switch, stop the services, move the data and run weft volume release ${pin.volume}`,
+    );
+  });
   return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container.Command, Mounts } } };
 }
 

@@ -41,6 +41,10 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
       const [excluded] = location.nodes
         .flatMap(({ id }) => nodeTable.get(reader, id) ?? [])
         .filter((node) => !matches(node, Constraints));
+      if (excluded !== undefined && name === projectOf(service.spec)?.Volume)
+        throw conflict(
+          `its relative bind mounts are on ${excluded.hostname}, which the constraints of ${Name} exclude. To move the service, scale it to 0, copy the files and run weft volume release ${name}`,
+        );
       if (excluded !== undefined)
         throw conflict(
           `${where(location)}, which the constraints of ${Name} exclude. To move the service, allow both nodes and run weft volume move ${name} NODE. To leave the data behind, scale it to 0 and run weft volume release --node ${excluded.hostname} ${name}`,

@@ -79,6 +79,8 @@ test("neither a new directory nor a new constraint separates a service from its 
   const services = [specWith("web", [mount], { Constraints: [`node.id==${nodeAt(world, 1).id}`] })];
   await assert.rejects(
     world.services.deploy({ ...stack, services, origin: nodeAt(world, 2) }),
-    /constraints of web exclude/,
+    /constraints of web exclude.*copy the files/,
   );
+  const relocated = [specWith("web", [{ ...mount, Source: "/tmp/checkout/web" }])];
+  await assert.rejects(world.services.deploy({ ...stack, services: relocated }), /are in \/srv\/web on/);
 });
