@@ -21,7 +21,7 @@ import { touchesMove } from "../scheduler/move-fence.ts";
 import { templateFor } from "../scheduler/task-index.ts";
 import { assertUnused, inspectOn, runOn, usersOf } from "./protocol.ts";
 
-/** How long after the first interruption a move is still retried. Its services are down meanwhile. */
+/** How long after the first interruption a move is still retried. Its services stay down until then. */
 const retryWindowMs = 300_000;
 const retryMs = 1000;
 const progressMs = 2000;
