@@ -51,7 +51,7 @@ export async function deployInOrder(
     );
     const changes = response.filter((change) => findChange(applied, change) === undefined);
     applied.push(...changes);
-    await print(changes.map((change) => withNewWarnings(change, plan ?? [])));
+    await print(changes.map((change) => relativeToPlan(change, plan ?? [])));
   }
   await waitForServices(context, rolloutsOf(applied), options);
 }
@@ -117,12 +117,14 @@ function pinnedAs(plan: readonly StackChange[], stack: StackSpecInput): StackSpe
   return { ...stack, Services, Registries: { ...stack.Registries, Resolve: "never" } };
 }
 
-/** Drops the warnings that were already printed with the plan. */
-function withNewWarnings(change: StackChange, plan: readonly StackChange[]): StackChange {
+/** Describes a step's change as part of the whole deploy, without the warnings that the plan already printed. */
+function relativeToPlan(change: StackChange, plan: readonly StackChange[]): StackChange {
   const planned = findChange(plan, change);
   if (planned === undefined) return change;
   return {
     ...change,
+    // An earlier step may have made a service's only change, by taking over its port.
+    Action: change.Action === "unchanged" ? planned.Action : change.Action,
     FieldWarnings: [],
     Warnings: change.Warnings?.filter((text) => !planned.Warnings?.includes(text)),
   };

@@ -27,7 +27,7 @@ async function deploy(flags: string, broken = "") {
         const names = stack.Step?.Services ?? stack.Services.map(({ Name }) => Name);
         const update = {
           Kind: "service",
-          Action: "updated",
+          Action: stack.Step?.Services[0] === "s_proxy" ? "unchanged" : "updated",
           Version: sampleWebService.Version,
           Image: pinned,
         } as const;
@@ -78,6 +78,10 @@ test("a failed dependency in the short syntax fails the command but holds nothin
   const { status, events } = await deploy("-q", "s_web");
   assert.equal(status, 1);
   assert.match(events, /deploy proxy/);
+});
+
+test("reports a service as updated if an earlier step already made its planned change", async () => {
+  assert.match((await deploy("-d")).stdout, /^service s_proxy updated$/m);
 });
 
 test("--dry-run only prints the plan", async () => {
