@@ -13,7 +13,10 @@ export function imageDigests(
 ): DigestOf {
   return async (image, credentials) => {
     if (await images.isLocalOnly(image))
-      throw new WeftError("IMAGE_UNAVAILABLE", "the image on this node was not pulled from a registry");
+      throw new WeftError(
+        "IMAGE_UNAVAILABLE",
+        "the image on this node was not pulled from a registry. To ship it to all nodes, load it into Docker or Podman on the machine you deploy from. Otherwise, run weft image load on each node",
+      );
     const signal = AbortSignal.timeout(registryTimeoutMs);
     const { docker } = engines;
     try {

@@ -8,5 +8,8 @@ test("does not resolve a locally built image to a registry digest", async () => 
     { docker: undefined },
   );
   assert.equal(await digestOf("nginx:1", undefined), "digest of 1");
-  await assert.rejects(digestOf("mine", undefined), /the image on this node was not pulled from a registry/);
+  await assert.rejects(
+    digestOf("mine", undefined),
+    /the image on this node was not pulled from a registry. To ship it/,
+  );
 });
