@@ -38,7 +38,7 @@ export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp } from "./http/serve-http.ts";
 export { claimSocketPath, listening, listenOnPath } from "./http/socket-file.ts";
 export {
-  type ImageSink,
+  type LayerSource,
   receiveImage,
   Sha256Digest,
   type ShippedImage,

@@ -1,11 +1,11 @@
-// Carries a volume archive over a two-way stream, between a client and a daemon or between nodes.
+// Carries volume archives and images over a two-way stream, between a client and a daemon or between nodes.
 //
 // Each side sends one message: any number of `data` frames, then `end` or `error`. A frame is a type byte, a
 // 32-bit big-endian length and the payload. Only `end` means success, so a lost connection never looks like a
 // complete archive. The caller closes the connection.
 
 import type { Duplex } from "node:stream";
-import { drained, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { drained, type ErrorCode, isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import { errorOfResponse } from "./connection.ts";
 
 export type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
@@ -46,13 +46,19 @@ export async function serveTransfer(
     for (const warning of warnings) await writeFrame(connection, "warning", Buffer.from(warning));
     await send(connection, respond(receive(connection), closed.signal));
   } catch (error) {
-    const body = { code: isWeftError(error) ? error.code : "VOLUME_COPY_FAILED", message: messageOf(error) };
-    await writeFrame(connection, "error", Buffer.from(JSON.stringify(body)));
+    await sendError(connection, error, "VOLUME_COPY_FAILED");
   }
   connection.resume(); // unread input would hide the caller's disconnect
 }
 
-async function send(connection: Duplex, chunks: Bytes): Promise<void> {
+/** Ends a message with an error. `code` applies unless it is a WeftError. */
+export function sendError(connection: Duplex, error: unknown, code: ErrorCode): Promise<void> {
+  const body = { code: isWeftError(error) ? error.code : code, message: messageOf(error) };
+  return writeFrame(connection, "error", Buffer.from(JSON.stringify(body)));
+}
+
+/** Sends one message. Stops early if the connection closes, which {@link receive} reports. */
+export async function send(connection: Duplex, chunks: Bytes): Promise<void> {
   for await (const chunk of chunks) {
     if (connection.destroyed) return;
     for (let at = 0; at < chunk.length; at += maxPayloadBytes)
@@ -68,18 +74,19 @@ async function writeFrame(connection: Duplex, type: keyof typeof frameTypes, pay
   if (!connection.write(Buffer.concat([header, payload]))) await drained(connection);
 }
 
-async function* receive(connection: Duplex, onWarning?: (warning: string) => Promise<void>) {
+/** Yields one message, and leaves any later ones unread. Throws RESPONSE_LOST or the peer's error. */
+export async function* receive(connection: Duplex, onWarning?: (warning: string) => Promise<void>) {
   let pending = Buffer.alloc(0);
   for await (const chunk of chunksOf(connection)) {
     pending = Buffer.concat([pending, chunk]);
     while (pending.length >= headerBytes) {
       const [type, length] = [pending.readUInt8(), pending.readUInt32BE(1)];
       if (type > frameTypes.warning || length > maxPayloadBytes)
-        throw new WeftError("VOLUME_COPY_FAILED", "received an invalid frame");
+        throw new WeftError("INVALID_RESPONSE", "received an invalid frame");
       if (pending.length < headerBytes + length) break;
       const payload = pending.subarray(headerBytes, headerBytes + length);
       pending = pending.subarray(headerBytes + length);
-      if (type === frameTypes.end) return;
+      if (type === frameTypes.end) return connection.unshift(pending);
       if (type === frameTypes.error) throw errorOfResponse(500, payload.toString());
       if (type === frameTypes.warning) await onWarning?.(payload.toString());
       else yield payload;

@@ -8,7 +8,7 @@ import { policyOf, scopeToStack } from "./policies.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { resolveRelativeMounts } from "./relative-mounts.ts";
 import { serviceOf } from "./service.ts";
-import { type Build, buildsOf } from "./service-build.ts";
+import { type Build, buildsOf, isBuildSecret } from "./service-build.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
 /** Compose files translated into a deploy request. Warnings and errors start with `FILE:LINE`. */
@@ -85,7 +85,9 @@ function stackOf(
   const Networks = [...declarations.networks.values()].flatMap(({ request }) =>
     request && used.has(request.Name) ? request : [],
   );
-  const Secrets = [...declarations.secrets.values()].flatMap(({ request }) => request ?? []);
+  const Secrets = [...declarations.secrets].flatMap(([key, { request }]) =>
+    request && !isBuildSecret(file, key) ? request : [],
+  );
   const Configs = [...declarations.configs.values()].flatMap(({ request }) => request ?? []);
   const { services, configs } = resolveRelativeMounts(Services, file, origin);
   return {

@@ -9,6 +9,7 @@ import { asMapping } from "./merge.ts";
 
 /** How to build one service's image. */
 export interface Build {
+  readonly service: string;
   /** An absolute path or a URL. */
   readonly context: string;
   /** Options that both Docker and Podman accept. */
@@ -18,6 +19,14 @@ export interface Build {
   readonly inlineDockerfile: string | undefined;
   /** Whether the service names an image, which can be pulled if it can't be built. */
   readonly canPull: boolean;
+  /** The `pull_policy`. With `missing` and `never`, an existing image is used instead of building. */
+  readonly policy: "build" | "missing" | "never";
+  /** Additional names for the image. */
+  readonly tags: readonly string[];
+  /** Other services' builds that this one uses, keyed by build context name. */
+  readonly bases: Readonly<Record<string, Build>>;
+  /** Variables that hold build secrets. */
+  readonly env: Readonly<Record<string, string | undefined>>;
 }
 
 /** Keys whose value, or each item of it, is passed to an option. */
@@ -27,49 +36,105 @@ const valueOptions = {
   shm_size: "--shm-size",
   cache_from: "--cache-from",
   cache_to: "--cache-to",
-  tags: "--tag",
 };
 /** Keys that hold a mapping or a `KEY=VALUE` list. */
-const pairOptions = { labels: "--label", additional_contexts: "--build-context", ssh: "--ssh" };
+const pairOptions = { labels: "--label", ssh: "--ssh" };
 const flagOptions = { no_cache: "--no-cache", pull: "--pull" };
+/** `always` builds only if there is no image to pull. */
+const policies = {
+  build: "build",
+  always: "build",
+  missing: "missing",
+  if_not_present: "missing",
+  never: "never",
+} as const;
+
+type Project = Pick<StackContext, "stack" | "variables">;
 
 /** Returns the builds of a Compose file, keyed by full service name. */
-export function buildsOf(
-  file: ComposeValue,
-  { stack, variables }: Pick<StackContext, "stack" | "variables">,
-): ReadonlyMap<string, Build> {
-  const builds = new Map<string, Build>();
-  for (const [key, service] of file.get("services")?.entries() ?? []) {
-    const build = buildOf(service, variables);
-    if (build !== undefined) builds.set(`${stack}_${key}`, build);
-  }
-  return builds;
+export function buildsOf(file: ComposeValue, project: Project): ReadonlyMap<string, Build> {
+  const builds = (file.get("services")?.entries() ?? []).flatMap(
+    ([key]) => buildOf(file, project, key) ?? [],
+  );
+  return new Map(builds.map((build) => [build.service, build]));
 }
 
-function buildOf(service: ComposeValue, variables: Variables): Build | undefined {
-  const build = service.get("build");
-  if (build === undefined) return undefined;
+/** `users` are the services whose builds are waiting for this one. */
+function buildOf(
+  file: ComposeValue,
+  project: Project,
+  key: string,
+  users: readonly string[] = [],
+): Build | undefined {
+  const service = file.get("services")?.get(key);
+  const build = service?.get("build");
+  if (service === undefined || build === undefined || users.includes(key)) return undefined;
   const canPull = service.get("image") !== undefined;
-  if (service.get("pull_policy")?.text() === "always" && canPull) return undefined;
+  const pull = service.get("pull_policy")?.oneOf("build", "always", "missing", "if_not_present", "never");
+  if (pull === "always" && canPull) return undefined;
   const context = build.get("context")?.text() ?? "";
   const inlineDockerfile = build.get("dockerfile_inline")?.text();
   const dockerfile = build.get("dockerfile");
   if (inlineDockerfile !== undefined) dockerfile?.reject("cannot be combined with dockerfile_inline");
-  const file = dockerfile?.parse((path) => (isUrl(context) ? path : resolve(context, path)));
+  const path = dockerfile?.parse((text) => (isUrl(context) ? text : resolve(context, text)));
   // Only one platform is shipped. If there are several, the builder's default applies.
   const platforms = build.get("platforms")?.texts() ?? [];
   const platform = service.get("platform")?.text() ?? (platforms.length === 1 ? platforms[0] : undefined);
+  const secrets = (build.get("secrets")?.items() ?? []).flatMap((item) => secretOf(item, file) ?? []);
   const options = [
-    ...(file ? [`--file=${file}`] : []),
+    ...(path ? [`--file=${path}`] : []),
     ...(platform ? [`--platform=${platform}`] : []),
-    ...optionsOf(build, variables),
+    ...secrets.map(({ option }) => option),
+    ...optionsOf(build, project.variables),
   ];
+  const bases: Record<string, Build> = {};
+  for (const [name, value] of build.get("additional_contexts")?.entries() ?? []) {
+    const other = /^service:(.+)/.exec(value.text())?.[1];
+    const base = other && buildOf(file, project, other, [...users, key]);
+    if (other === undefined) options.push(`--build-context=${name}=${value.text()}`);
+    else if (base) bases[name] = base;
+    else value.reject(`service ${other} must be enabled and have a build that doesn't depend on this one`);
+  }
+  const variables = secrets.flatMap(({ variable }) => variable ?? []);
+  const result: Build = {
+    service: `${project.stack}_${key}`,
+    context,
+    options,
+    file: path,
+    inlineDockerfile,
+    canPull,
+    policy: policies[pull ?? "build"],
+    tags: build.get("tags")?.texts() ?? [],
+    bases,
+    env: Object.fromEntries(variables.map((name) => [name, variableIn(project.variables, name)])),
+  };
   // Swarm ignores `build`, so an unsupported key must not reject a file that has an image to pull.
   const unsupported = build.unread().find(({ path }) => !path.at(-1)?.startsWith("x-"));
-  if (unsupported === undefined || !canPull) return { context, options, file, inlineDockerfile, canPull };
+  if (unsupported === undefined || !canPull) return result;
   unsupported.warn("unsupported key. The image will not be built");
   build.entries(); // marks all keys as read
   return undefined;
+}
+
+function secretOf(item: ComposeValue, file: ComposeValue): { option: string; variable?: string } | undefined {
+  const key = secretKeyOf(item);
+  const id = (item.form === "mapping" && item.get("target")?.text()) || key;
+  const declared = file.get("secrets")?.get(key);
+  const [path, variable] = [declared?.get("file")?.text(), declared?.get("environment")?.text()];
+  if (path !== undefined) return { option: `--secret=id=${id},src=${path}` };
+  if (variable !== undefined) return { option: `--secret=id=${id},env=${variable}`, variable };
+  return item.reject(`secret ${key} must be declared with file or environment`);
+}
+
+function secretKeyOf(item: ComposeValue): string {
+  return (item.form === "mapping" ? item.get("source") : item)?.text() ?? "";
+}
+
+/** Whether only builds use a secret, in which case it must stay on this machine. */
+export function isBuildSecret(file: ComposeValue, key: string): boolean {
+  const services = (file.get("services")?.entries() ?? []).map(([, service]) => service);
+  const uses = (owner?: ComposeValue) => owner?.get("secrets")?.items().map(secretKeyOf).includes(key);
+  return !services.some(uses) && services.some((service) => uses(service.get("build")));
 }
 
 function optionsOf(build: ComposeValue, variables: Variables): readonly string[] {
@@ -117,5 +182,5 @@ export function withDefaultContexts(root: ComposeNode, dir: string): ComposeNode
 }
 
 function isUrl(context: string): boolean {
-  return /^([a-z-]+:\/\/|git@)/.test(context);
+  return /^([a-z-]+:\/\/|git@|service:)/.test(context);
 }

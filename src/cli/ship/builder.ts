@@ -9,6 +9,7 @@ import type { CliEnvironment } from "../context.ts";
 
 const builderNames = ["docker", "podman"] as const;
 type BuilderName = (typeof builderNames)[number];
+type Environment = Pick<CliEnvironment, "env" | "stderr">;
 
 const queryTimeoutMs = 30_000;
 const buildTimeoutMs = 6 * 3_600_000;
@@ -20,16 +21,16 @@ const InspectedImage = z.object({ Id: z.string(), RepoTags: Names, RepoDigests: 
 export class Builder {
   readonly #name: BuilderName;
   readonly #path: string;
-  readonly #environment: CliEnvironment;
+  readonly #environment: Environment;
 
-  private constructor(name: BuilderName, path: string, environment: CliEnvironment) {
+  private constructor(name: BuilderName, path: string, environment: Environment) {
     this.#name = name;
     this.#path = path;
     this.#environment = environment;
   }
 
   /** Returns the first working builder on the PATH. WEFT_BUILDER restricts the choice. Throws INVALID_OPTION. */
-  static async find(environment: CliEnvironment): Promise<Builder | undefined> {
+  static async find(environment: Environment): Promise<Builder | undefined> {
     const { PATH = "", WEFT_BUILDER: choice } = environment.env;
     const names = builderNames.filter((name) => !choice || name === choice);
     if (names.length === 0 && choice !== "none")
@@ -48,22 +49,26 @@ export class Builder {
   }
 
   /** Builds and tags an image, showing the builder's output on stderr. Throws BUILD_FAILED. */
-  build(image: string, { context, options, inlineDockerfile }: Build): Promise<void> {
+  build(image: string, { context, options, inlineDockerfile, env }: Build): Promise<void> {
     const format = this.#name === "podman" ? ["--format=docker"] : []; // the OCI format has no health checks
     const file = inlineDockerfile === undefined ? [] : ["--file=-"];
-    return this.#run(
-      image,
-      ["build", `--tag=${image}`, ...format, ...file, ...options, context],
-      inlineDockerfile,
-    );
+    const args = ["build", `--tag=${image}`, ...format, ...file, ...options, context];
+    return this.#run(image, args, inlineDockerfile, env);
+  }
+
+  /** Whether an existing image replaces the build. Like Compose, tries to pull it if the policy allows. */
+  async reuse(image: string, { policy, canPull, options }: Build): Promise<boolean> {
+    if (policy === "build") return false;
+    if ((await this.#query(["image", "inspect", withTag(image)])) !== undefined) return true;
+    if (policy === "never" || !canPull) return false;
+    const platform = options.filter((option) => option.startsWith("--platform="));
+    return (await this.#query(["pull", ...platform, image], buildTimeoutMs)) !== undefined;
   }
 
   /** Writes an image to a file in `docker save` format. Throws BUILD_FAILED. */
   save(image: string, file: string): Promise<void> {
-    const { tag } = parseImageName(image);
-    const tagged = image.endsWith(`:${tag}`) ? image : `${image}:${tag}`; // or Docker would save every tag
     const quiet = this.#name === "podman" ? ["--quiet"] : [];
-    return this.#run(image, ["save", ...quiet, `--output=${file}`, tagged]);
+    return this.#run(image, ["save", ...quiet, `--output=${file}`, withTag(image)]);
   }
 
   /** Whether the builder has an image that was neither pulled from nor pushed to the repository in its name. */
@@ -83,20 +88,16 @@ export class Builder {
   }
 
   /** Returns a command's output, or undefined if it fails. */
-  async #query(args: readonly string[]): Promise<string | undefined> {
+  async #query(args: readonly string[], timeout = queryTimeoutMs): Promise<string | undefined> {
     const { env } = this.#environment;
-    const child = spawn(this.#path, args, {
-      env,
-      stdio: ["ignore", "pipe", "ignore"],
-      timeout: queryTimeoutMs,
-    });
+    const child = spawn(this.#path, args, { env, stdio: ["ignore", "pipe", "ignore"], timeout });
     const [chunks, [code]] = await Promise.all([child.stdout.toArray(), once(child, "close")]);
     return code === 0 ? Buffer.concat(chunks).toString() : undefined;
   }
 
-  async #run(image: string, args: readonly string[], input = ""): Promise<void> {
+  async #run(image: string, args: readonly string[], input = "", secrets: Build["env"] = {}): Promise<void> {
     const { env, stderr } = this.#environment;
-    const child = spawn(this.#path, args, { env, timeout: buildTimeoutMs });
+    const child = spawn(this.#path, args, { env: { ...env, ...secrets }, timeout: buildTimeoutMs });
     child.stdin.on("error", () => {}).end(input); // the exit code explains a closed pipe
     for (const output of [child.stdout, child.stderr]) output.pipe(stderr, { end: false });
     const [code, signal] = await once(child, "close");
@@ -107,6 +108,12 @@ export class Builder {
       `cannot ${args[0]} image ${image}: ${this.#name} ${outcome}. Nothing was deployed`,
     );
   }
+}
+
+/** Without a tag, Docker would save every tag of the repository, or match an image ID. */
+function withTag(image: string): string {
+  const { tag } = parseImageName(image);
+  return image.endsWith(`:${tag}`) ? image : `${image}:${tag}`;
 }
 
 /** Strips the tag and digest, and the Docker Hub prefix that Docker omits. */

@@ -6,7 +6,7 @@ import { createGzip } from "node:zlib";
 import { extract, ReadEntry } from "tar";
 import { z } from "zod";
 import { type ShippedImage, sendImage, shippedImageOf } from "../../api/index.ts";
-import { byteSizeText, messageOf, WeftError } from "../../core/index.ts";
+import { byteSizeText } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { Progress } from "../text/progress.ts";
 import type { Builder } from "./builder.ts";
@@ -16,7 +16,6 @@ const chunkBytes = 256 * 1024;
 
 /** An image that was exported from the builder to a temporary directory. */
 export interface SavedImage extends ShippedImage {
-  readonly name: string;
   /** Returns the path of a layer, which may be a gzip file. */
   fileOf(layer: string): string;
 }
@@ -37,13 +36,13 @@ export async function saveImage(builder: Builder, name: string, scratch: string)
   const pathOf = (entry = "") => join(dir, links.get(entry) ?? entry);
   const [{ Config, Layers }] = Manifest.parse(JSON.parse(readFileSync(pathOf("manifest.json"), "utf8")));
   const image = shippedImageOf(readFileSync(pathOf(Config)));
-  return { ...image, name, fileOf: (layer) => pathOf(Layers[image.layers.indexOf(layer)]) };
+  return { ...image, fileOf: (layer) => pathOf(Layers[image.layers.indexOf(layer)]) };
 }
 
 /** Sends the layers that the manager lacks, and shows progress. Throws IMAGE_UNAVAILABLE and API errors. */
-export async function uploadImage(context: CliContext, image: SavedImage): Promise<void> {
+export async function uploadImage(context: CliContext, name: string, image: SavedImage): Promise<void> {
   const progress = new Progress(context.environment);
-  const show = (status: string) => progress.show([], `image ${image.name}: ${status}`);
+  const show = (status: string) => progress.show([], `image ${name}: ${status}`);
   const percentStep = context.environment.terminals().stderr ? 1 : 25;
   const sent = { layers: 0, bytes: 0 };
   async function* withProgress(file: string, totalBytes: number): AsyncIterable<Buffer> {
@@ -62,13 +61,8 @@ export async function uploadImage(context: CliContext, image: SavedImage): Promi
     if (await isGzip(file)) yield* chunks;
     else yield* pipeline(chunks, createGzip({ level: 1, chunkSize: chunkBytes }), () => {}); // the reader gets errors
   }
-  const warnings = await sendImage(await context.client.uploadImage(), image, readLayer).catch(
-    (cause: unknown) => {
-      throw new WeftError("IMAGE_UNAVAILABLE", `cannot upload image ${image.name}: ${messageOf(cause)}`, {
-        cause,
-      });
-    },
-  );
+  await show("uploading");
+  const warnings = await sendImage(await context.client.uploadImage(), image, readLayer);
   await show(`uploaded ${sent.layers} of ${new Set(image.layers).size} layers`);
   await context.printWarnings(warnings);
 }

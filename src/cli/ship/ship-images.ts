@@ -21,7 +21,7 @@ import { type SavedImage, saveImage, uploadImage } from "./saved-image.ts";
 export interface ShipOptions extends RegistryOptions {
   /** False for `--no-build`. */
   readonly build?: boolean;
-  /** Builds and pins images, but uploads nothing. */
+  /** Builds and pins images, but uploads nothing and moves no tags. */
   readonly dryRun?: boolean;
 }
 
@@ -49,22 +49,44 @@ export async function shipImages(
   if (builder === undefined || sources.size === 0) return [...services];
   const nodes = await context.client.nodes(); // fail before a long build if this is not a manager
   const architectures = new Set(nodes.flatMap(({ Machine }) => Machine?.Architecture ?? []));
+  const buildOnce = buildRunner(builder, options.dryRun ? [] : [...sources.values()]);
   return withScratchDir(async (scratch) => {
-    const bySource = new Map<string, SavedImage>();
-    const byService = new Map<string, SavedImage>();
-    for (const [service, { image, build }] of sources) {
-      const key = JSON.stringify(
-        build === undefined ? image : [build.context, build.options, build.inlineDockerfile],
-      );
-      if (build !== undefined && !bySource.has(key)) await builder.build(image, build);
-      const saved = bySource.get(key) ?? (await saveImage(builder, image, scratch));
-      checkArchitecture(saved, architectures);
-      bySource.set(key, saved);
-      byService.set(service, { ...saved, name: image });
+    const byTag = new Map<string, SavedImage>();
+    const shipped = new Map(services.map((spec) => [spec.Name, spec]));
+    for (const [spec, { image, build }] of sources) {
+      const tag = build === undefined ? image : await buildOnce(build);
+      const saved = byTag.get(tag) ?? (await saveImage(builder, tag, scratch));
+      checkArchitecture(image, saved.architecture, architectures);
+      byTag.set(tag, saved);
+      shipped.set(spec.Name, pinned(spec, image, saved));
     }
-    if (options.dryRun !== true) for (const image of bySource.values()) await uploadImage(context, image);
-    return services.map((spec) => pinned(spec, byService.get(spec.Name)));
+    if (options.dryRun !== true) for (const [tag, saved] of byTag) await uploadImage(context, tag, saved);
+    return [...shipped.values()];
   });
+}
+
+/**
+ * Returns a function that runs a build after its bases, and resolves to the image's tag. Identical builds run
+ * once, and get all of their names in `named`, or a scratch tag if they have none.
+ */
+function buildRunner(builder: Builder, named: readonly Source[]): (build: Build) => Promise<string> {
+  const keyOf = (one: Build) => JSON.stringify([one.context, one.options, one.inlineDockerfile, one.bases]);
+  const built = new Map<string, string>();
+  return async function buildOnce(build): Promise<string> {
+    const [tag = `localhost/weft-build:${build.service}`, ...aliases] = new Set(
+      named.flatMap((one) =>
+        one.build && keyOf(one.build) === keyOf(build) ? [one.image, ...one.build.tags] : [],
+      ),
+    );
+    const previous = built.get(keyOf(build));
+    if (previous !== undefined) return previous;
+    const options = [...aliases.map((alias) => `--tag=${alias}`), ...build.options];
+    for (const [name, base] of Object.entries(build.bases))
+      options.push(`--build-context=${name}=docker-image://${await buildOnce(base)}`);
+    await builder.build(tag, { ...build, options });
+    built.set(keyOf(build), tag);
+    return tag;
+  };
 }
 
 /** Like {@link shipImages}, for one service. Pass `previousImage` when replacing its image. */
@@ -90,36 +112,38 @@ async function findSources(
   services: readonly ServiceSpecInput[],
   builds: ReadonlyMap<string, Build>,
   options: ShipOptions,
-): Promise<ReadonlyMap<string, Source>> {
-  const images = services.flatMap(({ Name, Container }) => {
-    const image = Container?.Command?.Image;
-    return image === undefined || parseImageName(image).digest !== undefined ? [] : { service: Name, image };
+): Promise<ReadonlyMap<ServiceSpecInput, Source>> {
+  const images = services.flatMap((spec) => {
+    const image = spec.Container?.Command?.Image;
+    return image === undefined || parseImageName(image).digest !== undefined ? [] : { spec, image };
   });
   const buildOfImage = (name: string) =>
-    images.flatMap(({ service, image }) => (canonicalName(image) === name && builds.get(service)) || [])[0];
+    images.flatMap(({ spec, image }) => (canonicalName(image) === name && builds.get(spec.Name)) || [])[0];
   const mayPin = options.resolveImage !== false && options.resolveImage !== "never";
-  const sources = new Map<string, Source>();
-  /** Images that are probably in a registry too, where Swarm would get them. */
-  const overridden = new Set<string>();
-  for (const { service, image } of images) {
-    const build = builds.get(service) ?? buildOfImage(canonicalName(image));
+  const sources = new Map<ServiceSpecInput, Source>();
+  for (const { spec, image } of images) {
+    const build = builds.get(spec.Name) ?? buildOfImage(canonicalName(image));
     if (build === undefined) {
-      if (mayPin && (await builder?.isLocalOnly(image))) sources.set(service, { image });
+      if (mayPin && (await builder?.isLocalOnly(image))) sources.set(spec, { image });
       continue;
     }
     const obstacle = buildObstacle(build, builder, options);
-    if (obstacle === undefined && image.includes("/")) overridden.add(image);
-    if (obstacle === undefined) sources.set(service, { image, build });
+    if (options.build !== false && (await builder?.reuse(image, build))) sources.set(spec, { image });
+    else if (obstacle === undefined) sources.set(spec, { image, build });
     else if (!build.canPull)
       throw new WeftError(
         "BUILD_FAILED",
-        `cannot build service ${service}: ${obstacle}. To pull an image instead, set the image key`,
+        `cannot build service ${spec.Name}: ${obstacle}. To pull an image instead, set the image key`,
       );
     else if (options.build !== false)
       await context.printWarnings([
-        `service ${service} will pull ${image} instead of building it: ${obstacle}`,
+        `service ${spec.Name} will pull ${image} instead of building it: ${obstacle}`,
       ]);
   }
+  // These images are probably in a registry too, where Swarm would get them.
+  const overridden = new Set(
+    [...sources.values()].flatMap(({ image, build }) => (build && image.includes("/") ? image : [])),
+  );
   if (overridden.size > 0)
     await context.printWarnings([
       `building ${[...overridden].join(", ")} from source. To pull instead, use --no-build`,
@@ -144,7 +168,7 @@ function buildObstacle(
   return builder === undefined ? "neither Docker nor Podman is available on this machine" : undefined;
 }
 
-function checkArchitecture({ name, architecture }: SavedImage, available: ReadonlySet<string>): void {
+function checkArchitecture(name: string, architecture: string, available: ReadonlySet<string>): void {
   const [first] = available;
   if (first === undefined || available.has(architecture)) return;
   throw new WeftError(
@@ -153,9 +177,8 @@ function checkArchitecture({ name, architecture }: SavedImage, available: Readon
   );
 }
 
-function pinned(spec: ServiceSpecInput, image: SavedImage | undefined): ServiceSpecInput {
-  if (image === undefined) return spec;
-  const Command = { ...spec.Container?.Command, Image: shippedReference(image.name, image.id) };
+function pinned(spec: ServiceSpecInput, name: string, image: SavedImage): ServiceSpecInput {
+  const Command = { ...spec.Container?.Command, Image: shippedReference(name, image.id) };
   const constraints = new Set(spec.Constraints).add(`${architectureConstraint}${image.architecture}`);
   return { ...spec, Constraints: [...constraints], Container: { ...spec.Container, Command } };
 }

@@ -17,7 +17,7 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip } from "node:zlib";
 import { Header } from "tar";
-import { type ImageSink, type ShippedImage, shippedImageOf } from "../../api/index.ts";
+import { type LayerSource, type ShippedImage, shippedImageOf } from "../../api/index.ts";
 import { checkFreeSpace, shippedTag, type UnusedImage } from "../../containers/images/index.ts";
 import { WeftError } from "../../core/index.ts";
 
@@ -28,7 +28,7 @@ const tarBlockBytes = 512;
 type Kind = "configs" | "layers" | "partial";
 
 /** This node's shipped images. The directory is created on first use. */
-export class BlobStore implements ImageSink {
+export class BlobStore {
   readonly #dir: string;
   /** Changes whenever an image is received, which restarts its grace period. Keyed by image ID. */
   readonly #generations = new Map<string, string>();
@@ -45,14 +45,17 @@ export class BlobStore implements ImageSink {
     return this.#missingLayers(image).length === 0 ? image : undefined;
   }
 
-  async begin(image: ShippedImage): Promise<readonly string[]> {
+  /** Stores an image. Throws IMAGE_UNAVAILABLE if a layer doesn't match its digest or the disk is nearly full. */
+  async add(image: ShippedImage, fetch: LayerSource): Promise<undefined> {
     this.#generations.set(image.id, randomUUID());
     await this.#writeAtomically(this.#path("configs", image.id), (file) => file.writeFile(image.config));
-    return this.#missingLayers(image);
+    for await (const [layer, gzip] of fetch(this.#missingLayers(image))) await this.#putLayer(layer, gzip);
+    this.#generations.set(image.id, randomUUID());
+    if (this.find(image.id) === undefined)
+      throw new WeftError("IMAGE_UNAVAILABLE", "the image expired during the transfer. Try again");
   }
 
-  /** Throws IMAGE_UNAVAILABLE if the content doesn't match the digest or the disk is nearly full. */
-  putLayer(layer: string, gzip: AsyncIterable<Buffer>): Promise<void> {
+  #putLayer(layer: string, gzip: AsyncIterable<Buffer>): Promise<void> {
     const dir = this.#dir;
     async function* copyTo(file: FileHandle) {
       for await (const chunk of gzip) {
@@ -65,12 +68,6 @@ export class BlobStore implements ImageSink {
       if ((await pipeline(copyTo(file), createGunzip(), digestOf)) !== layer)
         throw new WeftError("IMAGE_UNAVAILABLE", `layer ${layer} does not match its digest`);
     });
-  }
-
-  finish({ id }: ShippedImage): void {
-    this.#generations.set(id, randomUUID());
-    if (this.find(id) === undefined)
-      throw new WeftError("IMAGE_UNAVAILABLE", "the image expired during the transfer. Try again");
   }
 
   /** Streams a layer as gzip. */

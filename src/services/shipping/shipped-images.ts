@@ -1,5 +1,6 @@
 import type { Duplex } from "node:stream";
 import {
+  type LayerSource,
   receiveImage,
   Sha256Digest,
   type ShippedImage,
@@ -47,7 +48,7 @@ export class ShippedImages implements ShippingOperations {
     nodeRpc.handleStream(transferRpc, async (body) => {
       const id = Sha256Digest.parse(body);
       return (stream) => {
-        const transfer = receiveImage(stream, this.#blobs);
+        const transfer = receiveImage(stream, (image, fetch) => this.#blobs.add(image, fetch));
         transfer.catch(() => {}); // the sender gets the error
         this.#incoming.get(id)?.push(transfer);
       };
@@ -67,11 +68,13 @@ export class ShippedImages implements ShippingOperations {
   uploadImage(): UpgradeHandler {
     const { manager, nodeRpc } = this.#node;
     const others = managersIn(manager.store).filter((id) => id !== nodeRpc.own);
-    const replicate = async (image: ShippedImage) =>
-      (await Promise.all(others.map((id) => this.#replicateTo(id, image)))).flat();
+    const store = async (image: ShippedImage, fetch: LayerSource) => {
+      await this.#blobs.add(image, fetch);
+      return (await Promise.all(others.map((id) => this.#replicateTo(id, image)))).flat();
+    };
     return {
       peer: nodeRpc.hostnameOf(nodeRpc.own),
-      take: (connection) => void receiveImage(connection, this.#blobs, replicate).catch(() => {}), // the client gets the error
+      take: (connection) => void receiveImage(connection, store).catch(() => {}), // the client gets the error
     };
   }
 

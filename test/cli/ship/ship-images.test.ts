@@ -15,7 +15,7 @@ const pinned = (name: string) => `weft.local/${name}:latest@${image.id}`;
 
 /** Stands in for docker or podman. It logs its subcommands, and the one named by FAILS exits with code 1. */
 const fakeBuilder = `#!/bin/sh
-echo "$1" >> "$PATH/log"
+echo "$@" >> "$PATH/log"
 [ "$1" != "$FAILS" ] || exit 1
 [ "$1" != image ] || { [ -n "$INSPECTED" ] && echo "$INSPECTED"; exit; }
 for arg; do case $arg in --output=*) /bin/cp "$PATH/saved.tar" "\${arg#*=}"; esac; done
@@ -49,7 +49,10 @@ async function run(t: TestContext, command: string, setup: Setup) {
   });
   const service: Partial<AllOperations> = {
     nodes: async () => [{ ...sampleNode, Machine: { Architecture: architecture, MemoryBytes: 1, Cpus: 1 } }],
-    uploadImage: () => ({ peer: "", take: (connection) => void receiveImage(connection, store) }),
+    uploadImage: () => ({
+      peer: "",
+      take: (connection) => void receiveImage(connection, (image, fetch) => store.add(image, fetch)),
+    }),
     createService: record,
     updateService: (_, spec) => record(spec),
     async deployStack(_, { Services }) {
@@ -68,7 +71,10 @@ async function run(t: TestContext, command: string, setup: Setup) {
     stderr,
     specs,
     images: specs.map(({ Container }) => Container.Command.Image),
-    builds: readFileSync(join(dir, "log"), "utf8").match(/^build$/gm)?.length ?? 0,
+    builds:
+      readFileSync(join(dir, "log"), "utf8")
+        .replaceAll(dir, ".")
+        .match(/(?<=^build ).*/gm) ?? [],
     isUploaded: store.find(image.id) !== undefined,
   };
 }
@@ -82,7 +88,7 @@ test("builds identical images once, and pins every service that uses them", asyn
     "a: { image: app }, b: { image: app, build: $APP }, c: { build: $APP }, d: { image: db }",
   );
   assert.deepEqual(result.images, [pinned("app"), pinned("app"), pinned("shop-c"), "db"], result.stderr);
-  assert.deepEqual([result.builds, result.isUploaded], [1, true]);
+  assert.deepEqual([result.builds, result.isUploaded], [["--tag=app --tag=shop-c ."], true]);
   assert.deepEqual(result.specs[0]?.Constraints, ["node.platform.arch == amd64"]);
   assert.match(result.stderr, /image app: uploaded 2 of 2 layers/);
 });
@@ -96,7 +102,7 @@ for (const [reason, context, env, flags, warning] of [
 ] as const)
   test(`pulls if ${reason}, and fails if there is no image to pull`, async (t) => {
     const pulled = await deploy(t, `web: { image: app, build: ${context} }`, { env }, flags);
-    assert.deepEqual([pulled.images, pulled.builds], [["app"], 0]);
+    assert.deepEqual([pulled.images, pulled.builds], [["app"], []]);
     assert.match(pulled.stderr, warning);
     const failed = await deploy(t, `web: { build: ${context} }`, { env }, flags);
     assert.match(failed.stderr, /cannot build service shop_web/);
@@ -150,4 +156,31 @@ test("updating to a registry image drops the architecture constraint", async (t)
 test("warns when a build replaces a registry image", async (t) => {
   const { stderr } = await deploy(t, "a: { image: example.org/app, build: $APP }, b: { build: $APP }");
   assert.match(stderr, /warning: building example.org\/app from source/);
+});
+
+const withBase =
+  "web: { build: { context: $APP, tags: [extra], additional_contexts: [lib=service:base] } }, base: { build: $APP }";
+
+test("builds a service context first", async (t) => {
+  const { builds } = await deploy(t, withBase);
+  assert.deepEqual(builds, [
+    "--tag=shop-base .",
+    "--tag=shop-web --tag=extra --build-context=lib=docker-image://shop-base .",
+  ]);
+});
+
+test("a dry run pins images without moving tags or uploading", async (t) => {
+  const { builds, images, isUploaded } = await deploy(t, withBase, {}, "--dry-run ");
+  const scratch = "localhost/weft-build:shop";
+  assert.deepEqual(builds, [
+    `--tag=${scratch}_base .`,
+    `--tag=${scratch}_web --build-context=lib=docker-image://${scratch}_base .`,
+  ]);
+  assert.deepEqual([images, isUploaded], [[pinned("shop-web"), pinned("shop-base")], false]);
+});
+
+test("ships an existing image instead of building if pull_policy allows", async (t) => {
+  const services = "web: { image: app, build: $APP, pull_policy: if_not_present }";
+  const { builds, images } = await deploy(t, services, { env: inspected("app") });
+  assert.deepEqual([builds, images], [[], [pinned("app")]]);
 });

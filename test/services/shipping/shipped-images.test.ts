@@ -25,9 +25,10 @@ function startShipping({ node, jobs }: MemoryHost) {
   const stored = new Map<string, ShippedImage>();
   const blobs: Partial<BlobStore> = {
     find: (id) => stored.get(id),
-    begin: async ({ layers }) => layers,
-    putLayer: async (_, gzip) => void (await buffer(gzip)),
-    finish: (one) => void stored.set(one.id, one),
+    async add(one, fetch) {
+      for await (const [, gzip] of fetch(one.layers)) await buffer(gzip);
+      stored.set(one.id, one);
+    },
     readLayer,
     archive: readLayer,
   };
