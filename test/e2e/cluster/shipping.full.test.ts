@@ -1,14 +1,16 @@
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readdirSync, writeFileSync } from "node:fs";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { addDocker, addPodman, shell, startDocker, startPodmanApi, stopDocker } from "./engines.ts";
 import { clusterTests } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
+const layers = "/var/lib/weft/shipped/layers";
 const project = {
   // The random file is larger than an RPC stream's flow control window.
   Dockerfile: "FROM box\nCOPY random /\nCOPY version /\n",
+  "idle.yaml": "services: { web: { build: ., command: sleep 1000, deploy: { replicas: 0 } } }",
   "compose.yaml": `services:
   web:
     build: .
@@ -64,5 +66,17 @@ clusterTests()(
     await deploy("docker", "v5");
     await assertRuns("v5");
     await buildByHand("docker", "v6");
+
+    // Without replicas, the second node can only get these images because it is a manager.
+    const deployIdle = (version: string) =>
+      inProject(`echo ${version} > version && weft stack deploy -c idle.yaml idle`);
+    const layersOn = (node: typeof one) => readdirSync(`/proc/${node.pid}/root${layers}`).sort();
+    await deployIdle("v7");
+    assert.notDeepEqual(layersOn(two), layersOn(one));
+    await one.ok("node", "promote", two.name);
+    const hasAll = `[ $(ls ${layers} | wc -l) = ${layersOn(one).length} ]`;
+    await shell(lab, two, `timeout 120 sh -c 'until ${hasAll}; do sleep 0.2; done'`);
+    assert.doesNotMatch(await deployIdle("v8"), /cannot copy/);
+    assert.deepEqual(layersOn(two), layersOn(one));
   },
 );
