@@ -36,7 +36,8 @@ export async function servePlugin(
   methods: Readonly<Record<string, PluginMethod>>,
 ): Promise<() => Promise<void>> {
   const inFlight = new Map<IncomingMessage, Promise<void>>();
-  const server = createServer((request, response) => {
+  // Never close idle connections. A request can race with the close, and Docker retries it without its body.
+  const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
     inFlight.set(
       request,
       handle(methods, request, response).finally(() => inFlight.delete(request)),

@@ -83,3 +83,16 @@ test("close finishes in-flight requests without waiting for stalled clients", {
   assert.deepEqual(await response, { done: true });
   await closed;
 });
+
+test("keeps idle connections open without a timeout", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "weft-plugin-"));
+  const socketPath = join(dir, "weft.sock");
+  t.after(await servePlugin(socketPath, {}));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const client = connect(socketPath);
+  client.write("POST /Unknown HTTP/1.1\r\nhost: x\r\n\r\n");
+  const response = String(await once(client, "data"));
+  client.destroy();
+  assert.match(response, /Connection: keep-alive/);
+  assert.doesNotMatch(response, /Keep-Alive: timeout/);
+});
