@@ -88,6 +88,20 @@ test("a service alias shared by two stacks resolves to the service in the caller
       });
       const answer = await runProgram(client.key, "dig", ["+short", "@127.0.0.11", "my_shop_db"]);
       assert.equal(answer.trim(), "10.88.0.100", "only the starting task resolves the service to itself");
+
+      const peer = client.endpoints()[0] ?? assert.fail();
+      const ownName = async () => (await answers())[0];
+      for (const [vips, expected] of [
+        [[], "10.88.0.10"],
+        [shop.vips, "10.88.0.100"],
+      ] as const) {
+        await controller.setServices([{ ...shop, vips }, other]);
+        await peer.setBackend({ service: shop.id, weight: 1 });
+        assert.equal(await ownName(), expected, "a starting task finds its healthy peers");
+        await peer.setBackend({ service: shop.id, weight: 0 });
+        assert.equal(await ownName(), "10.88.0.9");
+      }
+
       await endpoint.setBackend({ service: shop.id, weight: 1 });
       assert.deepEqual(await answers(), ["10.88.0.100", "10.88.0.9", "10.88.0.9", true]);
       await endpoint.setBackend({ service: shop.id, weight: 0 });

@@ -18,6 +18,8 @@ import { isHostAttached, type MeshTargets, meshPlan } from "./mesh.ts";
 export interface ServingEndpoint {
   readonly backend?: Backend | undefined;
   readonly addresses: readonly IpAddress[];
+  /** Unset for a remote endpoint. */
+  readonly sandbox?: Id | undefined;
   readonly silent?: true | undefined;
   readonly away?: true | undefined;
 }
@@ -72,7 +74,8 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChang
     );
     const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
     const own = backendsOf(service);
-    return [serviceOwner(id), [...namesPlan(service, own), ...exposedVips(context, service, own), ...mesh]];
+    const dns = [...namesPlan(service, own), ...selfPlan(service, own)];
+    return [serviceOwner(id), [...dns, ...exposedVips(context, service, own), ...mesh]];
   });
 }
 
@@ -122,7 +125,7 @@ export function sandboxPlans(
     return clients.map(
       (client): PlanChange => [
         serviceOwner(id, client.id),
-        service ? [...clientPlan(context, client, service, targets), ...selfPlan(client, service)] : [],
+        service ? clientPlan(context, client, service, targets) : [],
       ],
     );
   });
@@ -146,7 +149,11 @@ export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
 
 /** Converts a local endpoint to the same shape as a remote one. */
 export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint {
-  return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
+  return {
+    backend: join?.backend,
+    sandbox: join?.sandbox,
+    addresses: addresses.map(({ address }) => addressPart(address)),
+  };
 }
 
 /**
@@ -216,17 +223,21 @@ function namesPlan(
 }
 
 /**
- * Resolves a service's names to a starting task, for that task only. A health check that calls the service by
- * name would otherwise never pass or, during an update, check an old task.
+ * While a service has no ready task, each starting task resolves the service's names to itself. A health check
+ * that calls the service by name would otherwise never pass. Ready tasks take precedence, as in Swarm, because
+ * clustered software joins them through that name.
  */
-function selfPlan(client: EndpointRecord, { id, network, name, aliases }: VirtualService): readonly Wanted[] {
-  const [backend, sandbox] = [client.join?.backend, connectedSandbox(client)];
-  if (backend?.service !== id || !backend.isStarting || sandbox === undefined) return [];
-  const { addresses } = asServing(client);
+function selfPlan(
+  { network, name, aliases }: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly Wanted[] {
+  if (backends.some(isReady)) return [];
   const names = [name, ...aliases];
-  return [
-    { object: published({ of: "self", stack: sandbox, network, endpoint: client.id, names, addresses }) },
-  ];
+  return backends.flatMap(({ backend, sandbox, addresses }) =>
+    backend?.isStarting && sandbox !== undefined
+      ? { object: published({ of: "self", stack: sandbox, network, endpoint: sandbox, names, addresses }) }
+      : [],
+  );
 }
 
 function clientPlan(
