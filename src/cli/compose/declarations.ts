@@ -146,20 +146,25 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
     ipam
       ?.get("driver")
       ?.reject(`stacks cannot create networks that use an IPAM plugin. ${createFirst("--ipam-driver")}`);
-  const pools = ipam?.get("config")?.items();
+  const EnableIPv6 = network?.get("enable_ipv6")?.flag();
+  const pools = ipam?.get("config")?.items().map(poolOf);
   const request = {
     Name: name,
-    EnableIPv6: network?.get("enable_ipv6")?.flag(),
+    EnableIPv6,
     Internal: network?.get("internal")?.flag(),
     Options: isBridge ? undefined : Options,
     Labels: network?.get("labels")?.record(),
-    IPAM: ipam && {
-      Config: pools?.map((pool) => ({
-        Subnet: pool.get("subnet")?.text(),
-        IPRange: pool.get("ip_range")?.text(),
-        AuxiliaryAddresses: pool.get("aux_addresses")?.record(),
-      })),
-    },
+    // Docker ignores IPv6 subnets if IPv6 is off, so files can toggle it with a variable.
+    IPAM: ipam && { Config: pools?.filter(({ Subnet }) => EnableIPv6 !== false || !Subnet?.includes(":")) },
   };
   return { name, request };
+}
+
+function poolOf(pool: ComposeValue) {
+  pool.get("gateway")?.warn("key ignored. On an overlay network, each node has its own gateway address");
+  return {
+    Subnet: pool.get("subnet")?.text(),
+    IPRange: pool.get("ip_range")?.text(),
+    AuxiliaryAddresses: pool.get("aux_addresses")?.record(),
+  };
 }

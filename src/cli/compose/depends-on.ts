@@ -1,7 +1,8 @@
 // The `depends_on` key (compose-spec, 05-services.md). Swarm ignores the short syntax, so existing files may
-// contain cycles and unknown names there. Those only produce warnings.
+// contain cycles and unknown names there. Those only produce warnings. `links` counts as the short syntax.
 import type { ServiceSpecInput } from "../../api/index.ts";
 import type { ComposeValue } from "./compose-value.ts";
+import { serviceName } from "./service-name.ts";
 
 const conditions = ["service_started", "service_healthy", "service_completed_successfully"] as const;
 
@@ -20,7 +21,10 @@ export function dependenciesOf(
   services: ReadonlyMap<string, ComposeValue>,
 ): readonly Dependency[] {
   const declared = [...services].flatMap(([service, value]) =>
-    entriesOf(value.get("depends_on")).map((entry) => ({ service, ...entry })),
+    [...entriesOf(value.get("depends_on")), ...entriesOf(value.get("links"))].map((entry) => ({
+      service,
+      ...entry,
+    })),
   );
   const accepted: Dependency[] = [];
   // Required dependencies go first, so that a cycle is broken at an optional one.
@@ -34,7 +38,11 @@ export function dependenciesOf(
     else if (dependency.isRequired) source.reject(problem);
     else source.warn(`dependency ignored: ${problem}`);
   }
-  return accepted.map((one) => ({ ...one, service: `${stack}_${one.service}`, on: `${stack}_${one.on}` }));
+  return accepted.map((one) => ({
+    ...one,
+    service: serviceName(stack, one.service),
+    on: serviceName(stack, one.on),
+  }));
 }
 
 /** Turns a service into a job if another one waits for it to complete. By default it runs once, as in Compose. */
@@ -56,7 +64,7 @@ function entriesOf(dependsOn: ComposeValue | undefined) {
   const entries =
     dependsOn.form === "mapping"
       ? dependsOn.entries()
-      : dependsOn.items().map((item) => [item.text(), item] as const);
+      : dependsOn.items().map((item) => [item.text().replace(/:.*/, ""), item] as const); // a link may have an alias
   return entries.map(([on, source]) => {
     // Merging files turns the short syntax into a mapping without values.
     const long = dependsOn.form === "mapping" && source.form !== "nothing" ? source : undefined;

@@ -4,6 +4,7 @@ import type { z } from "zod";
 import { Policy } from "../../network/policy-rules/index.ts";
 import { type Diagnostic, formatDiagnostics, formatLocation, parseDocuments } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
+import { serviceName } from "./service-name.ts";
 
 /** Records the source location of a policy field, such as `policy db: ingress.0.from.1`. */
 type Declare = (part: string, value: ComposeValue) => void;
@@ -102,7 +103,7 @@ export function scopeToStack(
 ): Policy {
   const peer = <P extends Policy["select"]>(one: P): P =>
     one.service !== undefined && services.includes(one.service)
-      ? { ...one, service: `${stack}_${one.service}` }
+      ? { ...one, service: serviceName(stack, one.service) }
       : one;
   const { ingress, egress, tests } = policy;
   return {

@@ -3,13 +3,15 @@
 // to that node (services/manager/project-files.ts).
 
 import { createHash } from "node:crypto";
+import { existsSync, realpathSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { bundleLabel, type FileBundle, type SecretCreate, type ServiceSpecInput } from "../../api/index.ts";
 import type { MountInput } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
-import { parseProjectPath } from "./project-path.ts";
+import { type ProjectPath, parseProjectPath } from "./project-path.ts";
 import { type BundleResult, readBundle } from "./read-bundle.ts";
+import { serviceName } from "./service-name.ts";
 
 /** Replaces the services' relative bind mounts, and returns the configs to deploy with them. */
 export function resolveRelativeMounts(
@@ -19,8 +21,9 @@ export function resolveRelativeMounts(
 ): { readonly services: ServiceSpecInput[]; readonly configs: readonly SecretCreate[] } {
   const bundles = bundlesOf(specs.flatMap(mountsIn));
   const configs = new Map<string, SecretCreate>();
+  const declared = file.get("services")?.entries() ?? [];
   const services = specs.map((spec) => {
-    const service = file.get("services")?.get(spec.Name.slice(`${stack}_`.length));
+    const [, service] = declared.find(([key]) => serviceName(stack, key) === spec.Name) ?? [];
     const Mounts: MountInput[] = [];
     const Configs = [...(spec.Configs ?? [])];
     for (const mount of mountsIn(spec)) {
@@ -42,8 +45,9 @@ export function resolveRelativeMounts(
         rejectRemote(service, Source, local.path, mount.ReadOnly ? bundle?.reason : undefined);
       else if (isPlaced(service)) Mounts.push({ ...mount, Source: resolve(Source) });
       else {
-        const Project = { Volume: `${stack}.project`, Dir: local.dir };
-        Mounts.push({ ...mount, Source: resolve(Source), CreateSource: mount.CreateSource ?? true, Project });
+        if (mount.ReadOnly && !existsSync(Source) && mount.CreateSource === undefined)
+          service?.get("volumes")?.warn(`./${local.path} does not exist and will be created as a directory`);
+        Mounts.push(pinnedMount(mount, local, stack));
       }
     }
     return {
@@ -53,6 +57,12 @@ export function resolveRelativeMounts(
     };
   });
   return { services, configs: [...configs.values()] };
+}
+
+function pinnedMount(mount: MountInput, { dir, path }: ProjectPath, stack: string): MountInput {
+  const Dir = existsSync(dir) ? realpathSync(dir) : dir; // the managers compare directories by path
+  const Project = { Volume: `${stack}.project`, Dir };
+  return { ...mount, Source: resolve(Dir, path), CreateSource: mount.CreateSource ?? true, Project };
 }
 
 function mountsIn({ Container }: ServiceSpecInput): readonly MountInput[] {

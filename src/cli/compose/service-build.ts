@@ -6,6 +6,7 @@ import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 import { asMapping } from "./merge.ts";
+import { serviceName } from "./service-name.ts";
 
 /** How to build one service's image. */
 export interface Build {
@@ -97,7 +98,7 @@ function buildOf(
   }
   const variables = secrets.flatMap(({ variable }) => variable ?? []);
   const result: Build = {
-    service: `${project.stack}_${key}`,
+    service: serviceName(project.stack, key),
     context,
     options,
     file: path,

@@ -6,6 +6,7 @@ import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
 import { defaultImageName } from "./service-build.ts";
 import { deploymentOf } from "./service-deploy.ts";
+import { serviceName } from "./service-name.ts";
 import { argsOf, healthOf, processOf } from "./service-process.ts";
 import { mountsOf, secretsOf } from "./service-volumes.ts";
 
@@ -20,7 +21,7 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
   if (isOnHost)
     ports?.warn("key ignored. With host networking, the container listens directly on host ports");
   return {
-    Name: `${declarations.stack}_${key}`,
+    Name: serviceName(declarations.stack, key),
     ...deploymentOf(service),
     Secrets: secretsOf(service, "secrets", declarations),
     Configs: secretsOf(service, "configs", declarations),

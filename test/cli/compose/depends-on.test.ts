@@ -47,3 +47,24 @@ test("a service that must complete becomes a job", async () => {
     assert.deepEqual([spec.Services[1]?.Mode, spec.Services[1]?.Restart?.Condition], [mode, restart]);
   }
 });
+
+test("links order services like the short syntax", async () => {
+  const { dependencies } = await read("depends_on: [b]", "");
+  for (const link of ["b", "b:alias"])
+    assert.deepEqual((await read(`links: ["${link}"]`, "")).dependencies, dependencies);
+});
+
+test("replaces the dots in a service's name, except in its DNS alias", async () => {
+  const stdin = Readable.from([
+    "services: { a.test: { build: . }, b.test: { image: x, depends_on: [a.test] } }",
+  ]);
+  const { spec, builds, dependencies } = await readComposeFiles(
+    "s",
+    { composeFile: ["-"] },
+    { cwd: () => "/", env: {}, stdin },
+  );
+  assert.equal(spec.Services[0]?.Name, "s_a-test");
+  assert.deepEqual(spec.Services[0].Container?.Networks?.[0]?.Aliases, ["a.test"]);
+  assert.deepEqual([...builds.keys()], ["s_a-test"]);
+  assert.deepEqual([dependencies[0]?.service, dependencies[0]?.on], ["s_b-test", "s_a-test"]);
+});

@@ -89,3 +89,16 @@ test("warns about an upload only if the file places the service", async (t) => {
   assert.equal(await warningsFor(""), "");
   assert.match(await warningsFor("deploy: { mode: global }"), /conf is copied on each deploy/);
 });
+
+test("warns about a missing source only if it is read-only", async (t) => {
+  const { warnings } = await read(project(t), "volumes: [./typo:/a:ro, ./data:/b, ./empty:/c:ro]");
+  assert.equal(warnings.length, 1);
+  assert.match(warnings.join(), /typo does not exist/);
+});
+
+test("pins the same project directory through a symlink", async (t) => {
+  const dir = project(t);
+  symlinkSync(".", join(dir, "current"));
+  const web = "volumes: [./data:/a]";
+  assert.deepEqual(await read(join(dir, "current"), web), await read(dir, web));
+});
