@@ -15,10 +15,10 @@ const finding = defineFindings({
     `node is ${a.state} and not accepting tasks: ${a.message}`,
     nodeAdvice[a.state],
   ],
-  "service/update-paused": (a: { service: string; message: string }) => [
+  "service/update-paused": (a: { service: string; message: string; isRestart: boolean }) => [
     "problem",
     `update paused: ${a.message}`,
-    `fix the problem and retry the update, or run weft service rollback ${a.service}`,
+    `fix the problem and retry the update${a.isRestart ? "" : `, or run weft service rollback ${a.service}`}`,
   ],
   "service/tasks-missing": (a: { service: string; message: string; more: number }) => [
     "problem",
@@ -86,11 +86,12 @@ export function serviceFindings({
   readonly Spec: Pick<Service["Spec"], "Name">;
   readonly Problems: readonly string[];
   readonly ClosedPorts: readonly PortProblem[];
-  readonly UpdateStatus?: Pick<NonNullable<Service["UpdateStatus"]>, "State" | "Message"> | undefined;
+  readonly UpdateStatus?: Omit<NonNullable<Service["UpdateStatus"]>, "Changed" | "Version"> | undefined;
 }): readonly Finding[] {
+  const isRestart = UpdateStatus?.IsRestart === true;
   return [
     ...(UpdateStatus?.State === "paused"
-      ? [finding("service/update-paused", Name, { service: Name, message: UpdateStatus.Message })]
+      ? [finding("service/update-paused", Name, { service: Name, message: UpdateStatus.Message, isRestart })]
       : []),
     ...Problems.slice(0, 1).map((message) =>
       finding("service/tasks-missing", Name, { service: Name, message, more: Problems.length - 1 }),

@@ -38,7 +38,7 @@ export async function checkTraffic({
         AllReplicasOn: crowdedNode,
         Problems: problems,
         ClosedPorts: closedPorts,
-        UpdateStatus: update && { State: update.state, Message: update.message },
+        UpdateStatus: update && { State: update.state, Message: update.message, IsRestart: update.isRestart },
       }),
     ),
     ...listenerFindings(controller.sandboxes().filter((sandbox) => !isTask(sandbox))),
