@@ -36,16 +36,17 @@ export class ContainerStreams {
       for (;;) {
         // A Node stream would concatenate queued messages, but each one has its own prefix byte.
         const message = Buffer.allocUnsafe(maxMessageBytes);
-        const bytesRead = await this.#file.read(message);
+        const bytesRead = await this.#file.read(message).catch((error: unknown) => {
+          // If the container exits with unread input, Linux reports ECONNRESET once, ahead of queued output.
+          if (!(error instanceof Error && "code" in error && error.code === "ECONNRESET")) throw error;
+          return this.#file.read(message);
+        });
         if (bytesRead === 0) return;
         yield {
           stream: message[0] === stderrMark ? "stderr" : "stdout",
           text: message.subarray(1, bytesRead),
         };
       }
-    } catch (error) {
-      // ECONNRESET means that the container has exited.
-      if (!(error instanceof Error && "code" in error && error.code === "ECONNRESET")) throw error;
     } finally {
       this.#isClosed = true;
       this.#file.close();
