@@ -61,7 +61,7 @@ import type {
   ServiceProgress,
   ServiceRequest,
   ServiceRun,
-  ServiceRunEvent,
+  ServiceRunTask,
   StackChange,
   StackSpec,
   Task,
@@ -141,7 +141,7 @@ export interface HostService {
   readonly engines: EngineOperations;
   readonly explain: ExplainOperations;
   /** Throws ENGINE_OWNED if another engine runs the container. `command` is that engine's equivalent. */
-  readonly checkOwner: (reference: string, command: readonly string[]) => void;
+  readonly checkOwner: (reference: string, command: string) => void;
 }
 
 /** The operations that support dry runs (POST /v1/plan). The rest involve other hosts or processes. */
@@ -291,8 +291,8 @@ export interface ServiceOperations {
   rollbackService(reference: string): Promise<ServiceChange>;
   /** Replaces a service's tasks with a rolling update, or runs a job again. */
   restartService(reference: string): Promise<ServiceChange>;
-  /** Runs a one-off command with a service's settings. Aborting `signal` stops it. */
-  runService(reference: string, request: ServiceRun, signal: AbortSignal): AsyncIterable<ServiceRunEvent>;
+  /** Prepares a one-off task with a service's settings. It runs while a client is attached to it. */
+  runService(reference: string, request: ServiceRun, signal: AbortSignal): Promise<ServiceRunTask>;
   removeService(reference: string): Promise<void>;
   /** Atomically creates or updates a stack's networks and services. */
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;

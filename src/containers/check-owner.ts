@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs";
-import { isWeftError, shellQuote, shortId, WeftError } from "../core/index.ts";
+import { isWeftError, WeftError } from "../core/index.ts";
 import { engineOf } from "./container-engine.ts";
 import type { ContainerManager } from "./container-manager.ts";
 import type { ContainerRecord } from "./container-record.ts";
@@ -10,13 +10,8 @@ interface OwnerDeps {
   readonly manager: Pick<ContainerManager, "openSandboxes">;
 }
 
-/** Throws ENGINE_OWNED if another engine runs the container, suggesting `ENGINE command CONTAINER args`. */
-export function checkOwner(
-  { registry, manager }: OwnerDeps,
-  reference: string,
-  command: readonly string[],
-  args: readonly string[] = [],
-): void {
+/** Throws ENGINE_OWNED if another engine runs the container, suggesting that engine's `command`. */
+export function checkOwner({ registry, manager }: OwnerDeps, reference: string, command: string): void {
   let record: ContainerRecord;
   try {
     record = registry.find(reference);
@@ -28,11 +23,10 @@ export function checkOwner(
   const engine = engineOf(config, manager.openSandboxes.get(id)?.info().handover === true);
   if (engine === undefined) return;
   // An engine may remove a container without notifying weft. Only weft can clean up what is left.
-  if (command[0] === "rm" && !existsSync(config.Netns)) return;
-  const nameInEngine = name.replace(`-${shortId(id)}`, ""); // weft adds this suffix on a name collision
+  if (command === "rm" && !existsSync(config.Netns)) return;
   const advice =
     engine === "cni"
       ? "a CNI runtime. Use that runtime's tools, such as kubectl or nerdctl"
-      : `${engine}. Run: ${[engine, ...command, nameInEngine, ...args.map(shellQuote)].join(" ")}`;
+      : `${engine}. Use ${engine} ${command} instead`;
   throw new WeftError("ENGINE_OWNED", `container ${name} is managed by ${advice}`);
 }

@@ -26,7 +26,6 @@ export * from "./plain-data.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
 export * from "./quantities.ts";
-export { shellQuote } from "./shell-quote.ts";
 export * from "./slices.ts";
 export * from "./streams.ts";
 export * from "./systemd-unit.ts";

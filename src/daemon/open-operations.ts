@@ -79,6 +79,7 @@ export async function openOperations(
       images,
       volumes,
       records: node.records,
+      clock,
     }),
     engine: new EngineExecutor(engines, controller, volumes),
   };
@@ -99,7 +100,7 @@ export async function openOperations(
   });
   undo.push(() => agent.close());
   undo.push(() => (isShuttingDown() ? agent.stopWriters() : undefined));
-  const channels = new HostChannels({ node, executors, registry, manager, launcher, host, clock });
+  const channels = new HostChannels({ node, executors, agent, registry, manager, launcher, host, clock });
   undo.push(() => channels.close());
   const explain = new HostExplain(
     {

@@ -8,7 +8,7 @@ import type {
   ServiceProgress,
   ServiceRequest,
   ServiceRun,
-  ServiceRunEvent,
+  ServiceRunTask,
   ServiceSpec,
   StackChange,
   StackSpec,
@@ -220,7 +220,7 @@ export class HostServices implements ServiceOperations {
     return { Id: id, Version: version, Warnings: [] };
   }
 
-  runService(reference: string, request: ServiceRun, signal: AbortSignal): AsyncIterable<ServiceRunEvent> {
+  runService(reference: string, request: ServiceRun, signal: AbortSignal): Promise<ServiceRunTask> {
     return runOneOff(this.#node, reference, request, signal);
   }
 

@@ -7,6 +7,7 @@
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { type Executors, executorFor, volumesOfTasks } from "./agent/executor.ts";
 export { localTask } from "./agent/local-tasks.ts";
+export { type AttachDeps, attachProcess } from "./agent/runtime-attach.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";

@@ -482,10 +482,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     },
     updateService: async () => ({ Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] }),
     restartService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
-    async *runService() {
-      yield { Kind: "output", Stream: "stdout", Text: "hello\n" };
-      yield { Kind: "exited", ExitCode: 3 };
-    },
+    runService: async () => ({ Task: id }),
     rollbackService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
     clusterVolumes: async () => [
       {

@@ -14,21 +14,16 @@ const expected: Readonly<Record<string, string | undefined>> = {
   capture: undefined,
   containerStream: undefined, // port forwarding works, so exec and attach are checked inside the channel
   startContainer: "start",
-  stopContainer: "stop -t 3",
+  stopContainer: "stop",
   restartContainer: "restart",
-  killContainer: "kill -s HUP",
-  removeContainer: "rm -f",
+  killContainer: "kill",
+  removeContainer: "rm",
   waitContainer: "wait",
   attachContainer: "attach",
   containerProcesses: "top",
   logs: "logs",
-  connect: "network connect app",
-  disconnect: "network disconnect app",
-};
-const queries: Readonly<Record<string, object>> = {
-  stopContainer: { timeout: 3 },
-  killContainer: { signal: "HUP" },
-  removeContainer: { force: true },
+  connect: "network connect",
+  disconnect: "network disconnect",
 };
 
 engineTest(
@@ -49,24 +44,21 @@ engineTest(
       const reference = path.includes("{network}") ? "app" : "web";
       const input = {
         reference,
-        query: queries[operation] ?? {},
+        query: {},
         body: { Container: "web" },
         signal: AbortSignal.abort(),
       };
-      const message = `container web is managed by podman. Run: podman ${expected[operation]} web`;
+      const message = `container web is managed by podman. Use podman ${expected[operation]} instead`;
       if (expected[operation] === undefined) await run(service, input);
       else assert.throws(() => run(service, input), { code: "ENGINE_OWNED", message });
     }
     rmSync(Netns);
-    assert.doesNotThrow(() => service.checkOwner("web", ["rm"]), "a leftover record can be removed");
+    assert.doesNotThrow(() => service.checkOwner("web", "rm"), "a leftover record can be removed");
   },
 );
 
-dockerTest("shows a Docker container as running, and quotes the suggested command", async (docker, host) => {
+dockerTest("shows a Docker container as running, and suggests Docker's command", async (docker, host) => {
   await docker.connect();
   assert.equal(statusOf(host.containers.registry.find("docker-a1")), "running");
-  assert.throws(
-    () => checkOwner(host.containers, "docker-a1", ["exec"], ["echo", "a b"]),
-    /Run: docker exec docker-a1 echo 'a b'$/,
-  );
+  assert.throws(() => checkOwner(host.containers, "docker-a1", "exec"), /Use docker exec instead$/);
 });

@@ -450,12 +450,12 @@ export class WeftClient extends BaseClient {
   /** Replaces a service's tasks with a rolling update, or runs a job again. */
   readonly restartService = (service: string): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services/{service}/restart", { reference: service });
-  /** Runs a one-off command with a service's settings. Closing the connection stops it. */
+  /** Prepares a one-off task with a service's settings. It runs while a client is attached to it. */
   readonly runService = (
     service: string,
     body: z.input<typeof api.ServiceRun>,
-  ): AsyncGenerator<api.ServiceRunEvent> =>
-    this.lines("POST", "/v1/services/{service}/run", { reference: service, body });
+  ): Promise<api.ServiceRunTask> =>
+    this.json("POST", "/v1/services/{service}/run", { reference: service, body });
   /** Removes a service. Its tasks stop asynchronously. */
   readonly removeService = (service: string): Promise<void> =>
     this.json("DELETE", "/v1/services/{service}", { reference: service });

@@ -325,17 +325,11 @@ export const ServiceRun = z
     Env: z.array(z.string()).default([]).meta({ description: "Additional variables, as NAME=value." }),
     User: z.string().optional(),
     WorkingDir: z.string().optional(),
+    Tty: z.boolean().optional(),
   })
   .meta({ id: "ServiceRun" });
 export type ServiceRun = z.infer<typeof ServiceRun>;
 
-/** Progress of a one-off command: the name of its temporary job, then its output, then the result. */
-export const ServiceRunEvent = z
-  .discriminatedUnion("Kind", [
-    z.strictObject({ Kind: z.literal("created"), Job: z.string() }),
-    z.strictObject({ Kind: z.literal("output"), Stream: TaskOutput.shape.Stream, Text: z.string() }),
-    z.strictObject({ Kind: z.literal("exited"), ExitCode: z.number().int() }),
-    z.strictObject({ Kind: z.literal("failed"), Message: z.string() }),
-  ])
-  .meta({ id: "ServiceRunEvent" });
-export type ServiceRunEvent = z.infer<typeof ServiceRunEvent>;
+/** The ID of a one-off task that is waiting for its client to attach. */
+export const ServiceRunTask = z.strictObject({ Task: z.string() }).meta({ id: "ServiceRunTask" });
+export type ServiceRunTask = z.infer<typeof ServiceRunTask>;

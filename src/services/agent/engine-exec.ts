@@ -7,7 +7,9 @@ import type { EngineApi } from "../../engines/index.ts";
 import { outputChunks } from "./engine-messages.ts";
 
 const Created = z.object({ Id: z.string() });
-const Inspected = z.object({ Running: z.boolean(), Pid: z.number(), ExitCode: z.number().nullable() });
+const State = z.object({ Running: z.boolean(), Pid: z.number(), ExitCode: z.number().nullable() });
+/** An exec instance reports its state at the top level, and a container under `State`. */
+const Inspected = State.or(z.object({ State }).transform((container) => container.State));
 type Inspected = z.infer<typeof Inspected>;
 
 /** How long to wait for the engine to report that an exec process has started or exited. */
@@ -33,16 +35,23 @@ export async function engineExec(
   return exec;
 }
 
+/** Attaches to the main process of the container at `path`, which need not have started. Throws ENGINE. */
+export async function engineAttach(api: EngineApi, path: string, hasTerminal: boolean): Promise<ExecProcess> {
+  const connection = await api.hijack(`${path}/attach?stream=1&stdin=1&stdout=1&stderr=1`, undefined);
+  connection.once("end", () => connection.destroy()); // nobody detaches if the container fails to start
+  return new EngineExec({ api, path, connection, hasTerminal, clock: systemClock });
+}
+
 interface EngineExecDeps {
   readonly api: EngineApi;
-  /** The exec instance's path in the engine API. */
+  /** The path of the exec instance or container in the engine API. */
   readonly path: string;
   readonly connection: Duplex;
   readonly hasTerminal: boolean;
   readonly clock: Clock;
 }
 
-/** A Docker or Podman exec process. The engine API cannot signal it, so weft signals its PID directly. */
+/** A process under Docker or Podman. The engine API cannot signal an exec, so weft signals the PID directly. */
 class EngineExec implements ExecProcess {
   readonly input: Writable;
   readonly #deps: EngineExecDeps;

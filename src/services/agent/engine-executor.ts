@@ -4,12 +4,13 @@ import { type AuthConfig, ExecCreate, type VolumeCreate } from "../../api/index.
 import { type ImageArchive, ImageHealth, type UnusedImage } from "../../containers/images/index.ts";
 import { runCheck } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
+import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, EngineTaskImages, nameOption, publishOption } from "../../engines/index.ts";
 import type { Controller, Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import { engineExec } from "./engine-exec.ts";
+import { engineAttach, engineExec } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
 
@@ -90,7 +91,18 @@ export class EngineExecutor implements TaskExecutor {
     return new EngineTaskImages(api, this.#controller.own("engines"));
   }
 
-  async start(task: FilledTask): Promise<void> {
+  start(task: FilledTask): Promise<void> {
+    return this.#start(task, async () => {});
+  }
+
+  async startAttached(task: FilledTask, size: TerminalSize): Promise<AttachedProcess> {
+    const { Tty } = task.container.Command;
+    const process = await this.#start(task, (api, path) => engineAttach(api, path, Tty));
+    if (Tty) Promise.resolve(process.resize(size)).catch(() => {}); // it may have exited already
+    return process;
+  }
+
+  async #start<T>(task: FilledTask, beforeStart: (api: EngineApi, path: string) => Promise<T>): Promise<T> {
     const api = this.#requireApi();
     const { docker } = this.#engines;
     const networks = task.container.Networks.map(({ Network }) => Network);
@@ -109,6 +121,7 @@ export class EngineExecutor implements TaskExecutor {
     const first = endpoints.slice(0, 1).filter(([, config]) => Object.keys(config).length > 0);
     const config = {
       ...containerConfig(task),
+      StdinOnce: task.spec.isOneOff, // pass on the end of the client's input
       ...((docker !== undefined || first.length > 0) && {
         NetworkingConfig: { EndpointsConfig: Object.fromEntries(first) },
       }),
@@ -118,7 +131,9 @@ export class EngineExecutor implements TaskExecutor {
     try {
       for (const [network, EndpointConfig] of endpoints.slice(1))
         await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, timeout);
+      const result = await beforeStart(api, `/containers/${Id}`);
       await api.post(`/containers/${Id}/start`, undefined, timeout);
+      return result;
     } catch (error) {
       await api.delete(`/containers/${Id}?force=1&v=1`);
       throw error;

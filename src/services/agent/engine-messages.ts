@@ -6,7 +6,7 @@ import type { Mount, TaskContainer } from "../../api/index.ts";
 import { engineImageName } from "../../containers/images/index.ts";
 import type { OutputChunk } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import { logLine, type TaskLogLine } from "./executor.ts";
+import type { TaskLogLine } from "./executor.ts";
 
 /** Builds the POST /containers/create body. Docker 24 and earlier accept only one network here. */
 export function containerConfig({ container, ports }: FilledTask) {
@@ -163,8 +163,8 @@ export async function* outputLines(
     rest = Buffer.concat([rest, chunk]);
     for (let end = endOfNext(); end > 0 && end <= rest.length; end = endOfNext()) {
       const [, Time = "", Text = ""] =
-        /^(\S*) ?(.*)$/s.exec(rest.toString("utf8", isTerminal ? 0 : headerBytes, end)) ?? [];
-      yield logLine(Time, !isTerminal && rest[0] === 2 ? "stderr" : "stdout", Text);
+        /^(\S*) ?(.*?)\r?\n?$/s.exec(rest.toString("utf8", isTerminal ? 0 : headerBytes, end)) ?? [];
+      yield { Time, Stream: !isTerminal && rest[0] === 2 ? "stderr" : "stdout", Text };
       rest = rest.subarray(end);
     }
   }

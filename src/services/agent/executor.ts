@@ -25,6 +25,8 @@ export interface TaskExecutor {
   unusedImages(): Promise<readonly UnusedImage[]>;
   /** Creates and starts a task's container, removing it on failure. Secrets are passed in as mounts. */
   start(task: FilledTask): Promise<void>;
+  /** Like {@link start}, but attaches first so that no output is lost. `size` applies if the task has a TTY. */
+  startAttached(task: FilledTask, size: TerminalSize): Promise<AttachedProcess>;
   /** Lists the executor's named volumes. */
   volumes(): Promise<readonly StoredVolume[]>;
   /** Returns the names of the containers that mount a volume. */
@@ -64,11 +66,6 @@ export interface ExecutorContainer extends CheckTarget {
 }
 
 export type TaskLogLine = Omit<LogLine, "Task">;
-
-/** Converts a full or partial line of container output, removing the final newline. */
-export function logLine(Time: string, Stream: LogLine["Stream"], text: string): TaskLogLine {
-  return { Time, Stream, Text: text.replace(/\n$/, ""), ...(!text.endsWith("\n") && { IsPartial: true }) };
-}
 
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
 export interface Executors {

@@ -1,4 +1,3 @@
-import { StringDecoder } from "node:string_decoder";
 import {
   type AuthConfig,
   ContainerCreate,
@@ -19,17 +18,19 @@ import {
 } from "../../containers/index.ts";
 import { execAttached, type Launcher } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
+import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
 import { hasMeshPorts } from "../../network/load-balancer/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { virtualIdOf, virtualTable } from "../model/records.ts";
-import { type ExecutorContainer, logLine, type StoredVolume, type TaskExecutor } from "./executor.ts";
+import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
+import { type AttachDeps, attachProcess } from "./runtime-attach.ts";
 
-export interface RuntimeExecutorInit {
+export interface RuntimeExecutorInit extends AttachDeps {
   readonly manager: ContainerManager;
   readonly registry: ContainerRegistry;
   readonly launcher: Launcher;
-  readonly host: Pick<HostOperations, "logs">;
+  readonly host: Pick<HostOperations, "logs" | "attachContainer" | "waitContainer">;
   readonly images: Pick<Images, "find" | "pull" | "loadShipped" | "unusedTaskImages">;
   readonly volumes: Pick<Volumes, "existing" | "createVolume" | "removeVolume" | "tryMount">;
   readonly records: Pick<NodeRecords, "all">;
@@ -94,6 +95,11 @@ export class RuntimeExecutor implements TaskExecutor {
     await manager.createContainer(request, { start: true });
   }
 
+  async startAttached(task: FilledTask, Size: TerminalSize): Promise<AttachedProcess> {
+    const { Id } = await this.#init.manager.createContainer(containerRequest(task), { start: false });
+    return attachProcess(this.#init, Id, { Start: true, Size });
+  }
+
   async volumes(): Promise<readonly StoredVolume[]> {
     return this.#init.volumes.existing().map((volume) => ({ ...volume, Engine: "weft" }));
   }
@@ -134,10 +140,10 @@ export class RuntimeExecutor implements TaskExecutor {
           follow,
           signal,
         });
-        // A partial line can end in the middle of a character.
-        const decoders = { stdout: new StringDecoder(), stderr: new StringDecoder() };
-        for await (const { time, stream, text } of logLinesOf(chunks))
-          yield logLine(time, stream, decoders[stream].write(Buffer.from(text)));
+        for await (const { time, stream, text } of logLinesOf(chunks)) {
+          const line = Buffer.from(text).toString();
+          yield { Time: time, Stream: stream, Text: line.replace(/\r?\n$/, "") };
+        }
       },
       stop: () => manager.stopContainer(id, { timeout: undefined }),
       remove: () => manager.removeContainer(id, { force: true }),

@@ -62,6 +62,7 @@ const shutdownMs = { stop: 60_000, report: 3000 } as const;
 
 /** Runs this node's service tasks (see task-runner.ts). Queues status reports while managers are down. */
 export class TaskAgent {
+  readonly sessions: TaskContext["sessions"] = new Map();
   readonly #init: TaskAgentInit;
   readonly #closing = new AbortController();
   readonly #hostShutdown = new AbortController();
@@ -150,6 +151,7 @@ export class TaskAgent {
       ...this.#init,
       executor,
       report,
+      sessions: this.sessions,
       starts: this.#starts,
       pulls: this.#pulls,
       signal: this.#closing.signal,

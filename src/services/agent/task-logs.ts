@@ -19,7 +19,6 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem>
   return async (request, signal, send) => {
     setMaxListeners(0, signal);
     if (request.follow && request.tail !== undefined) await send({ Started: deps.clock.now() });
-    const awaitsTasks = request.follow && !request.untilExit;
     const sending = new Map<string, Promise<void>>();
     const sendOutput = async (task: FilledTask) => {
       const cursor = request.cursors?.[task.id];
@@ -32,17 +31,16 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem>
     };
     const streamNewTasks = () => {
       for (const task of localTasks(records)) {
-        const isEarly = awaitsTasks && isBeingPrepared(task);
+        const isEarly = request.follow && isBeingPrepared(task);
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
           task.id,
-          // Only `untilExit` promises complete output. Otherwise, an error means that the reader disconnected.
-          request.untilExit ? sendOutput(task) : sendOutput(task).catch(() => {}),
+          sendOutput(task).catch(() => {}), // client or manager disconnected
         );
       }
     };
     streamNewTasks();
-    if (awaitsTasks)
+    if (request.follow)
       await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(streamNewTasks));
     await Promise.all(sending.values());
     return [];
@@ -57,19 +55,10 @@ async function* linesOf(
 ): AsyncIterable<LogLine> {
   try {
     const container = await executorFor(executors, task).find(task.id);
-    for await (const line of container?.output(request, signal) ?? []) {
-      // Logs drop a TTY's carriage returns, but a one-off command's output must stay exact.
-      const text = request.untilExit ? line.Text : line.Text.replace(/\r$/, "");
-      for (let at = 0; at === 0 || at < text.length; at += maxLineLength)
-        yield {
-          ...line,
-          Task: task.id,
-          Text: text.slice(at, at + maxLineLength),
-          ...(at + maxLineLength < text.length && { IsPartial: true }),
-        };
-    }
+    for await (const line of container?.output(request, signal) ?? [])
+      for (let at = 0; at === 0 || at < line.Text.length; at += maxLineLength)
+        yield { ...line, Task: task.id, Text: line.Text.slice(at, at + maxLineLength) };
   } catch (error) {
-    if (request.untilExit) throw error;
     const Time = new Date(clock.now()).toISOString();
     yield { Task: task.id, Time, Stream: "stderr", Text: `weft: cannot read logs: ${messageOf(error)}` };
   }

@@ -2,13 +2,16 @@ import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/
 import { canonicalName, shippedIdOf } from "../../containers/images/index.ts";
 import { checkListeningPorts, HealthChecker, listenersIn, resolveCheck } from "../../containers/index.ts";
 import {
+  type AttachedProcess,
   type Clock,
   type ConcurrencyLimit,
   deepEqual,
   isWeftError,
   type KeyedLock,
   messageOf,
+  type TerminalSize,
   unlessAborted,
+  WeftError,
   waitUntil,
 } from "../../core/index.ts";
 import { ttlSeconds } from "../../network/dns/index.ts";
@@ -37,6 +40,12 @@ import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
 
 type Status = Omit<TaskReport, "Task">;
 
+/** Lets a client start a prepared one-off task. Closing the session stops the task. */
+interface OneOffSession {
+  readonly attach: (request: { readonly Size: TerminalSize }) => Promise<AttachedProcess>;
+  readonly close: () => void;
+}
+
 export interface TaskContext {
   readonly node: Pick<ClusterNode, "records" | "managers"> & {
     readonly networks: Pick<ClusterNode["networks"], "catchUp">;
@@ -50,6 +59,8 @@ export interface TaskContext {
   readonly starts: ConcurrencyLimit;
   /** Held while an image is being pulled or garbage-collected. Keyed by canonical image name. */
   readonly pulls: KeyedLock;
+  /** The one-off tasks that are waiting for their client, by task ID. */
+  readonly sessions: Map<string, OneOffSession>;
   /** Called with the PID of a running task, even if a previous daemon started it. */
   readonly onRun?: ((task: FilledTask, pid: number) => void) | undefined;
   /** Lists a namespace's listening sockets. Defaults to querying the kernel. */
@@ -67,6 +78,8 @@ const drainMs = 2000;
 /** Polling interval and timeout for a starting task's networks and ports to become ready. */
 const startPollMs = 100;
 const readyTimeoutMs = 30_000;
+/** How long a one-off task waits for its client. */
+const attachTimeoutMs = 60_000;
 /** How often to check a task's ports. Checks are more frequent while any port has no listener. */
 const listenerPollMs = { missing: 2000, present: 60_000 } as const;
 
@@ -127,6 +140,8 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
       return { State: "rejected", Message: messageOf(error) };
     }
   }
+  // The client has disconnected, either just now or when the previous daemon stopped.
+  if (task.spec.isOneOff) return { State: "shutdown", Message: "" };
   const container = await executor.find(task.id);
   if (container === undefined) return { State: "failed", Message: "container was removed externally" };
   const exited = untilExit(container, signal);
@@ -156,12 +171,37 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
   if (prepared) {
     report({ State: "ready", Message: "", Storage });
     await until(context, () => localTask(node.records, task.id)?.spec.isHeld === undefined, signal);
+    if (task.spec.isOneOff) return serveOneOff(context, prepared, signal);
   }
   await starts.run(async () => {
     if ((await executor.find(task.id)) !== undefined) return;
     signal.throwIfAborted();
     await executor.start(prepared ?? (await prepare()));
   });
+}
+
+/** Starts a one-off task when its client attaches. Returns once the client has left, or if none arrives. */
+async function serveOneOff(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<void> {
+  const { executor, sessions, clock, report } = context;
+  let started: Promise<AttachedProcess> | undefined;
+  const attach: OneOffSession["attach"] = async ({ Size }) => {
+    if (!sessions.delete(task.id)) throw new WeftError("TASK_NOT_RUNNING", `task ${task.name} has stopped`);
+    started = executor.startAttached(task, Size);
+    const process = await started;
+    report({ State: "running", Message: "" });
+    return process;
+  };
+  const closed = new Promise<void>((close) => {
+    sessions.set(task.id, { attach, close });
+    clock.sleep(attachTimeoutMs, signal).then(() => started === undefined && close(), close);
+  });
+  report({ State: "starting", Message: "" });
+  try {
+    await unlessAborted(signal, closed);
+  } finally {
+    sessions.delete(task.id);
+    await Promise.allSettled([started]); // cleanup must see the container, and errors go to the client
+  }
 }
 
 /**
@@ -194,7 +234,7 @@ async function untilExit(container: ExecutorContainer, signal: AbortSignal): Pro
   // 137 means SIGKILL. Podman 4.3 with conmon 2.1.6 never reports an OOM kill, so it cannot be ruled out.
   const hint = code === 137 ? " (killed, possibly out of memory)" : "";
   const cause = (await container.wasOomKilled()) ? " (out of memory)" : hint;
-  return { State: "failed", Message: `exited with code ${code}${cause}`, ExitCode: code };
+  return { State: "failed", Message: `exited with code ${code}${cause}` };
 }
 
 /**

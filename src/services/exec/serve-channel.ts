@@ -34,6 +34,8 @@ export interface ChannelTarget {
   attach(request: ChannelAttach): Promise<AttachedProcess>;
   /** Connects to a TCP port in the container. The socket supports half-close. */
   connect(port: number): Promise<Socket>;
+  /** Called when the channel has closed. */
+  close?(): void;
 }
 
 /** A process's stdio streams, keyed by request path. The client opens them before exec or attach. */
@@ -53,6 +55,7 @@ export function serveChannel(connection: Duplex, target: ChannelTarget, clock: C
   session.on("error", () => {}); // `close` follows
   session.once("close", () => connection.destroy());
   connection.once("end", () => connection.destroy()).once("close", () => closed.abort());
+  connection.once("close", () => target.close?.());
   session.on("stream", (stream, { ":path": path = "" }) => {
     stream.on("error", () => {}); // `close` follows
     handleStream(stream, path, target, streams).catch((error: unknown) =>

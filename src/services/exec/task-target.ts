@@ -1,17 +1,22 @@
 import type { ClusterNode } from "../../cluster/index.ts";
 import { identityOf, processState } from "../../containers/runtime/index.ts";
 import { WeftError } from "../../core/index.ts";
-import { type Executors, executorFor, localTask } from "../index.ts";
+import { type Executors, executorFor, localTask, type TaskAgent } from "../index.ts";
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
 export interface TaskTargetDeps {
   readonly node: Pick<ClusterNode, "records">;
   readonly executors: Executors;
+  readonly agent: Pick<TaskAgent, "sessions">;
 }
 
-/** Returns a local task's exec and port-forward handlers. Throws TASK_NOT_RUNNING or executor errors. */
-export async function taskTarget({ node, executors }: TaskTargetDeps, id: string): Promise<ChannelTarget> {
+/** Returns a local task's channel handlers. Throws TASK_NOT_RUNNING or executor errors. */
+export async function taskTarget(deps: TaskTargetDeps, id: string): Promise<ChannelTarget> {
+  const { node, executors, agent } = deps;
+  const session = agent.sessions.get(id);
+  const notStarted = () => Promise.reject(new WeftError("TASK_NOT_RUNNING", `task ${id} has not started`));
+  if (session !== undefined) return { ...session, exec: notStarted, connect: notStarted };
   const task = localTask(node.records, id);
   const container = task && (await executorFor(executors, task).find(id));
   const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);

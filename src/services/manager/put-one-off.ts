@@ -25,18 +25,13 @@ export function putOneOff(
     Container: {
       ...Container,
       Command: commandOf(source, request),
-      // The output is read from the log, so it must not be rotated away or sent to another log driver.
-      LogConfig: { MaxSize: 2 ** 40 },
       Networks: Container.Networks.map(({ Aliases: _, IPv4Address: __, IPv6Address: ___, ...rest }) => rest),
     },
     Secrets,
     Configs,
     Constraints,
   });
-  const job = {
-    ...putService(transaction, deps, spec),
-    oneOff: { service: Name, renewed: deps.clock.now() },
-  };
+  const job = { ...putService(transaction, deps, spec), oneOff: { service: Name } };
   serviceTable.put(transaction, job.id, job);
   const logins = loginTable.get(transaction, source.id);
   if (logins !== undefined) loginTable.put(transaction, job.id, logins);
@@ -53,7 +48,7 @@ function commandOf(source: ServiceRecord, { Args, Env, ...overrides }: ServiceRu
     Args: Args.length > 0 || overrides.Entrypoint !== undefined ? Args : Command.Args,
     Env: [...variables.values()],
     Mounts: Command.Mounts.map((mount) => ({ ...mount, Source: fillForSlot(mount.Source, source, 1) })),
-    Tty: false,
-    OpenStdin: false,
+    Tty: overrides.Tty === true,
+    OpenStdin: true,
   };
 }

@@ -23,7 +23,7 @@ export async function* serviceLogs(
     signal,
   })) {
     const Node = nodeRpc.hostnameOf(node);
-    for (const { Task: id, IsPartial: _, ...line } of items.filter((item) => "Task" in item)) {
+    for (const { Task: id, ...line } of items.filter((item) => "Task" in item)) {
       // Only accept logs for the node's own tasks.
       const task = known.get(taskKey({ id, node })) ?? taskTable.get(store, taskKey({ id, node }));
       if (task?.service === request.service) yield { ...line, Task: task.name, Node };

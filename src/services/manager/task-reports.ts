@@ -42,7 +42,6 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     ...known,
     state: State,
     message: report.Message,
-    exitCode: report.ExitCode,
     changed: now,
     runningSince: known.runningSince ?? (State === "running" ? now : undefined),
     listeners: report.Listeners ?? known.listeners,

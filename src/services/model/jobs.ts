@@ -40,9 +40,6 @@ function maxRestarts({ Condition, MaxAttempts }: ServiceSpec["Restart"]): number
   return Condition === "none" ? 0 : MaxAttempts || defaultRestarts;
 }
 
-/** How long a one-off job outlives the manager that was streaming its output. */
-export const oneOffLeaseMs = 300_000;
-
 /** Whether this is the temporary job of `weft service run`, which listings and deploys ignore. */
 export function isOneOff({ oneOff }: ServiceRecord): boolean {
   return oneOff !== undefined;

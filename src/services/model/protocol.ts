@@ -19,8 +19,6 @@ export const TaskReport = z.object({
   Task: IdText,
   State: TaskState,
   Message: StatusMessage.default(""),
-  /** In state `failed`: the container's exit code, if it has one. */
-  ExitCode: z.number().int().optional(),
   /** `checked` is a hash of the ports checked. `closed` lists those with no listener, like `80/tcp`. */
   Listeners: z
     .object({ checked: z.string().max(16), closed: listOf(z.string().max(16), maxClosed) })
@@ -74,8 +72,6 @@ const LogRequest = z.object({
   /** In Unix ms. */
   since: z.number().optional(),
   follow: z.boolean(),
-  /** Follow only the existing containers, and end the response when they have exited. */
-  untilExit: z.boolean().optional(),
   /** Where to resume each task's log: after the first `skip` lines that were written at `since` (Unix ms). */
   cursors: z.record(z.string(), z.object({ since: z.number(), skip: z.number() })).optional(),
 });
@@ -90,8 +86,6 @@ const LogLine = z.object({
   Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a timestamp"),
   Stream: TaskOutput.shape.Stream,
   Text: z.string().max(maxLineLength),
-  /** Set if no newline followed the text. */
-  IsPartial: z.literal(true).optional(),
 });
 export type LogLine = z.infer<typeof LogLine>;
 

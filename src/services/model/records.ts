@@ -44,8 +44,8 @@ const ServiceRecord = recordOf({
   previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
   /** Unset until the first rolling update. */
   update: UpdateProgress.optional(),
-  /** Set on the temporary job of `weft service run`: the source service's name, and the last lease renewal. */
-  oneOff: recordOf({ service: z.string(), renewed: z.number() }).optional(),
+  /** Set on the temporary job of `weft service run`: the source service's name. */
+  oneOff: recordOf({ service: z.string() }).optional(),
 });
 export type ServiceRecord = z.infer<typeof ServiceRecord>;
 
@@ -111,6 +111,8 @@ const TaskSpec = recordOf({
   notBefore: z.number(),
   /** While set, the node prepares the task but must not start it; see scheduler/handover.ts. */
   isHeld: z.literal(true).optional(),
+  /** Set if the task runs only while a client is attached; see run-one-off.ts. */
+  isOneOff: z.literal(true).optional(),
   /** Volumes that must already exist on the node. If one is missing, the node rejects the task. */
   requiredVolumes: arrayOf(z.string()).optional(),
   /** The number of consecutive failures in the slot before this task. */
@@ -131,8 +133,6 @@ export type TaskSpec = z.infer<typeof TaskSpec>;
 const TaskStatus = recordOf({
   state: TaskState,
   message: z.string(),
-  /** Set if the container exited with a nonzero code. */
-  exitCode: z.number().optional(),
   /** When the task entered its current state. */
   changed: z.number(),
   /** The service version when the task became blocked. If the service is newer, `message` is stale. */

@@ -1,6 +1,6 @@
 import { isGlobal, isJob } from "../../api/index.ts";
-import { isReleased, jobProgress, oneOffLeaseMs } from "../model/jobs.ts";
-import { hasEnded, mayBeRunning, mayReturn, type ServiceRecord, type TaskRecord } from "../model/records.ts";
+import { isReleased, jobProgress } from "../model/jobs.ts";
+import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
 import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { handOver, isExclusive } from "./handover.ts";
 import { stopFenced } from "./move-fence.ts";
@@ -8,7 +8,7 @@ import { place } from "./placement.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { markOrphans, orphanUnstopped, rejectUnstarted, settleOrphans } from "./unresponsive-nodes.ts";
-import { cancelPausedStep, continueUpdate, wholeService } from "./update.ts";
+import { cancelPausedStep, continueUpdate } from "./update.ts";
 
 /** Task history limit per slot. */
 const historyLimit = 4;
@@ -17,6 +17,8 @@ const minDelay = 100;
 const maxDelay = 300_000;
 /** Delay before replacing a task that its node stopped without being asked, in ms. */
 const selfStopDelay = 1000;
+/** How long a failed one-off job is kept so that its client can learn the reason, in ms. */
+const failedOneOffDelay = 60_000;
 
 /**
  * Creates, stops and schedules tasks to bring a batch of replicas (slots) to their desired state. It is
@@ -36,10 +38,7 @@ export function orchestrate(board: TaskBoard): void {
       scaleSlot(slot);
     }
   }
-  for (const service of board.completeServices) {
-    continueUpdate(board, service);
-    expireOneOff(board, service);
-  }
+  for (const service of board.completeServices) continueUpdate(board, service);
   for (const slot of board.serviceSlots) {
     stopFenced(slot);
     if (!board.endedUpdates.has(slot.service.id)) handOver(board, slot);
@@ -53,6 +52,7 @@ export function orchestrate(board: TaskBoard): void {
   for (const slot of board.serviceSlots) {
     rejectUnstarted(slot);
     pruneHistory(slot);
+    if (slot.service.oneOff) expireOneOff(board, slot);
   }
 }
 
@@ -128,11 +128,13 @@ function startJobTask(slot: ServiceSlot): void {
   else restartWithBackoff(slot, progress.task, progress.task.spec.failures + 1);
 }
 
-function expireOneOff(board: TaskBoard, service: ServiceRecord): void {
-  if (service.oneOff === undefined) return;
-  const due = board.deadline(service.oneOff.renewed, oneOffLeaseMs);
-  board.slot(service, wholeService).requeueAt(due);
-  if (board.now >= due) board.expired.push(service);
+/** Removes a one-off job whose task has ended or cannot start. */
+function expireOneOff(board: TaskBoard, slot: ServiceSlot): void {
+  const task = slot.tasks.at(-1);
+  if (task === undefined || (!hasEnded(task) && task.status.blockedVersion === undefined)) return;
+  const due = board.deadline(task.status.changed, task.status.state === "shutdown" ? 0 : failedOneOffDelay);
+  if (board.now >= due) board.expired.push(slot.service);
+  else slot.requeueAt(due);
 }
 
 function slotExists({ cluster, service, key }: ServiceSlot): boolean {

@@ -129,6 +129,7 @@ export class ServiceSlot extends Slot {
         version,
         serviceVersion: service.version,
         mustListen: previous && mustListen(service, previous),
+        ...(service.oneOff && { isOneOff: true }),
         desiredState: "running",
         notBefore: 0,
         failures: 0,

@@ -24,7 +24,7 @@ export interface DueSlots {
 export class TaskBoard extends ClusterView {
   /** Rolling updates that end in this pass, by service ID. */
   readonly endedUpdates = new Map<Id, UpdateProgress>();
-  /** One-off jobs whose lease has expired. */
+  /** One-off jobs that are due for removal. */
   readonly expired: ServiceRecord[] = [];
   /** Volume bindings created in this pass. */
   readonly bindings: Binding[] = [];

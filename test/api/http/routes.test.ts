@@ -47,7 +47,7 @@ import {
   Service,
   ServiceChange,
   ServiceProgress,
-  ServiceRunEvent,
+  ServiceRunTask,
   StackChange,
   Task,
   TaskOutput,
@@ -468,9 +468,9 @@ const cases: readonly Case[] = [
   },
   {
     operation: "runService",
-    ask: (client) => collectAll(client.runService("web", { Args: ["ls"] })),
+    ask: (client) => client.runService("web", { Args: ["ls"] }),
     call: ["runService", "web", { Args: ["ls"], Env: [] }],
-    answer: ServiceRunEvent.array(),
+    answer: ServiceRunTask,
   },
   {
     operation: "removeService",

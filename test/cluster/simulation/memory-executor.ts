@@ -104,6 +104,10 @@ export class MemoryExecutor implements TaskExecutor {
     containers.start(task);
   }
 
+  async startAttached(): Promise<never> {
+    throw new Error("a container in memory runs no programs");
+  }
+
   async find(task: string): Promise<ExecutorContainer | undefined> {
     const { containers } = this.#init;
     const container = containers.get(task);

@@ -124,6 +124,35 @@ export async function checkExec(
   await checkTerminal(manager, `weft service exec -it ${task} sh`);
 }
 
+/** Verifies `service run` stdio, exit codes, TTY handling and cleanup. The service must have no replicas. */
+export async function checkRun(manager: TestNode, service: string): Promise<void> {
+  const run = ["service", "run", "--rm", "-T", "-e", "A=b", service];
+  assert.deepEqual(await manager.weft(...run, "sh", "-c", "printf first; echo $A >&2; exit 7"), {
+    status: 7,
+    stdout: "first",
+    stderr: "b\n",
+  });
+  const missing = await manager.weft(...run, "no-such-program");
+  assert.match(missing.stderr, /no-such-program/);
+  assert.notEqual(missing.status, 0);
+
+  const binary = randomBytes(24_000_000);
+  const cat = new RunningWeft(manager, ...run, "cat");
+  cat.child.stdin?.end(binary);
+  const copy = await buffer(cat.child.stdout ?? assert.fail());
+  assert.deepEqual([await cat.status, cat.stderr, copy.length], [0, "", binary.length]);
+  assert.ok(copy.equals(binary));
+
+  await checkTerminal(manager, `weft service run ${service} sh`);
+
+  const abandoned = new RunningWeft(manager, ...run, "sh", "-c", "echo ready; sleep 1000");
+  await abandoned.prints("ready");
+  abandoned.child.kill("SIGKILL");
+  await until("the one-off tasks are removed", async () =>
+    (await manager.client.clusterTasks()).every(({ Service }) => Service !== service),
+  );
+}
+
 /** Verifies an interactive shell's initial size, resizing, Ctrl-C, long output and exit code. */
 export async function checkTerminal(daemon: { readonly socketPath: string }, command: string): Promise<void> {
   const terminal = new Terminal(daemon, `tty; stty rows 31 cols 97; ${command}; echo "status $?"`);

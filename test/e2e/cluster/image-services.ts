@@ -7,7 +7,7 @@ import { busyboxLayer, imageOf } from "../../containers/images/crafted-image.ts"
 import { type DockerRelease, versionOf } from "../../support/peers/docker-releases.ts";
 import { registryCreds } from "../../support/peers/registry.ts";
 import { until } from "../until.ts";
-import { checkExec, checkForward, echoTask } from "./channel-steps.ts";
+import { checkExec, checkForward, checkRun, echoTask } from "./channel-steps.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { withExample } from "./example-stacks.ts";
 import { type ClusterFixture, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
@@ -71,6 +71,7 @@ export function imageServiceTests(engine: TestEngine): void {
         reportsOom: engine.program !== "podman" || engine.version !== "4",
       }),
     "exec and port-forward reach a task on another node": execAndForward,
+    "runs jobs and one-off commands": jobsAndOneOffs,
   };
   for (const [name, work] of Object.entries(tests))
     clusterTest(`${engine.program} ${engine.version}: ${name}`, async (fixture) => {
@@ -323,6 +324,16 @@ async function removeServices({ lab, nodes }: ClusterFixture, { program }: TestE
       const { Endpoints = [] } = await client.network(Id, { verbose: true });
       return Endpoints.length === 0;
     });
+}
+
+async function jobsAndOneOffs({ nodes: [manager] }: ClusterFixture): Promise<void> {
+  await manager.ok(...create, ..."--name job --mode replicated-job box true".split(" "));
+  assert.match(await manager.ok("service", "ls"), /1\/1 completed/);
+  await manager.ok(
+    ...create,
+    ..."--name idle --replicas 0 --constraint node.hostname==node2 box sh".split(" "),
+  );
+  await checkRun(manager, "idle");
 }
 
 async function execAndForward({ nodes: [manager] }: ClusterFixture, engine: TestEngine): Promise<void> {

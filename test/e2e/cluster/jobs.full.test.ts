@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
+import { runWeft } from "../../cli/weft-program.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
-import { until } from "../until.ts";
+import { checkRun } from "./channel-steps.ts";
 import { clusterTests } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -18,21 +19,13 @@ clusterTest("waits for a job and reports its result", async ({ nodes: [one] }) =
   assert.match(await one.ok("service", "ls"), /0\/1 \(1\/1 completed\)/);
 });
 
-clusterTest("service run streams all output from another node and cleans up", async ({ nodes: [one] }) => {
-  await one.ok(...create, ..."--name web --replicas 0 --init -e A=1 -e B=2 sleep 1000".split(" "));
-  const script = "echo $A$B >&2; sleep 1; seq 5000; printf %020000d 0; exit 7";
-  const { status, stdout, stderr } = await one.weft("service", "run", "-e", "B=3", "web", "sh", "-c", script);
-  assert.deepEqual([status, stderr], [7, "13\n"]);
-  assert.equal(stdout, Array.from({ length: 5000 }, (_, at) => `${at + 1}\n`).join("") + "0".repeat(20_000));
-  assert.equal(await one.ok("service", "run", "web", "echo", "a\r\nb"), "a\r\nb");
-
+clusterTest("service run attaches to a task on another node and cleans up", async ({ nodes: [one] }) => {
+  await one.ok(...create, ..."--name web --replicas 0 --stop-grace-period 0s -e A=1 -e B=2 env".split(" "));
+  assert.match(await one.ok("service", "run", "web"), /^B=2$/m);
   const rejected = await one.weft("service", "run", "-u", "unknown", "web");
   assert.equal(rejected.status, 125);
-  assert.match(rejected.stderr, /task web\.run\.\w+ failed: .*unknown/);
-
-  for await (const { Kind } of one.client.runService("web", { Args: ["sh", "-c", "echo up; sleep 1000"] }))
-    if (Kind === "output") break;
-  await until("the one-off tasks are removed", async () =>
-    (await one.client.clusterTasks()).every(({ Service }) => Service !== "web"),
-  );
+  assert.match(rejected.stderr, /unknown/);
+  const early = await runWeft(one.socketPath, "service run web head -c 5".split(" "), "x".repeat(5_000_000));
+  assert.deepEqual(early, { status: 0, stdout: "xxxxx", stderr: "" }, "unread input should not lose output");
+  await checkRun(one, "web");
 });

@@ -29,6 +29,7 @@ import { taskSettings } from "../../../src/services/scheduler/task-template.ts";
 import { VirtualTime } from "../../cluster/gossip/simulation/virtual-time.ts";
 import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
 import { testJobs } from "../../core/job-fixture.ts";
+import { FakeProcess } from "../exec/fake-target.ts";
 
 const [nodeId, managerId, serviceId, networkId] = [
   newId(systemRandom),
@@ -318,6 +319,10 @@ export class AgentFixture {
       prepareVolume: async () => {},
       unusedImages: async () => this.unusedImages,
       pull: (...request) => this.onPull(...request),
+      async startAttached(task) {
+        await this.start(task);
+        return new FakeProcess();
+      },
       start: async (task) => {
         const { id } = task;
         this.#throw(this.faults.start);

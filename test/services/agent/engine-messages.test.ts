@@ -66,7 +66,7 @@ test("parses log output regardless of chunk boundaries", async () => {
     Buffer.concat([Buffer.of(stream, 0, 0, 0, 0, 0, 0, Buffer.byteLength(text)), Buffer.from(text)]);
   for (const [bytes, isTerminal, second] of [
     [Buffer.concat([frame(1, "T1 größe 1\n"), frame(2, "T2 \n")]), false, "stderr"],
-    [Buffer.from("T1 größe 1\nT2 \n"), true, "stdout"],
+    [Buffer.from("T1 größe 1\r\nT2 \r\n"), true, "stdout"],
   ] as const)
     for (let at = 0; at < bytes.length; at++) {
       const chunks = Readable.from([bytes.subarray(0, at), bytes.subarray(at)]);

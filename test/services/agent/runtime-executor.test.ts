@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import type { LogQuery } from "../../../src/api/index.ts";
 import { Launcher } from "../../../src/containers/runtime/index.ts";
-import { taskLabel } from "../../../src/core/index.ts";
+import { systemClock, taskLabel } from "../../../src/core/index.ts";
 import { RuntimeExecutor } from "../../../src/services/index.ts";
 import { containerTest, noImage, withCommand } from "../../containers/container-fixture.ts";
 import { taskRecord } from "./agent-fixture.ts";
@@ -14,6 +14,8 @@ containerTest(
   async (fixture) => {
     const queries: unknown[] = [];
     const host = {
+      attachContainer: () => assert.fail(),
+      waitContainer: () => assert.fail(),
       async *logs(_id: string, { tail, since, follow }: LogQuery) {
         queries.push({ tail, since, follow });
         yield Buffer.from("2026-01-01T00:00:00Z stderr F one\n");
@@ -30,6 +32,7 @@ containerTest(
       registry,
       manager,
       host,
+      clock: systemClock,
       images: {
         find: noImage,
         pull: async (request) => {

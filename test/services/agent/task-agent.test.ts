@@ -251,6 +251,7 @@ test("runs new image-based tasks on Docker or Podman when one is configured", as
       unusedImages: assert.fail,
       find: assert.fail,
       start: () => assert.fail(),
+      startAttached: () => assert.fail(),
     };
     const executors = { runtime: { ...unused, has: () => isStarted }, engine: { ...unused, isAdded } };
     const chosen = executorFor(executors, taskRecord({}, { Container: { Command } }));
@@ -300,4 +301,24 @@ test("the list of volumes used by tasks excludes anonymous volumes, NFS volumes 
   ])
     await fixture.putTask(taskRecord({}, { Container: { Command } }));
   assert.deepEqual(volumesOfTasks(fixture.records), ["data"]);
+});
+
+test("runs a one-off task only while its client is attached", async () => {
+  const { fixture, task } = await started(taskRecord({ spec: { isOneOff: true, isHeld: true } }));
+  await fixture.after(1000);
+  await fixture.putTask(task, { status: { state: "ready" }, spec: { isHeld: undefined } });
+  assert.deepEqual(await fixture.after(1000), ["1000 starting"]);
+  const session = fixture.agent.sessions.get(task.id) ?? assert.fail();
+  const request = { Size: { columns: 80, rows: 24 } };
+  await session.attach(request);
+  await assert.rejects(session.attach(request), { code: "TASK_NOT_RUNNING" });
+  assert.deepEqual(await fixture.after(100_000), ["2000 start", "2000 running"]);
+  session.close();
+  assert.deepEqual(await fixture.after(1000), ["102000 stop", "102000 shutdown"]);
+});
+
+test("stops a one-off task after a daemon restart", async () => {
+  const task = taskRecord({ spec: { isOneOff: true }, status: { state: "running" } });
+  const { fixture } = await started(task, (one) => void one.addContainer(task.id));
+  assert.deepEqual(await fixture.after(1000), ["0 stop", "0 shutdown"]);
 });

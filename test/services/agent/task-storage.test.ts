@@ -28,6 +28,7 @@ function executorWith(...volumes: Partial<StoredVolume>[]): TaskExecutor {
     pull: unused,
     unusedImages: unused,
     start: unused,
+    startAttached: unused,
     usersOf: async () => [],
     prepareVolume: async () => {},
     volumes: async () => volumes.map((fields) => ({ ...plain, ...fields })),

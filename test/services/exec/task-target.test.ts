@@ -16,7 +16,7 @@ test("allows exec only into tasks that are running on the local node", async () 
   const depsWith = (pid: number | undefined) => {
     const container: object = { pid, execAttached: async () => new FakeProcess() };
     const executors: object = { runtime: { find: async () => container }, engine: {} };
-    return { node: fixture.host(2).node, executors } as TaskTargetDeps; // no other executor methods are used
+    return { node: fixture.host(2).node, executors, agent: { sessions: new Map() } } as TaskTargetDeps; // no other executor methods are used
   };
   const stopped = { code: "TASK_NOT_RUNNING" };
   const program = ExecCreate.parse({ Args: ["sh"] });

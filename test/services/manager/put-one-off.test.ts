@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { serviceLabel } from "../../../src/core/index.ts";
-import { oneOffLeaseMs } from "../../../src/services/model/jobs.ts";
 import { bindingTable } from "../../../src/services/model/storage.ts";
 import { worldOf } from "./service-world.ts";
 import { placementOf, specWith, volume } from "./stateful-world.ts";
@@ -35,8 +34,10 @@ test("a deploy neither prunes a one-off nor mistakes it for a renamed service", 
   assert.ok(world.services.find(job.id));
 });
 
-test("removes a one-off whose lease has expired", async () => {
-  const { world } = await startOneOff();
-  await world.run(oneOffLeaseMs);
-  assert.deepEqual([placementOf(world), world.services.all().length], ["db.1@1", 1]);
+test("removes a one-off that cannot start, even if nobody is waiting for it", async () => {
+  const world = await worldOf(1);
+  await world.services.deploy({ ...stack, services: [{ ...db, Constraints: ["node.hostname==none"] }] });
+  await world.services.createOneOff("db", { Args: [], Env: [] }, new Map());
+  await world.run(70_000);
+  assert.equal(world.services.all().length, 1);
 });

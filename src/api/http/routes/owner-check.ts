@@ -16,8 +16,6 @@ const engineCommands: Readonly<Record<string, string>> = {
   disconnect: "network disconnect",
 };
 
-/** The parameters that change what the suggested command does. */
-const Flags = z.object({ force: z.boolean(), signal: z.string(), timeout: z.number() }).partial();
 const NetworkBody = z.object({ Container: z.string() });
 
 /** Makes a route reject containers that belong to another engine, if weft cannot act on them. */
@@ -27,19 +25,9 @@ export function withOwnerCheck(route: AnyRoute): AnyRoute {
   return {
     ...route,
     run(service, input) {
-      const { reference, query, body } = input;
-      if (route.path.includes("{container}")) service.checkOwner(reference, [command, ...flagsOf(query)]);
-      else service.checkOwner(NetworkBody.parse(body).Container, [command, reference]);
+      const isInPath = route.path.includes("{container}");
+      service.checkOwner(isInPath ? input.reference : NetworkBody.parse(input.body).Container, command);
       return route.run(service, input);
     },
   };
-}
-
-function flagsOf(query: unknown): readonly string[] {
-  const { force, signal = "SIGKILL", timeout } = Flags.parse(query ?? {});
-  return [
-    ...(force ? ["-f"] : []),
-    ...(signal === "SIGKILL" ? [] : ["-s", signal]),
-    ...(timeout === undefined ? [] : ["-t", String(timeout)]),
-  ];
 }

@@ -6,7 +6,7 @@ import {
   ServiceProgressRequest,
   ServiceRequest,
   ServiceRun,
-  ServiceRunEvent,
+  ServiceRunTask,
   Task,
   TaskOutput,
 } from "../../schema/index.ts";
@@ -115,9 +115,9 @@ export const serviceRoutes: readonly AnyRoute[] = [
     method: "POST",
     path: "/v1/services/{service}/run",
     operation: "runService",
-    summary: "Runs a one-off command with a service's settings. Closing the connection stops it.",
+    summary: "Prepares a one-off task with a service's settings. It runs while a client is attached to it.",
     body: ServiceRun,
-    response: { kind: "lines", item: ServiceRunEvent },
+    response: { kind: "json", status: 201, schema: ServiceRunTask },
     run: ({ services }, { reference, body, signal }) => services.runService(reference, body, signal),
   }),
   route({

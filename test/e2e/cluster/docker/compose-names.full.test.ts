@@ -49,7 +49,7 @@ runDockerTests(newestDocker, {
     await one.ok("trace", "web", "api:80");
     await one.ok("trace", "web", "db:80");
     assert.match(await one.fails("trace", "cache", "api:80"), /multiple Compose projects/);
-    assert.match((await one.weft("exec", "shop-web-1", "id")).stderr, /Run: docker exec shop-web-1 id/);
+    assert.match((await one.weft("exec", "shop-web-1", "id")).stderr, /Use docker exec instead/);
 
     await sh("docker stop shop-db-1 shop-cache-1");
     for (const name of ["db", "cache"]) await eventually(get(name), /bad address/);

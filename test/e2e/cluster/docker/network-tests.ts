@@ -133,10 +133,7 @@ export const networkTests: DockerTests = {
     await resolves("back", "shop", /10\.68\.0\.9/);
     await sh("docker network disconnect back web; docker stats --no-stream web");
     assert.deepEqual(Object.keys((await one.client.container("web")).Networks), ["front"]);
-    assert.match(
-      await one.fails("network", "connect", "back", "web"),
-      /Run: docker network connect back web/,
-    );
+    assert.match(await one.fails("network", "connect", "back", "web"), /Use docker network connect instead/);
 
     const networkId = () =>
       sh("docker inspect --format '{{range .NetworkSettings.Networks}}id {{.NetworkID}}{{end}}' web");
