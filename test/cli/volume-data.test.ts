@@ -6,6 +6,7 @@ import type { Duplex } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { type Bytes, serveTransfer } from "../../src/api/index.ts";
+import { sampleWebService, toAsync } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 function serving(respond: (input: Bytes, connection: Duplex) => Bytes, warnings?: readonly string[]) {
@@ -38,7 +39,6 @@ for (const [cause, fail, message] of [
   test(`volume export keeps the previous file if ${cause}`, async (t) => {
     const { dir, file } = tempFile(t);
     const link = tempFile(t).file;
-    writeFileSync(file, "");
     symlinkSync(file, link);
     const args = ["volume", "export", "data", "-o", link];
     await weft(
@@ -66,7 +66,10 @@ test("volume import accepts plain and gzipped input, but not truncated gzip", as
   writeFileSync(file, gzipSync("zipped"));
   assert.equal((await weft(["volume", "import", "data", file], options)).status, 0);
   writeFileSync(file, gzipSync("cut").subarray(0, -4));
-  assert.match((await weft(["volume", "import", "data", file], options)).stderr, /unexpected end of file/);
+  assert.match(
+    (await weft(["volume", "import", "data", file], options)).stderr,
+    /cannot import \S+data.tar: unexpected end of file/,
+  );
   assert.deepEqual(imported, ["plain", "zipped"]);
 });
 
@@ -85,3 +88,28 @@ for (const [State, status, message] of [
     assert.equal(result.status, status);
     assert.match(result.stdout + result.stderr, message);
   });
+
+test("volume export -o /dev/stdout writes to stdout", async () => {
+  const options = serving(() => [Buffer.from("archive")]);
+  assert.equal((await weft(["volume", "export", "data", "-o", "/dev/stdout"], options)).stdout, "archive");
+});
+
+test("volume move explains how to go back if a service fails on the new node", async () => {
+  const update = {
+    State: "done" as const,
+    Message: "",
+    Volumes: ["data"],
+    Services: ["web"],
+    From: "a",
+    To: "b",
+  };
+  const { status, stdout } = await weft(["volume", "move", "data", "b"], {
+    service: {
+      moveVolume: async () => toAsync([update]),
+      service: async () => ({ ...sampleWebService, Converged: false, Problems: ["exited with code 1"] }),
+    },
+  });
+  assert.equal(status, 1);
+  assert.match(stdout, /scale web=0\n.*volume release --to a data\n.*scale --detach web=[1-9]/);
+  assert.doesNotMatch(stdout, /volume rm/);
+});

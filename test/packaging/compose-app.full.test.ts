@@ -19,7 +19,7 @@ test("builds, deploys and updates a Compose app over SSH, then moves its databas
     (laptop) =>
       withDockerd(laptop.netns, { iptables: false, ip6tables: false }, async ({ socketPath }) => {
         await setUp(laptop, socketPath);
-        for (const step of [deploysWithOneCommand, updatesWithoutDowntime, movesDatabase]) {
+        for (const step of [deploysWithOneCommand, updatesWithoutDowntime, movesDatabase, restoresBackup]) {
           await step(laptop);
           t.diagnostic(`${step.name} passed`);
         }
@@ -111,4 +111,12 @@ async function movesDatabase(laptop: Laptop): Promise<void> {
     assert.equal(await location(), target);
     assert.equal(await checksum(), before);
   }
+}
+
+async function restoresBackup({ run }: Laptop): Promise<void> {
+  await run("weft volume export notes_data -o backup.tar");
+  await run("weft volume import --node b restored - < backup.tar");
+  await run("weft volume export restored > restored.tar");
+  for (const name of ["backup", "restored"]) await run(`mkdir ${name} && tar -xf ${name}.tar -C ${name}`);
+  await run("test -s restored/PG_VERSION && diff -r backup restored");
 }

@@ -1,12 +1,12 @@
 import { once } from "node:events";
-import { createWriteStream, openSync, realpathSync, renameSync, rmSync, statSync } from "node:fs";
-import { resolve } from "node:path";
+import fs from "node:fs";
+import { dirname, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import { type Bytes, transfer } from "../../api/client/index.ts";
-import type { VolumeMoveProgress } from "../../api/index.ts";
-import { isWeftError, readText } from "../../core/index.ts";
+import type { Service, VolumeMoveProgress } from "../../api/index.ts";
+import { isWeftError, messageOf, readText } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { streamUserFile } from "../options/user-file.ts";
@@ -25,12 +25,13 @@ export function exportCommand(command: Command, context: CliContext): void {
     .option(...nodeOption)
     .action(async (name: string, { output, node }: { readonly output?: string; readonly node?: string }) => {
       const { environment, client } = context;
-      if (output === undefined && environment.terminals().stdout)
+      const isStdout = output === undefined || output === "/dev/stdout";
+      if (isStdout && environment.terminals().stdout)
         throw new UsageError("refusing to write an archive to a terminal. Use -o or redirect stdout");
       const connection = await client.exportVolume(name, { node });
       const archive = transfer(connection, [], (warning) => context.printWarnings([warning]));
       try {
-        if (output === undefined) await pipeline(archive, environment.stdout, { end: false });
+        if (isStdout) await pipeline(archive, environment.stdout, { end: false });
         else await writeAtomically(resolve(environment.cwd(), output), archive);
       } finally {
         connection.destroy();
@@ -38,17 +39,19 @@ export function exportCommand(command: Command, context: CliContext): void {
     });
 }
 
-async function writeAtomically(output: string, chunks: Bytes): Promise<void> {
-  const existing = statSync(output, { throwIfNoEntry: false });
+async function writeAtomically(path: string, chunks: Bytes): Promise<void> {
   // Renaming would replace a device or pipe, such as /dev/null, or a symlink instead of its target.
-  if (existing?.isFile() === false) return pipeline(chunks, createWriteStream(output));
-  const path = existing === undefined ? output : realpathSync(output);
+  if (fs.statSync(path, { throwIfNoEntry: false })?.isFile() === false)
+    return pipeline(chunks, fs.createWriteStream(path));
+  if (fs.lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink())
+    return writeAtomically(resolve(fs.realpathSync(dirname(path)), fs.readlinkSync(path)), chunks);
   const partial = `${path}.${process.pid}.partial`;
+  const fd = fs.openSync(partial, "wx", 0o600);
   try {
-    await pipeline(chunks, createWriteStream(partial, { fd: openSync(partial, "wx", 0o600), flush: true }));
-    renameSync(partial, path);
+    await pipeline(chunks, fs.createWriteStream(partial, { fd, flush: true }));
+    fs.renameSync(partial, path);
   } finally {
-    rmSync(partial, { force: true });
+    fs.rmSync(partial, { force: true });
   }
 }
 
@@ -62,7 +65,9 @@ export function importCommand(command: Command, context: CliContext): void {
       const { environment, client } = context;
       const input = file === "-" ? environment.stdin : streamUserFile(resolve(environment.cwd(), file));
       const connection = await client.importVolume(name, { node });
-      await readText(transfer(connection, decompressed(input)), 0);
+      await readText(transfer(connection, decompressed(input)), 0).catch((error: unknown) => {
+        throw new ExitError(1, `cannot import ${file === "-" ? "stdin" : file}: ${messageOf(error)}`);
+      });
       await context.print(`${name}\n`);
     });
 }
@@ -95,12 +100,26 @@ export function moveCommand(command: Command, context: CliContext): void {
       );
       const services = await Promise.all(Services.map((service) => context.client.service(service)));
       const changes = services.map(({ Spec, Version }) => ({ name: Spec.Name, version: Version }));
-      await waitForServices(context, changes, { quiet });
+      await waitForServices(context, changes, { quiet }).catch(async (error: unknown) => {
+        if (From !== To) await context.print(undoAdvice(From, Volumes, services));
+        throw error;
+      });
       if (From !== To)
         await context.print(
           `To delete the old data, run weft volume rm --node ${From} ${Volumes.join(" ")}\n`,
         );
     });
+}
+
+/** Explains how to return to the original copy. Jobs are left out, because scaling would rerun them. */
+function undoAdvice(from: string, volumes: readonly string[], services: readonly Service[]): string {
+  const specs = services.map(({ Spec }) => Spec).filter(({ Mode }) => Mode === "replicated");
+  return [
+    `The original data is still on ${from}. To go back to it, without any changes made since the move, run:\n`,
+    ...specs.map(({ Name }) => `  weft service scale ${Name}=0\n`),
+    `  weft volume release --to ${from} ${volumes.join(" ")}\n`,
+    ...specs.map(({ Name, Replicas }) => `  weft service scale --detach ${Name}=${Replicas}\n`),
+  ].join("");
 }
 
 /** Starts or rejoins a move, and returns its outcome. */
