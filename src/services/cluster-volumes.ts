@@ -26,6 +26,7 @@ import {
   claimTable,
   localVolumes,
   putClaims,
+  rebind,
   statefulSlots,
   type VolumeClaims,
 } from "./model/storage.ts";
@@ -98,16 +99,13 @@ export async function listVolumes(
   }));
   return [...responses, ...removedNodes].map(({ node, hostname, items, failure }) => {
     const bound = bindings.filter((binding) => binding.node.id === node);
-    // Nodes don't report project directories.
-    const isChecked = (name: string) =>
-      failure === undefined &&
-      !removed.has(node) &&
-      !bound.some(({ volume, directory }) => volume === name && directory !== undefined);
+    const absence = failure === undefined && !removed.has(node) ? "missing" : "unknown";
+    const projects = bound.filter(({ directory }) => directory !== undefined).map(({ volume }) => volume);
     const row = (Name: string, found?: NodeVolume): ClusterVolume => ({
       Name,
       Labels: found?.Labels ?? {},
       Engine: found?.Engine ?? "",
-      Status: found ? "present" : isChecked(Name) ? "missing" : "unknown",
+      Status: found ? "present" : projects.includes(Name) ? "directory" : absence,
       UsedBy: found?.UsedBy ?? [],
       BoundTo: bound.filter(({ volume }) => volume === Name).map(({ service, slot }) => `${service}.${slot}`),
     });
@@ -158,16 +156,7 @@ export async function releaseVolume(
       putClaims(transaction, new Map([[name, claims]]));
       // With --to, bind the volume to that node now, so that the scheduler can't pick another copy.
       const target = claimants(transaction, name, "data").find(({ hostname }) => hostname === move.to);
-      for (const binding of bindingTable.find(transaction, "volume", name)) {
-        if (binding.node.id !== holder.id) continue;
-        const key = bindingKey(binding.service, binding.slot, name);
-        if (target === undefined) bindingTable.delete(transaction, key);
-        else
-          bindingTable.put(transaction, key, {
-            ...binding,
-            node: { id: target.id, hostname: target.hostname },
-          });
-      }
+      rebind(transaction, name, holder.id, target);
       for (const service of affected)
         for (const task of services.index.tasksOf(service.id).filter(({ slot }) => mounts(service, slot))) {
           const { spec } = task;

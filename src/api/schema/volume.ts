@@ -33,8 +33,9 @@ export const ClusterVolume = z
     Name: z.string(),
     Labels: StringMap,
     Engine: z.string().meta({ description: "weft, docker or podman. Empty unless the volume is present." }),
-    Status: z.enum(["present", "missing", "unknown"]).meta({
-      description: "A bound volume is listed even if it is missing from its node or the node is unreachable.",
+    Status: z.enum(["present", "missing", "unknown", "directory"]).meta({
+      description:
+        "A bound volume is listed even if it is missing from its node or the node is unreachable. `directory` stands for a stack's relative bind mounts.",
     }),
     UsedBy: z.array(z.string()).meta({ description: "The containers that mount it, running or not." }),
     BoundTo: z

@@ -2,6 +2,6 @@
 // Start with volumes.ts.
 // May import: containers/runtime, api, network/cnm, linux/kernel, core, core/store.
 
-export { VolumeFiles } from "./volume-files.ts";
+export { assertSpace, VolumeFiles } from "./volume-files.ts";
 export { checkVolume } from "./volume-mount.ts";
 export { Volumes, volumeFilter } from "./volumes.ts";

@@ -4,11 +4,11 @@
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { chmodSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, renameSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Bytes } from "../../api/index.ts";
-import { drained, findBinary, readText, WeftError } from "../../core/index.ts";
+import { byteSizeText, drained, findBinary, readText, WeftError } from "../../core/index.ts";
 import { ConfinedProcess } from "../runtime/index.ts";
 
 /** ACLs travel as extended attributes. `--acls` would store user names, which differ between hosts. */
@@ -35,9 +35,18 @@ export class VolumeFiles {
 
   /** Checks that a suitable tar can run on this host. */
   async check(signal: AbortSignal): Promise<void> {
-    await readText(
-      this.#tar("create", this.#runDir, [...xattrOptions, "--sort=name", "--version"], signal),
-      4096,
+    const options = [...xattrOptions, "--sort=name", "--version"];
+    await readText(this.#tar("create", this.#runDir, options, signal), 4096);
+  }
+
+  /** Returns the disk space that a directory occupies. */
+  usedBytes(dir: string, signal: AbortSignal): Promise<number> {
+    const options = { cwd: "/", timeout: idleTimeoutMs, signal };
+    return new Promise((resolve, reject) =>
+      // du fails if a running task deletes a file, but still prints the total.
+      execFile(requireBinary("du"), ["-sk", dir], options, (error, total) =>
+        total === "" ? reject(error) : resolve(Number.parseInt(total, 10) * 1024),
+      ),
     );
   }
 
@@ -93,16 +102,23 @@ export class VolumeFiles {
     const bundle = mkdtempSync(join(this.#runDir, "tar-"));
     try {
       // Exit code 1 means that a file changed while tar read it, which is expected if the volume is in use.
-      yield* outputOf(
-        new ConfinedProcess(confinement, bundle),
-        input,
-        mode === "create" ? [0, 1] : [0],
-        signal,
-      );
+      const exitCodes = mode === "create" ? [0, 1] : [0];
+      yield* outputOf(new ConfinedProcess(confinement, bundle), input, exitCodes, signal);
     } finally {
       rmSync(bundle, { recursive: true, force: true });
     }
   }
+}
+
+/** Throws VOLUME_COPY_FAILED unless `bytes` fit on the file system of `dir`, with a tenth to spare. */
+export function assertSpace(dir: string, bytes: number): void {
+  const { bavail, bsize } = statfsSync(dir);
+  const [needed, free] = [Math.ceil(bytes * 1.1), bavail * bsize];
+  if (needed > free)
+    throw new WeftError(
+      "VOLUME_COPY_FAILED",
+      `not enough disk space: the copy needs ${byteSizeText(needed)}, but only ${byteSizeText(free)} is free`,
+    );
 }
 
 /** Feeds tar and yields its output. Any message is a failure, since tar only warns about a lost attribute. */

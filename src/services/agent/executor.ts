@@ -74,7 +74,10 @@ export interface Executors {
 }
 
 /** Picks Docker or Podman for tasks with an image, unless the built-in runtime already runs them. */
-export function executorFor({ runtime, engine }: Executors, { id, container }: FilledTask): TaskExecutor {
+export function executorFor(
+  { runtime, engine }: Executors,
+  { id, container }: Pick<FilledTask, "id" | "container">,
+): TaskExecutor {
   return container.Command.Image !== undefined && engine.isAdded && !runtime.has(id) ? engine : runtime;
 }
 

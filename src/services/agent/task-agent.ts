@@ -13,7 +13,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import { reportTasks } from "../manager/routes.ts";
-import { logsRpc, maxReports, type TaskReport, volumesRpc } from "../model/protocol.ts";
+import { logsRpc, maxReports, prepareRpc, type TaskReport, volumesRpc } from "../model/protocol.ts";
 import {
   confirmsEnd,
   hasEnded,
@@ -28,8 +28,8 @@ import { type Executors, executorFor, type TaskExecutor } from "./executor.ts";
 import { collectionSchedule, ImageCollector } from "./image-collector.ts";
 import { localTask, localTasks } from "./local-tasks.ts";
 import { taskLogs } from "./task-logs.ts";
-import { runTask, type TaskContext } from "./task-runner.ts";
-import { nodeVolumes } from "./task-storage.ts";
+import { pullImage, runTask, type TaskContext } from "./task-runner.ts";
+import { nodeVolumes, prepareMounts } from "./task-storage.ts";
 
 export interface TaskAgentInit {
   readonly node: TaskContext["node"] & Pick<ClusterNode, "nodeRpc">;
@@ -89,6 +89,17 @@ export class TaskAgent {
     const { signal } = this.#closing;
     node.nodeRpc.handle(logsRpc, taskLogs({ ...this.#init, records: node.records }));
     node.nodeRpc.handle(volumesRpc, ({ names }) => nodeVolumes(executors, names));
+    node.nodeRpc.handle(prepareRpc, async ({ login, ...task }, canceled) => {
+      const executor = executorFor(executors, task);
+      try {
+        await prepareMounts(task, executor, node.records.own?.hostname ?? "");
+        await pullImage({ ...this.#init, executor, pulls: this.#pulls }, task, async () => login, canceled);
+        return [];
+      } catch (error) {
+        if (isManagerUnavailable(error)) throw error; // the caller retries
+        return [messageOf(error).slice(0, maxMessageLength)];
+      }
+    });
     const update = () => {
       for (const task of localTasks(node.records)) this.#manage(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager may be stale

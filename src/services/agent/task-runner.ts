@@ -1,3 +1,4 @@
+import type { AuthConfig } from "../../api/index.ts";
 import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
 import { canonicalName, shippedIdOf } from "../../containers/images/index.ts";
 import { checkListeningPorts, HealthChecker, listenersIn, resolveCheck } from "../../containers/index.ts";
@@ -157,7 +158,9 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
 async function prepareAndStart(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<void> {
   const { node, executor, starts, report } = context;
   if (task.status.state !== "ready") report({ State: "preparing", Message: "" });
-  await pullImage(context, task, signal);
+  const login = async () =>
+    task.spec.hasLogin && (await node.managers.call(fetchLogin, { Task: task.id })).AuthConfig;
+  await pullImage(context, task, login, signal);
   const Storage = await unlessAborted(
     signal,
     prepareMounts(task, executor, node.records.own?.hostname ?? ""),
@@ -208,9 +211,10 @@ async function serveOneOff(context: TaskContext, task: FilledTask, signal: Abort
  * Pulls a task's image. A slow registry delays only the tasks that use this image, and they can still be
  * stopped while they wait.
  */
-async function pullImage(
-  { node, executor, pulls, shipped }: TaskContext,
-  task: FilledTask,
+export async function pullImage(
+  { executor, pulls, shipped }: Pick<TaskContext, "executor" | "pulls" | "shipped">,
+  task: Pick<FilledTask, "container">,
+  login: () => Promise<AuthConfig | undefined>,
   signal: AbortSignal,
 ) {
   const { Image } = task.container.Command;
@@ -219,8 +223,7 @@ async function pullImage(
     signal.throwIfAborted();
     const id = shippedIdOf(Image);
     if (id !== undefined) return executor.pull(Image, undefined, signal, () => shipped.archive(id));
-    const response = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
-    await executor.pull(Image, response?.AuthConfig, signal);
+    await executor.pull(Image, await login(), signal);
   };
   await unlessAborted(signal, pulls.run(canonicalName(Image), pull));
 }

@@ -17,7 +17,7 @@ import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
  * executor's errors.
  */
 export async function prepareMounts(
-  { container, spec }: FilledTask,
+  { container, spec }: Pick<FilledTask, "container"> & Partial<Pick<FilledTask, "spec">>,
   executor: TaskExecutor,
   hostname: string,
 ): Promise<StorageKind[]> {
@@ -28,7 +28,7 @@ export async function prepareMounts(
   const existing = new Map(
     (named.length === 0 ? [] : await executor.volumes()).map((volume) => [volume.Name, volume]),
   );
-  const missing = spec.requiredVolumes?.find((name) => !existing.has(name));
+  const missing = spec?.requiredVolumes?.find((name) => !existing.has(name));
   if (missing !== undefined)
     throw new WeftError(
       "VOLUME_NOT_FOUND",

@@ -1,7 +1,7 @@
 // Task messages between nodes and managers. The rules in src/cluster/protocol.ts also apply here.
 
 import { z } from "zod";
-import { AuthConfig, TaskOutput, TaskState } from "../../api/index.ts";
+import { AuthConfig, TaskContainer, TaskOutput, TaskState } from "../../api/index.ts";
 import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
 
@@ -130,4 +130,11 @@ export const volumesRpc = nodeMethod({
   name: "volumes",
   body: z.object({ names: z.array(z.string()).optional() }),
   item: NodeVolume,
+});
+
+/** RPC that pulls the image and checks the mounts of another node's task. Responds with the problem, if any. */
+export const prepareRpc = nodeMethod({
+  name: "prepare-task",
+  body: z.object({ id: IdText, container: TaskContainer, login: AuthConfig.optional() }),
+  item: StatusMessage,
 });

@@ -8,7 +8,7 @@
 import { z } from "zod";
 import { isGlobal, type Mount, ServiceSpec } from "../../api/index.ts";
 import { ClusterTable, type NodeRecord, nodeTable } from "../../cluster/index.ts";
-import { isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
+import { type Id, isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
 import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
 import { fillForSlot } from "./placeholders.ts";
 import type { StorageKind } from "./protocol.ts";
@@ -44,14 +44,22 @@ export function bindingKey(service: string, slot: number, volume = ""): string {
   return `${service}/${slot}/${volume}`;
 }
 
+/** Transfers a volume's bindings on the node `from` to another node. Without `to`, deletes them. */
+export function rebind(transaction: Transaction, volume: string, from: Id, to: NodeRecord | undefined): void {
+  for (const binding of bindingTable.find(transaction, "volume", volume)) {
+    if (binding.node.id !== from) continue;
+    const key = bindingKey(binding.service, binding.slot, volume);
+    if (to === undefined) bindingTable.delete(transaction, key);
+    else bindingTable.put(transaction, key, { ...binding, node: { id: to.id, hostname: to.hostname } });
+  }
+}
+
 const Claim = recordOf({
   node: IdText,
   /** `released`: a stale copy that the operator abandoned. `unknown`: the node did not respond. */
   content: z.enum(["data", "empty", "network", "released", "unknown"]),
   /** Creation time, to distinguish a released copy from a new volume with the same name. */
   created: z.number().optional(),
-  /** Set if a failed move may have left this copy behind, in which case the next move can replace it. */
-  copyId: z.string().optional(),
 });
 export type Claim = z.infer<typeof Claim>;
 

@@ -16,9 +16,9 @@ const MoveRecord = recordOf({
   id: IdText,
   from: IdText,
   to: IdText,
-  volumes: arrayOf(VolumeRef.extend({ copyId: z.string() })),
-  /** A failed move stays on record only so that clients can read the reason. */
-  state: z.enum(["active", "failed"]),
+  volumes: arrayOf(VolumeRef),
+  /** Tasks keep running until `copying`. A failed move stays on record so that clients can read the reason. */
+  state: z.enum(["preparing", "copying", "failed"]),
   /** The current step, or why the move failed. */
   message: z.string(),
 });
@@ -30,7 +30,7 @@ export const moveKey = "latest";
 
 export function activeMove(reader: StoreReader): MoveRecord | undefined {
   const move = moveTable.get(reader, moveKey);
-  return move?.state === "active" ? move : undefined;
+  return move?.state === "failed" ? undefined : move;
 }
 
 export function includesVolume(move: MoveRecord | undefined, volume: string): boolean {

@@ -4,12 +4,13 @@
 import { nodeTable } from "../../cluster/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { fillTask } from "../model/placeholders.ts";
-import { hasEnded, type TaskRecord, type TaskTemplate } from "../model/records.ts";
+import { hasEnded, mayBeRunning, type TaskRecord, type TaskTemplate, taskTable } from "../model/records.ts";
 import { includesVolume, type MoveRecord } from "../model/volume-move.ts";
 import type { ServiceSlot } from "./slot.ts";
+import { templateFor } from "./task-index.ts";
 
 /** Whether a task mounts a moving volume on the source or target node, or might once it is placed. */
-export function touchesMove(
+function touchesMove(
   reader: StoreReader,
   move: MoveRecord,
   task: TaskRecord,
@@ -21,10 +22,18 @@ export function touchesMove(
   return Mounts.some(({ Type, Source }) => Type === "volume" && includesVolume(move, Source));
 }
 
+/** Returns the tasks that may still be using the moving volumes on the source node. */
+export function movingTasks(reader: StoreReader, move: MoveRecord): readonly TaskRecord[] {
+  return taskTable
+    .list(reader, `${move.from}/`)
+    .filter((task) => mayBeRunning(task) && touchesMove(reader, move, task, templateFor(reader, task)));
+}
+
 /** Whether a task must not run until the current move ends. */
 export function isFenced({ cluster }: ServiceSlot, task: TaskRecord): boolean {
   return (
-    cluster.move !== undefined && touchesMove(cluster.reader, cluster.move, task, cluster.templateOf(task))
+    cluster.move?.state === "copying" &&
+    touchesMove(cluster.reader, cluster.move, task, cluster.templateOf(task))
   );
 }
 

@@ -81,7 +81,8 @@ export class WorkQueue {
     this.#limits = limits;
     this.queueAll();
     let timeout = heartbeatTimeoutIn(store);
-    let move = activeMove(store)?.id;
+    const fence = () => activeMove(store)?.state === "copying" && activeMove(store)?.id;
+    let move = fence();
     this.#stops = [
       index.changes.subscribe((change) => this.#onTask(change)),
       index.nodes.changes.subscribe((id) => this.#onNode(id)),
@@ -94,8 +95,8 @@ export class WorkQueue {
         }),
       ),
       moveTable.watch(store, () => {
-        if (activeMove(store)?.id !== move) this.queueAll();
-        move = activeMove(store)?.id;
+        if (fence() !== move) this.queueAll();
+        move = fence();
       }),
       fabricTable.watch(store, () => {
         if (heartbeatTimeoutIn(store) !== timeout) this.queueAll();

@@ -9,6 +9,8 @@ import { shippedIdOf } from "../../containers/images/index.ts";
 import { type Id, WeftError } from "../../core/index.ts";
 import { IdText, type StoreReader } from "../../core/store/index.ts";
 import { hasEnded, taskTable, templateTable } from "../model/records.ts";
+import { activeMove } from "../model/volume-move.ts";
+import { movingTasks } from "../scheduler/move-fence.ts";
 
 const startTimeoutMs = 8000;
 
@@ -54,11 +56,11 @@ export function managersIn(reader: StoreReader): readonly Id[] {
   return nodeTable.list(reader).flatMap(({ id, role }) => (role === "manager" ? id : []));
 }
 
-/** Images can contain private code, so a worker only gets those of its own tasks. */
+/** Images can contain private code, so a worker only gets those of its own tasks and of tasks moving to it. */
 function mayFetch(reader: StoreReader, node: Id, image: string): boolean {
   if (nodeTable.get(reader, node)?.role === "manager") return true;
-  return taskTable
-    .list(reader, `${node}/`)
+  const move = activeMove(reader);
+  return [...taskTable.list(reader, `${node}/`), ...(move?.to === node ? movingTasks(reader, move) : [])]
     .filter((task) => !hasEnded(task))
     .some(
       ({ spec }) => shippedIdOf(templateTable.get(reader, spec.template)?.container.Command.Image) === image,

@@ -6,7 +6,7 @@ import {
 } from "../../api/index.ts";
 import { type ClusterNode, findNode, type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { checkVolume } from "../../containers/volumes/index.ts";
-import { deepEqual, type Id, readText, WeftError } from "../../core/index.ts";
+import { deepEqual, type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { serviceTable } from "../model/records.ts";
 import { bindingTable, claimants } from "../model/storage.ts";
@@ -20,7 +20,7 @@ import {
   type VolumeRef,
 } from "../model/volume-move.ts";
 import { engineOf, planMove, replicasUsing } from "./plan-move.ts";
-import { inspectOn, inspectRpc, runOn, type TransferRequest, usersOf } from "./protocol.ts";
+import { callOn, inspectOn, inspectRpc, runOn, type TransferRequest, usersOf } from "./protocol.ts";
 
 const pollMs = 200;
 
@@ -47,7 +47,7 @@ export class HostVolumeData implements VolumeDataOperations {
   async removeNodeVolume(name: string, reference: string, signal: AbortSignal): Promise<void> {
     const { node, volume } = await this.#locate(name, reference);
     if (this.#node.isManager) assertRemovable(this.#node.manager.store, name, node);
-    await readText(runOn(this.#node.nodeRpc, node, { ...volume, operation: "remove" }, signal), 0);
+    await callOn(this.#node.nodeRpc, node, { ...volume, operation: "remove" }, signal);
   }
 
   async moveVolume(
@@ -70,7 +70,7 @@ export class HostVolumeData implements VolumeDataOperations {
     const replicas = replicasUsing(manager.store, move?.from ?? target.id, Volumes);
     const summary = {
       Volumes,
-      Services: [...new Set(replicas.flatMap(({ service }) => service?.spec.Name ?? []))],
+      Services: [...new Set(replicas.map(({ service }) => service.spec.Name))],
       From: nodeRpc.hostnameOf(move?.from ?? target.id),
       To: nodeRpc.hostnameOf(target.id),
     };

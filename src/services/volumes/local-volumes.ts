@@ -8,7 +8,7 @@ import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { type Bytes, serveTransfer } from "../../api/index.ts";
 import type { NodeRpc } from "../../cluster/index.ts";
-import { checkVolume, type VolumeFiles } from "../../containers/volumes/index.ts";
+import { assertSpace, checkVolume, type VolumeFiles } from "../../containers/volumes/index.ts";
 import { isId, KeyedLock, shortId, WeftError } from "../../core/index.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "../agent/executor.ts";
 import { contentOf, kindOfVolume } from "../agent/task-storage.ts";
@@ -36,8 +36,8 @@ export interface LocalVolumesInit {
 
 /** Marks a staging volume. The value identifies the daemon process that created it. */
 const stagingLabel = "weft.staging";
-/** Holds the `copyId` of the move that wrote a volume. */
-const copyLabel = "weft.copy";
+/** Holds the ID of the move that wrote a volume. */
+const moveLabel = "weft.move";
 
 /** Serves the requests in protocol.ts. */
 export class LocalVolumes {
@@ -79,15 +79,13 @@ export class LocalVolumes {
     const owner = await this.#ownerOf(request);
     switch (request.operation) {
       case "check-read":
-        await directoryOf(owner, name);
-        return files.check(signal);
-      case "check-write":
-        await this.#checkWritable(owner, request);
-        return files.check(signal);
+        await files.check(signal);
+        return yield Buffer.from(String(await files.usedBytes(await directoryOf(owner, name), signal)));
       case "read":
         return yield* files.archive(await directoryOf(owner, name), signal);
       case "digest":
         return yield Buffer.from(await files.digest(await directoryOf(owner, name), signal));
+      case "check-write":
       case "write":
         return this.#lock.run(name, () => this.#write(owner, request, input, signal));
       case "remove":
@@ -97,22 +95,26 @@ export class LocalVolumes {
 
   async #write(owner: VolumeOwner, request: TransferRequest, archive: Bytes, signal: AbortSignal) {
     const { files } = this.#init;
-    const { name, digest, labels, copyId } = request;
+    const { name, digest, labels, move, bytes = 0 } = request;
     await this.#checkWritable(owner, request);
     await this.removeLeftovers();
     const staging = `weft-staging-${randomUUID()}`;
     await owner.prepareVolume({ Name: staging, Labels: { [stagingLabel]: this.#instance }, Options: {} });
     try {
-      const staged = join(await directoryOf(owner, staging), "files");
+      const dir = await directoryOf(owner, staging);
+      assertSpace(dir, bytes);
+      if (request.operation === "check-write") return await files.check(signal);
+
+      const staged = join(dir, "files");
       await files.extract(staged, archive, signal);
       if (digest !== undefined && digest !== (await files.digest(staged, signal)))
         throw new WeftError("VOLUME_COPY_FAILED", `the copy of volume ${name} differs from the original`);
 
-      const existing = await this.#checkWritable(owner, request); // extracting may have taken hours
+      const exists = await this.#checkWritable(owner, request); // extracting may have taken hours
       signal.throwIfAborted();
       // A move recreates even an empty volume, because labels can't be changed.
-      if (existing !== undefined && copyId !== undefined) await remove(owner, name);
-      const Labels = { ...labels, ...(copyId !== undefined && { [copyLabel]: copyId }) };
+      if (exists && move !== undefined) await remove(owner, name);
+      const Labels = { ...labels, ...(move !== undefined && { [moveLabel]: move }) };
       await owner.prepareVolume({ Name: name, Labels, Options: {} });
       await files.publish(staged, await directoryOf(owner, name));
     } finally {
@@ -120,16 +122,13 @@ export class LocalVolumes {
     }
   }
 
-  /** Returns the copy that a write would replace. Throws VOLUME_IN_USE or VOLUME_EXISTS if it must be kept. */
-  async #checkWritable(
-    owner: VolumeOwner,
-    { name, copyId }: TransferRequest,
-  ): Promise<VolumeCopy | undefined> {
+  /** Returns whether a write would replace a copy. Throws VOLUME_IN_USE or VOLUME_EXISTS if it must be kept. */
+  async #checkWritable(owner: VolumeOwner, { name, move }: TransferRequest): Promise<boolean> {
     const copy = await inspect(owner, name);
+    if (copy === undefined) return false;
     assertUnused(name, usersOf(copy));
-    if (copy === undefined || copy.content === "empty") return copy;
-    if (copy.content === "mounted") throw notPlain(name);
-    if (copyId !== undefined && copy.labels[copyLabel] === copyId) return copy;
+    await directoryOf(owner, name); // rejects a volume that is not a plain directory
+    if (copy.isEmpty || (move !== undefined && copy.labels[moveLabel] === move)) return true;
     const { nodeRpc } = this.#init;
     throw new WeftError(
       "VOLUME_EXISTS",
@@ -152,16 +151,8 @@ async function find(owner: VolumeOwner, name: string): Promise<StoredVolume | un
 async function directoryOf(owner: VolumeOwner, name: string): Promise<string> {
   const volume = await find(owner, name);
   if (volume === undefined) throw new WeftError("VOLUME_NOT_FOUND", `no such volume: ${name}`);
-  if (!isPlain(volume)) throw notPlain(name);
-  return volume.Mountpoint;
-}
-
-function isPlain({ Driver, Options }: StoredVolume): boolean {
-  return Driver === "local" && Object.keys(Options).length === 0;
-}
-
-function notPlain(name: string): WeftError {
-  return new WeftError(
+  if (volume.Driver === "local" && Object.keys(volume.Options).length === 0) return volume.Mountpoint;
+  throw new WeftError(
     "INVALID_OPTION",
     `volume ${name} has a driver or mount options. Copy the files on its underlying storage instead`,
   );
@@ -170,11 +161,10 @@ function notPlain(name: string): WeftError {
 async function inspect(owner: VolumeOwner, name: string): Promise<VolumeCopy | undefined> {
   const volume = await find(owner, name);
   if (volume === undefined) return undefined;
-  const { IsEmpty, Created } = contentOf(volume);
+  const { IsEmpty: isEmpty, Created: created } = contentOf(volume);
   const { runningTasks, containers } = await classifyUsers(owner, name);
-  const content = !isPlain(volume) ? "mounted" : IsEmpty ? "empty" : "data";
   const isLocal = kindOfVolume(volume) === "local";
-  return { labels: volume.Labels, content, isLocal, created: Created, runningTasks, containers };
+  return { labels: volume.Labels, isEmpty, isLocal, created, runningTasks, containers };
 }
 
 /** Removes a volume, along with the containers of exited tasks, which are only kept for their logs. */

@@ -1,31 +1,37 @@
 // Carries out a volume move on the leader.
 //
-// While the move record is active, the scheduler keeps tasks off its volumes (scheduler/move-fence.ts). The
-// source is only read, and remains the current copy until one transaction rebinds the volumes and deletes the
-// record. Any leader can therefore start over at any point, and giving up only has to lift the fence.
+// The target first prepares the tasks while they still run on the source. From then on, the scheduler keeps tasks
+// off the volumes (scheduler/move-fence.ts). The source is only read, and remains the current copy until one
+// transaction rebinds the volumes and deletes the record. Any leader can therefore start over at any point, and
+// giving up only has to lift the fence.
 
 import type { Bytes } from "../../api/index.ts";
 import {
   type LeaderJob,
   type ManagerDeps,
   maxMessageLength,
+  type NodeRecord,
   type NodeRpc,
   nodeTable,
 } from "../../cluster/index.ts";
-import { byteSizeText, isWeftError, messageOf, readText, WeftError } from "../../core/index.ts";
-import type { Transaction } from "../../core/store/index.ts";
-import { hasEnded, mayBeRunning, taskTable } from "../model/records.ts";
-import { bindingKey, bindingTable, type Claim, claimTable } from "../model/storage.ts";
-import { activeMove, type MoveRecord, moveKey, moveTable } from "../model/volume-move.ts";
-import { touchesMove } from "../scheduler/move-fence.ts";
+import { byteSizeText, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { loginOfTask } from "../manager/service-secrets.ts";
+import { fillTask } from "../model/placeholders.ts";
+import { prepareRpc } from "../model/protocol.ts";
+import { hasEnded, type TaskRecord } from "../model/records.ts";
+import { type Claim, claimTable, rebind, volumeKind } from "../model/storage.ts";
+import { activeMove, type MoveRecord, moveKey, moveTable, type VolumeRef } from "../model/volume-move.ts";
+import { movingTasks } from "../scheduler/move-fence.ts";
 import { templateFor } from "../scheduler/task-index.ts";
-import { assertUnused, inspectOn, runOn, usersOf } from "./protocol.ts";
+import { checkPlacement } from "./plan-move.ts";
+import { assertUnused, callOn, inspectOn, runOn, usersOf } from "./protocol.ts";
 
 /** How long after the first interruption a move is still retried. Its services stay down until then. */
 const retryWindowMs = 300_000;
 const retryMs = 1000;
 const progressMs = 2000;
-const digestLength = 64;
+const pullTimeoutMs = 1_800_000;
 
 interface MoveContext {
   readonly manager: ManagerDeps;
@@ -48,6 +54,7 @@ async function runMove(context: MoveContext): Promise<void> {
   let deadline: number | undefined;
   while (activeMove(store)?.id === move.id) {
     try {
+      if (activeMove(store)?.state === "preparing") await prepareAndFence(context);
       await waitUntilStopped(context);
       for (const volume of move.volumes) await copy(context, volume);
       return await commit(context);
@@ -66,17 +73,44 @@ function isTransient(error: unknown): boolean {
   return isWeftError(error) && ["NODE_UNREACHABLE", "RESPONSE_LOST", "NO_QUORUM"].includes(error.code);
 }
 
+async function prepareAndFence(context: MoveContext): Promise<void> {
+  const { manager, move } = context;
+  for (const task of movingTasks(manager.store, move))
+    if (task.spec.desiredState === "running" && !hasEnded(task)) await prepare(context, task);
+  checkPlacement(manager, move, targetOf(manager.store, move)); // pulling may have taken minutes
+  const fenced = { ...move, state: "copying", message: "stopping tasks" } as const;
+  await ifActive(context, (transaction) => moveTable.put(transaction, moveKey, fenced));
+}
+
+/** Has the target pull a task's image and check its mounts. Throws VOLUME_CONFLICT if it couldn't start there. */
+async function prepare({ manager: { store }, rpc, signal, move }: MoveContext, task: TaskRecord) {
+  const target = targetOf(store, move);
+  const { container } = fillTask(task, templateFor(store, task), target);
+  // Preparing a local volume would create an empty copy of it.
+  const Mounts = container.Command.Mounts.filter(
+    ({ Type, Volume }) => Type !== "volume" || volumeKind(Volume) === "network",
+  );
+  const login = task.spec.hasLogin && loginOfTask(store, move.from, task.id);
+  const body = { id: task.id, login, container: { ...container, Command: { ...container.Command, Mounts } } };
+  const [response] = await rpc.collect(prepareRpc, body, { nodes: [move.to], idleMs: pullTimeoutMs, signal });
+  signal.throwIfAborted();
+  const prefix = `task ${task.name} cannot start on ${target.hostname}`;
+  if (response?.failure !== undefined)
+    throw new WeftError("NODE_UNREACHABLE", `${prefix}: ${response.failure}`);
+  if (response?.items[0] !== undefined)
+    throw new WeftError("VOLUME_CONFLICT", `${prefix}: ${response.items[0]}`);
+}
+
+function targetOf(reader: StoreReader, move: MoveRecord): NodeRecord {
+  const target = nodeTable.get(reader, move.to);
+  if (target === undefined) throw new WeftError("NODE_NOT_FOUND", "the target node was removed");
+  return target;
+}
+
 /** Waits for the source to confirm that its tasks have exited. The scheduler's timeouts bound the wait. */
-async function waitUntilStopped({
-  manager: { store, clock },
-  rpc,
-  signal,
-  move,
-}: MoveContext): Promise<void> {
-  for (; ; await clock.sleep(retryMs / 4, signal)) {
-    const tasks = taskTable
-      .list(store, `${move.from}/`)
-      .filter((task) => mayBeRunning(task) && touchesMove(store, move, task, templateFor(store, task)));
+async function waitUntilStopped({ manager, rpc, signal, move }: MoveContext): Promise<void> {
+  for (; ; await manager.clock.sleep(retryMs / 4, signal)) {
+    const tasks = movingTasks(manager.store, move);
     if (tasks.length === 0) return;
     const lost = tasks.find(hasEnded);
     if (lost !== undefined)
@@ -87,26 +121,19 @@ async function waitUntilStopped({
   }
 }
 
-async function copy(context: MoveContext, volume: MoveRecord["volumes"][number]): Promise<void> {
+async function copy(context: MoveContext, volume: VolumeRef): Promise<void> {
   const { rpc, signal, move } = context;
   const source = await inspectOn(rpc, move.from, volume);
   assertUnused(volume.name, usersOf(source));
   await inspectOn(rpc, move.to, volume); // don't read the whole source on every retry while the target is down
   await report(context, `computing the checksum of ${volume.name}`);
-  const digest = await readText(
-    runOn(rpc, move.from, { ...volume, operation: "digest" }, signal),
-    digestLength,
-  );
+  const digest = await callOn(rpc, move.from, { ...volume, operation: "digest" }, signal);
   const archive = runOn(rpc, move.from, { ...volume, operation: "read" }, signal);
-  const write = { ...volume, operation: "write", digest, labels: source?.labels } as const;
-  await readText(runOn(rpc, move.to, write, signal, withProgress(context, volume.name, archive)), 0);
+  const write = { ...volume, operation: "write", move: move.id, digest, labels: source?.labels } as const;
+  await callOn(rpc, move.to, write, signal, withProgress(context, volume.name, archive));
 }
 
-async function* withProgress(
-  context: MoveContext,
-  volume: string,
-  archive: Bytes,
-): AsyncIterable<Uint8Array> {
+async function* withProgress(context: MoveContext, volume: string, archive: Bytes) {
   const { clock } = context.manager;
   let bytes = 0;
   let due = clock.monotonic();
@@ -130,16 +157,8 @@ async function commit(context: MoveContext): Promise<void> {
     created.set(volume.name, source?.created);
   }
   await ifActive(context, (transaction) => {
-    const target = nodeTable.get(transaction, move.to);
-    if (target === undefined) throw new WeftError("NODE_NOT_FOUND", "the target node was removed");
-    const node = { id: target.id, hostname: target.hostname };
     for (const { name } of move.volumes) {
-      for (const binding of bindingTable.find(transaction, "volume", name))
-        if (binding.node.id === move.from)
-          bindingTable.put(transaction, bindingKey(binding.service, binding.slot, name), {
-            ...binding,
-            node,
-          });
+      rebind(transaction, name, move.from, targetOf(transaction, move));
       putClaim(transaction, name, { node: move.from, content: "released", created: created.get(name) });
       putClaim(transaction, name, { node: move.to, content: "data" });
     }
@@ -149,24 +168,25 @@ async function commit(context: MoveContext): Promise<void> {
 
 /** Lifts the fence. The target may hold complete copies, which go stale as soon as the tasks restart. */
 function giveUp(context: MoveContext, message: string): Promise<void> {
-  const { move } = context;
-  return ifActive(context, (transaction) => {
-    for (const { name, copyId } of move.volumes)
-      putClaim(transaction, name, { node: move.to, content: "released", copyId });
+  return ifActive(context, (transaction, move) => {
+    if (move.state === "copying")
+      for (const { name } of move.volumes)
+        putClaim(transaction, name, { node: move.to, content: "released" });
     moveTable.put(transaction, moveKey, { ...move, state: "failed", message });
   });
 }
 
 async function report(context: MoveContext, message: string): Promise<void> {
   if (activeMove(context.manager.store)?.message === message) return;
-  await ifActive(context, (transaction) => moveTable.put(transaction, moveKey, { ...context.move, message }));
+  await ifActive(context, (transaction, move) => moveTable.put(transaction, moveKey, { ...move, message }));
 }
 
 /** Applies a change, or throws ABORTED if another leader has already ended the move. */
-function ifActive({ manager, move }: MoveContext, change: (transaction: Transaction) => void): Promise<void> {
-  return manager.store.transact((transaction) => {
-    if (activeMove(transaction)?.id !== move.id) throw new WeftError("ABORTED", "the move has already ended");
-    change(transaction);
+function ifActive(context: MoveContext, change: (transaction: Transaction, latest: MoveRecord) => void) {
+  return context.manager.store.transact((transaction) => {
+    const latest = activeMove(transaction);
+    if (latest?.id !== context.move.id) throw new WeftError("ABORTED", "the move has already ended");
+    change(transaction, latest);
   });
 }
 

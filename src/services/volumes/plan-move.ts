@@ -1,22 +1,22 @@
 // Decides what a move includes, and checks what it can before any task is stopped.
 
 import { isGlobal, isJob } from "../../api/index.ts";
-import { type ClusterNode, type NodeRecord, nodeTable } from "../../cluster/index.ts";
-import { groupBy, type Id, newId, readText, WeftError } from "../../core/index.ts";
+import { type ClusterNode, type ManagerDeps, type NodeRecord, nodeTable } from "../../cluster/index.ts";
+import { type Id, newId, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { Services } from "../manager/services.ts";
 import { mayBeRunning, type ServiceRecord, serviceTable } from "../model/records.ts";
-import { bindingKey, bindingTable, claimTable, localVolumes, statefulSlots } from "../model/storage.ts";
+import { bindingTable, localVolumes, statefulSlots } from "../model/storage.ts";
 import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
 import { matches } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
 import { NodeLoad } from "../scheduler/node-load.ts";
 import { templateOf } from "../scheduler/task-template.ts";
-import { assertUnused, inspectOn, runOn } from "./protocol.ts";
+import { assertUnused, callOn, inspectOn } from "./protocol.ts";
 
-/** The volumes that one replica needs on the same node. `service` is unset if it has been removed. */
+/** The volumes that one replica needs on the same node. */
 interface Replica {
-  readonly service?: ServiceRecord;
+  readonly service: ServiceRecord;
   readonly slot: number;
   readonly volumes: readonly string[];
 }
@@ -24,9 +24,8 @@ interface Replica {
 /** Returns the replicas that use any of `names` on a node, or would if they were running. */
 export function replicasUsing(reader: StoreReader, id: Id, names: readonly string[]): readonly Replica[] {
   const node = nodeTable.get(reader, id);
-  const services = serviceTable.list(reader);
   const bindings = bindingTable.list(reader).filter((binding) => binding.node.id === id);
-  const current = services.flatMap((service) => {
+  const replicas = serviceTable.list(reader).flatMap((service) => {
     const bound = bindings.filter((binding) => binding.service === service.spec.Name).map(({ slot }) => slot);
     const eligible = node && matches(node, service.spec.Constraints) ? [1, ...statefulSlots(service)] : [];
     return Array.from(new Set([...bound, ...eligible]), (slot) => ({
@@ -35,29 +34,19 @@ export function replicasUsing(reader: StoreReader, id: Id, names: readonly strin
       volumes: localVolumes(service, slot, node).map(({ name }) => name),
     }));
   });
-  const orphaned = bindings.filter(({ service }) => !services.some(({ spec }) => spec.Name === service));
-  const removed = Array.from(
-    groupBy(orphaned, ({ service, slot }) => bindingKey(service, slot)).values(),
-    (group) => ({
-      slot: 0,
-      volumes: group.map(({ volume }) => volume),
-    }),
-  );
-  return [...current, ...removed].filter(({ volumes }) => volumes.some((name) => names.includes(name)));
+  return replicas.filter(({ volumes }) => volumes.some((name) => names.includes(name)));
 }
 
 /** Plans to move a volume and those tied to it. Throws VOLUME_CONFLICT and the errors of both nodes. */
 export async function planMove(
-  node: ClusterNode,
+  { nodeRpc, manager }: ClusterNode,
   requested: string,
   from: Id,
   target: NodeRecord,
   signal: AbortSignal,
 ): Promise<MoveRecord> {
-  const { nodeRpc, manager } = node;
   const { store } = manager;
-  const id = newId(manager.random);
-  const volumes: MoveRecord["volumes"][number][] = [];
+  const volumes: VolumeRef[] = [];
   const tied = new Set([requested]);
   for (const name of tied) {
     const bindings = bindingTable.find(store, "volume", name);
@@ -72,40 +61,36 @@ export async function planMove(
     if (bindings.some((binding) => binding.node.id !== from))
       throw conflict(`${name} has separate copies in use on several nodes. See weft volume ls --all-nodes`);
     assertUnused(name, copy?.containers ?? []);
-    const claims = claimTable.get(store, name) ?? [];
-    const leftover = claims.find((claim) => claim.node === target.id && claim.content === "released");
-    volumes.push({ ...volume, copyId: leftover?.copyId ?? id });
+    volumes.push(volume);
     for (const other of replicas.flatMap((replica) => replica.volumes)) tied.add(other);
   }
 
-  checkTarget(
-    node,
-    target,
-    replicasUsing(
-      store,
-      from,
-      volumes.map(({ name }) => name),
-    ),
-  );
+  const move = { id: newId(manager.random), from, to: target.id, volumes };
+  const { state, reason } = manager.statusOf(target.id);
+  if (state !== "ready") throw conflict(`node ${target.hostname} is ${state} (${reason})`);
+  checkPlacement(manager, move, target);
+  let bytes = 0; // a running total, because the copies share a disk
   for (const volume of volumes) {
-    await readText(runOn(nodeRpc, from, { ...volume, operation: "check-read" }, signal), 0);
-    await readText(runOn(nodeRpc, target.id, { ...volume, operation: "check-write" }, signal), 0);
+    bytes += Number(await callOn(nodeRpc, from, { ...volume, operation: "check-read" }, signal));
+    await callOn(nodeRpc, target.id, { ...volume, operation: "check-write", bytes }, signal);
   }
-  return { id, from, to: target.id, volumes, state: "active", message: "stopping tasks" };
+  return { ...move, state: "preparing", message: "checking mounts and pulling images" };
 }
 
 /** Returns the engine whose volumes the replicas mount. */
 export function engineOf(replicas: readonly Replica[]): VolumeRef["engine"] {
-  const command = replicas[0]?.service?.spec.Container.Command;
+  const command = replicas[0]?.service.spec.Container.Command;
   if (command === undefined) return "any";
   return command.Image === undefined ? "built-in" : "images";
 }
 
-/** Throws VOLUME_CONFLICT unless all of the replicas can run on the target together. */
-function checkTarget({ manager }: ClusterNode, target: NodeRecord, replicas: readonly Replica[]): void {
+/** Throws VOLUME_CONFLICT unless all replicas that use the volumes can run on the target together. */
+export function checkPlacement(
+  manager: ManagerDeps,
+  move: Pick<MoveRecord, "from" | "volumes">,
+  target: NodeRecord,
+): void {
   const { id, hostname, availability } = target;
-  const { state, reason } = manager.statusOf(id);
-  if (state !== "ready") throw conflict(`node ${hostname} is ${state} (${reason})`);
   if (availability !== "active")
     throw conflict(
       `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`,
@@ -113,8 +98,8 @@ function checkTarget({ manager }: ClusterNode, target: NodeRecord, replicas: rea
 
   const { index } = Services.of(manager);
   const load = new NodeLoad(index.load);
-  for (const { service, slot, volumes } of replicas) {
-    if (service === undefined) continue;
+  const names = move.volumes.map(({ name }) => name);
+  for (const { service, slot, volumes } of replicasUsing(manager.store, move.from, names)) {
     const { Name, Constraints } = service.spec;
     // The move would interrupt the job and run it a second time.
     if (isJob(service.spec) && index.tasksOf(service.id).some(mayBeRunning))

@@ -3,14 +3,13 @@
 import { z } from "zod";
 import { type Bytes, transfer } from "../../api/index.ts";
 import { type NodeRpc, nodeMethod, StatusMessage } from "../../cluster/index.ts";
-import { type Id, isWeftError, WeftError, withErrorContext } from "../../core/index.ts";
+import { type Id, isWeftError, readText, WeftError, withErrorContext } from "../../core/index.ts";
 import { VolumeRef } from "../model/volume-move.ts";
 
 /** A node's copy of a volume. */
 const VolumeCopy = z.object({
   labels: z.record(z.string(), z.string()),
-  /** `mounted`: the volume has mount options or a driver, so it is not a plain directory. */
-  content: z.enum(["data", "empty", "mounted"]),
+  isEmpty: z.boolean(),
   /** Whether the data is tied to the node, unlike that of a network or disposable volume. */
   isLocal: z.boolean(),
   created: z.number().optional(),
@@ -25,10 +24,12 @@ export const inspectRpc = nodeMethod({ name: "inspect-volume", body: VolumeRef, 
 
 export const transferRpc = "transfer-volume";
 export const TransferRequest = VolumeRef.extend({
-  /** `check-read` and `check-write` only test whether the operation could start. */
+  /** `check-read` and `check-write` test whether the operation could start. The former returns the size. */
   operation: z.enum(["check-read", "check-write", "read", "digest", "write", "remove"]),
-  /** Identifies a copy that a move writes. A later write with the same ID may replace it. */
-  copyId: z.string().optional(),
+  /** The disk space that `check-write` requires. */
+  bytes: z.number().optional(),
+  /** The ID of the move that writes the volume. A retry may replace its own earlier copy. */
+  move: z.string().optional(),
   /** The digest that the written files must have. */
   digest: z.string().optional(),
   labels: z.record(z.string(), z.string()).optional(),
@@ -62,6 +63,11 @@ export async function* runOn(
       throw error;
     });
   }
+}
+
+/** Like {@link runOn}, for requests whose output is no longer than a SHA-256 digest. */
+export function callOn(...args: Parameters<typeof runOn>): Promise<string> {
+  return readText(runOn(...args), 64);
 }
 
 /** Throws VOLUME_IN_USE unless `users` is empty. */

@@ -83,3 +83,9 @@ test("stops tar when the reader leaves early", async (t) => {
   for await (const _ of files.archive(source, signal)) break;
   assert.deepEqual(readdirSync(join(dir, "run")), []);
 });
+
+test("measures disk usage without counting holes or hard links", async (t) => {
+  const { source, files } = setUp(t, "head -c 1M /dev/urandom > file; ln file link; truncate -s 1G sparse");
+  assert.equal(Math.round((await files.usedBytes(source, signal)) / 2 ** 20), 1);
+  await assert.rejects(files.usedBytes(`${source}-missing`, signal));
+});

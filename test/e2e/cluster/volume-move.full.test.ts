@@ -57,4 +57,31 @@ clusterTests()("moves a volume intact when any daemon is killed during the copy"
   await second.ok("volume", "import", "restored", file);
   assert.match(await manager.fails("volume", "import", "restored", file), /already contains data/);
   assert.equal(await runWith("restored", checksum), expected);
+
+  // This service needs a directory and a file that only the current node has.
+  await lab.ok("exec", third.name, "sh", "-c", "mkdir /var/lib/conf && touch /var/lib/conf/ok");
+  const mounts = "--mount src=data,dst=/data --mount type=bind,src=/var/lib/conf,dst=/conf,ro".split(" ");
+  const script = "test -e /conf/ok && exec sleep 100000";
+  await manager.ok(
+    "service",
+    "create",
+    "--name=app",
+    "--stop-grace-period=1s",
+    ...mounts,
+    ...rootfs,
+    "sh",
+    "-c",
+    script,
+  );
+  const [before] = await runningTasks(manager, "db");
+  assert.match(await manager.fails("volume", "move", "data", second.name), /bind source path does not exist/);
+  assert.equal((await runningTasks(manager, "db"))[0]?.Id, before?.Id);
+
+  await lab.ok("exec", second.name, "mkdir", "/var/lib/conf");
+  const { status, stdout } = await manager.weft("volume", "move", "data", second.name);
+  assert.equal(status, 1, stdout);
+  for (const command of stdout.match(/(?<=^ {2}weft ).*/gm) ?? []) await manager.ok(...command.split(" "));
+  for (const name of ["app", "db"])
+    await until(`${name} is back`, async () => (await runningTasks(manager, name))[0]?.Node === third.name);
+  assert.equal(await manager.ok("service", "exec", "db", "sh", "-c", checksum), expected);
 });

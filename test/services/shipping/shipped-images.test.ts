@@ -12,7 +12,9 @@ import {
   serviceFeature,
   shippingFeature,
 } from "../../../src/services/index.ts";
+import { moveKey, moveTable } from "../../../src/services/model/volume-move.ts";
 import { MemoryCluster } from "../../cluster/simulation/memory-cluster.ts";
+import { MemoryExecutor } from "../../cluster/simulation/memory-executor.ts";
 import type { MemoryHost } from "../../cluster/simulation/memory-host.ts";
 import { streamPair } from "../../support/stream-pair.ts";
 import { sampleImage } from "./sample-image.ts";
@@ -53,7 +55,7 @@ async function createCluster() {
     await cluster.during(Services.of(first.node.manager).create(spec));
     await cluster.time.run(2000);
   };
-  return { cluster, manager, upload, deploy };
+  return { cluster, first, manager, upload, deploy };
 }
 
 test("a worker can only fetch the images of its tasks", async () => {
@@ -65,6 +67,24 @@ test("a worker can only fetch the images of its tasks", async () => {
   await deploy();
   await cluster.during(worker.images.archive(image.id));
   assert.ok(worker.stored.has(image.id));
+});
+
+test("the target of a volume move can fetch the images of the moving tasks", async (t) => {
+  const { cluster, first, upload } = await createCluster();
+  const { manager, nodeRpc } = first.node;
+  await upload();
+  const Mounts = [{ Type: "volume", Source: "data", Target: "/data" }];
+  const Container = { Command: { Image: shippedReference("app", image.id), Mounts } };
+  await cluster.during(Services.of(manager).create(ServiceSpec.parse({ Name: "db", Container })));
+  await cluster.time.run(2000);
+  const [target, other] = [await cluster.add(), await cluster.add()];
+  t.mock.method(MemoryExecutor.prototype, "pull", () => manager.clock.sleep(60_000));
+  const [from, to] = [nodeRpc.own, target.node.nodeRpc.own];
+  const volumes = [{ name: "data", engine: "any" as const }];
+  const move = { id: from, from, to, volumes, state: "preparing" as const, message: "" };
+  await cluster.during(manager.store.transact((transaction) => moveTable.put(transaction, moveKey, move)));
+  await cluster.during(startShipping(target).images.archive(image.id));
+  await assert.rejects(cluster.during(startShipping(other).images.archive(image.id)), /no task on this node/);
 });
 
 test("reports an image that no manager has", async () => {

@@ -6,6 +6,7 @@ import type { TestContext } from "node:test";
 import type { VolumeMoveProgress } from "../../../src/api/index.ts";
 import { HostVolumeData, LocalVolumes, Services } from "../../../src/services/index.ts";
 import type { LocalVolumesInit } from "../../../src/services/volumes/local-volumes.ts";
+import { callOn, type TransferRequest } from "../../../src/services/volumes/protocol.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { specWith, volume } from "../manager/stateful-world.ts";
 
@@ -21,6 +22,7 @@ export async function moveFixture(t: TestContext) {
   t.after(() => rmSync(root, { recursive: true }));
   const fixture = await ServiceFixture.create(3);
   const hooks = new Map<(typeof steps)[number] | "check", (dir: string) => unknown>();
+  const sizes = { bytes: 4 };
   const users: string[] = [];
   const volumesOn = (number: number) => fixture.host(number).containers.volumes;
   const dirOf = (number: number, name: string) => join(root, `${number}-${name}`);
@@ -53,6 +55,7 @@ export async function moveFixture(t: TestContext) {
     };
     const files: LocalVolumesInit["files"] = {
       check: () => reach("check", ""),
+      usedBytes: async () => sizes.bytes,
       async digest(dir) {
         await reach("digest", dir);
         return readFileSync(join(dir, "file"), "utf8");
@@ -103,11 +106,20 @@ export async function moveFixture(t: TestContext) {
     fixture,
     hooks,
     users,
+    sizes,
     during,
     api,
     write,
     deploy,
     start,
+    /** Sends a request from the manager to a host. */
+    call: (number: number, request: Omit<TransferRequest, "engine">, input = "") =>
+      during(
+        callOn(fixture.host(1).node.nodeRpc, fixture.idOf(number), { engine: "any", ...request }, signal, [
+          Buffer.from(input),
+        ]),
+      ),
+    create,
     read: (number: number, name = "data") => readFileSync(join(dirOf(number, name), "file"), "utf8"),
     namesOn: (number: number) => [...volumesOn(number).keys()],
     async move(to?: string, name?: string) {

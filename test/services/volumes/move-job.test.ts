@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
 import { serviceTable } from "../../../src/services/index.ts";
+import { MemoryExecutor } from "../../cluster/simulation/memory-executor.ts";
 import { moveFixture, signal, steps } from "./move-fixture.ts";
 
 test("moves tied volumes together without changing specs or rerunning completed tasks", async (t) => {
@@ -34,25 +35,6 @@ test("moves back only after the old copy is removed", async (t) => {
   await during(api().removeNodeVolume("data", "host1", signal));
   await move("host1");
   assert.deepEqual(fixture.counts(), [1, 0, 0]);
-});
-
-test("rejects an impossible move before stopping any task", async (t) => {
-  const { fixture, move, deploy, users, hooks } = await moveFixture(t);
-  const [task = assert.fail()] = fixture.tasks().flat();
-  await assert.rejects(move("host3", "typo"), { code: "VOLUME_NOT_FOUND" });
-  users.push("shell");
-  await assert.rejects(move(), /in use by shell/);
-  users.pop();
-  hooks.set("check", () => assert.fail("no tar"));
-  await assert.rejects(move(), /node host2: no tar/);
-  await deploy("pinned", ["data"], { Constraints: ["node.hostname!=host3"] });
-  await assert.rejects(move(), /constraints of service pinned exclude node host3/);
-  await deploy("backup", ["data"], { Mode: "global" });
-  await assert.rejects(move("host1"), /global service backup/);
-  await fixture.host(3).stop();
-  await fixture.pass(1);
-  await assert.rejects(move(), /node host3 is away/);
-  assert.ok(fixture.tasks().flat().includes(task));
 });
 
 for (const [role, number] of [
@@ -95,8 +77,8 @@ test("discards a corrupt copy and restarts the tasks on the source", async (t) =
   assert.deepEqual([fixture.counts(), namesOn(3)], [[0, 1, 0], []]);
 });
 
-test("gives up on a lost target, whose stale copy is neither used nor blocks a retry", async (t) => {
-  const { fixture, hooks, start, restart, move, write, read, during } = await moveFixture(t);
+test("gives up on a lost target, whose stale copy is neither used nor overwritten", async (t) => {
+  const { fixture, hooks, start, restart, move, write, read, during, api } = await moveFixture(t);
   hooks.set("published", () => fixture.host(3).kill());
   await start();
   await fixture.pass(330);
@@ -104,6 +86,8 @@ test("gives up on a lost target, whose stale copy is neither used nor blocks a r
   write(2, "data", "more rows");
   await restart(3);
   await assert.rejects(during(releaseVolume(fixture.host(1).node, "data", {})), /earlier copy on host3/);
+  await assert.rejects(move(), /weft volume rm --node host3 data/);
+  await during(api().removeNodeVolume("data", "host3", signal));
   await move();
   assert.deepEqual([fixture.counts(), read(3)], [[0, 0, 1], "more rows"]);
 });
@@ -117,4 +101,25 @@ test("neither interrupts a running job nor reruns a completed one", async (t) =>
   await fixture.pass(1);
   await move();
   assert.deepEqual(fixture.counts(), [0, 0, 1]);
+});
+
+test("stops no task if the target cannot pull the image", async (t) => {
+  const { fixture, move, namesOn } = await moveFixture(t);
+  const tasks = fixture.tasks();
+  t.mock.method(MemoryExecutor.prototype, "pull", async () => {
+    await fixture.manager.clock.sleep(20_000);
+    throw new Error("manifest unknown");
+  });
+  assert.match((await move()).Message, /task db.1.\w+ cannot start on host3: manifest unknown/);
+  assert.deepEqual([fixture.tasks(), namesOn(3)], [tasks, []]);
+});
+
+test("does not interrupt a job that started during the pull", async (t) => {
+  const { fixture, start, deploy, move } = await moveFixture(t);
+  t.mock.method(MemoryExecutor.prototype, "pull", () => fixture.manager.clock.sleep(10_000), { times: 1 });
+  await start();
+  await fixture.pass(1);
+  await deploy("migrate", ["data"], { Mode: "replicated-job" });
+  assert.match((await move()).Message, /job migrate is using it/);
+  assert.deepEqual(fixture.counts(), [0, 2, 0]);
 });

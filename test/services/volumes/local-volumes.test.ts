@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { moveFixture } from "./move-fixture.ts";
+
+const request = { name: "new", operation: "write" } as const;
+
+test("only a retry of the same move overwrites data", async (t) => {
+  const { call, read } = await moveFixture(t);
+  await call(3, { ...request, move: "a" }, "first");
+  await call(3, { ...request, move: "a" }, "retry");
+  for (const move of ["b", undefined])
+    await assert.rejects(call(3, { ...request, move }, "other"), { code: "VOLUME_EXISTS" });
+  assert.equal(read(3, "new"), "retry");
+});
+
+test("keeps data that appears during an import", async (t) => {
+  const { call, hooks, write, read, namesOn } = await moveFixture(t);
+  hooks.set("extracted", () => write(3, "new", "precious"));
+  await assert.rejects(call(3, request, "archive"), { code: "VOLUME_EXISTS" });
+  assert.deepEqual([read(3, "new"), namesOn(3)], ["precious", ["new"]]);
+});
+
+test("fills an empty volume, and removes a previous daemon's staging volume", async (t) => {
+  const { call, create, read, namesOn } = await moveFixture(t);
+  create(3, "new");
+  create(3, "leftover", { "weft.staging": "previous" });
+  await call(3, request, "archive");
+  assert.deepEqual([read(3, "new"), namesOn(3)], ["archive", ["new"]]);
+});
+
+test("rejects volumes that have mount options or are in use", async (t) => {
+  const { fixture, call, create, users } = await moveFixture(t);
+  create(3, "new");
+  const { volumes } = fixture.host(3).containers;
+  volumes.set("new", { ...(volumes.get("new") ?? assert.fail()), Options: { type: "tmpfs" } });
+  for (const operation of ["read", "write"] as const)
+    await assert.rejects(call(3, { name: "new", operation }), /has a driver or mount options/);
+  users.push("shell");
+  for (const operation of ["remove", "write"] as const)
+    await assert.rejects(call(3, { name: "new", operation }), { code: "VOLUME_IN_USE" });
+});
