@@ -3,13 +3,13 @@
 // to that node (services/manager/project-files.ts).
 
 import { createHash } from "node:crypto";
-import { existsSync, realpathSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
 import { bundleLabel, type FileBundle, type SecretCreate, type ServiceSpecInput } from "../../api/index.ts";
 import type { MountInput } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
-import { type ProjectPath, parseProjectPath } from "./project-path.ts";
+import { parseProjectPath } from "./project-path.ts";
 import { type BundleResult, readBundle } from "./read-bundle.ts";
 import { serviceName } from "./service-name.ts";
 
@@ -47,7 +47,8 @@ export function resolveRelativeMounts(
       else {
         if (mount.ReadOnly && !existsSync(Source) && mount.CreateSource === undefined)
           service?.get("volumes")?.warn(`./${local.path} does not exist and will be created as a directory`);
-        Mounts.push(pinnedMount(mount, local, stack));
+        const Project = { Volume: `${stack}.project`, Dir: local.dir };
+        Mounts.push({ ...mount, Source: resolve(Source), CreateSource: mount.CreateSource ?? true, Project });
       }
     }
     return {
@@ -57,12 +58,6 @@ export function resolveRelativeMounts(
     };
   });
   return { services, configs: [...configs.values()] };
-}
-
-function pinnedMount(mount: MountInput, { dir, path }: ProjectPath, stack: string): MountInput {
-  const Dir = existsSync(dir) ? realpathSync(dir) : dir; // the managers compare directories by path
-  const Project = { Volume: `${stack}.project`, Dir };
-  return { ...mount, Source: resolve(Dir, path), CreateSource: mount.CreateSource ?? true, Project };
 }
 
 function mountsIn({ Container }: ServiceSpecInput): readonly MountInput[] {

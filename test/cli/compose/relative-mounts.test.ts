@@ -96,9 +96,9 @@ test("warns about a missing source only if it is read-only", async (t) => {
   assert.match(warnings.join(), /typo does not exist/);
 });
 
-test("pins the same project directory through a symlink", async (t) => {
+test("resolves paths lexically in a symlinked project directory", async (t) => {
   const dir = project(t);
   symlinkSync(".", join(dir, "current"));
-  const web = "volumes: [./data:/a]";
-  assert.deepEqual(await read(join(dir, "current"), web), await read(dir, web));
+  const result = await read(join(dir, "current"), "volumes: [../data:/a]");
+  assert.ok(JSON.stringify(result).includes(`"Source":"${dir}/data"`));
 });
