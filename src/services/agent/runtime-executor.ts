@@ -16,7 +16,7 @@ import {
   requireProcess,
   volumesOf,
 } from "../../containers/index.ts";
-import { execAttached, type Launcher } from "../../containers/runtime/index.ts";
+import { execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
@@ -97,7 +97,17 @@ export class RuntimeExecutor implements TaskExecutor {
 
   async startAttached(task: FilledTask, Size: TerminalSize): Promise<AttachedProcess> {
     const { Id } = await this.#init.manager.createContainer(containerRequest(task), { start: false });
-    return attachProcess(this.#init, Id, { Start: true, Size });
+    const process = await attachProcess(this.#init, Id, { Start: true, Size });
+    // Stop the command before disconnecting, since it would mistake the disconnect for EOF on stdin.
+    const detach = async () => {
+      try {
+        const pid = (await this.find(task.id))?.pid;
+        if (pid !== undefined) await hangUp([pid], this.#init.clock);
+      } finally {
+        await process.detach();
+      }
+    };
+    return { ...process, detach };
   }
 
   async volumes(): Promise<readonly StoredVolume[]> {

@@ -132,7 +132,7 @@ async function sendOutput(
 ): Promise<void> {
   for await (const { stream, text } of process.output()) {
     const target = targets[stream];
-    if (!target.writable) return;
+    if (!target.writable) continue; // only detach() may disconnect, since that also closes stdin
     if (!target.write(text)) await drained(target);
   }
 }

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { runWeft } from "../../cli/weft-program.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
-import { checkRun } from "./channel-steps.ts";
+import { until } from "../until.ts";
+import { checkRun, RunningWeft } from "./channel-steps.ts";
 import { clusterTests } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -28,4 +29,15 @@ clusterTest("service run attaches to a task on another node and cleans up", asyn
   const early = await runWeft(one.socketPath, "service run web head -c 5".split(" "), "x".repeat(5_000_000));
   assert.deepEqual(early, { status: 0, stdout: "xxxxx", stderr: "" }, "unread input should not lose output");
   await checkRun(one, "web");
+});
+
+clusterTest("service run does not treat a lost client as the end of input", async ({ nodes: [one] }) => {
+  await one.ok(...create, ..."--name db --replicas 0 --mount src=data,dst=/data env".split(" "));
+  const script =
+    "while echo busy; do sleep 0.01; done & trap '' HUP; touch /data/begun; echo ready; cat; touch /data/committed";
+  const restore = new RunningWeft(one, "service", "run", "db", "sh", "-c", script);
+  await restore.prints("ready");
+  restore.child.kill("SIGKILL");
+  await until("the task is removed", async () => (await one.client.clusterTasks()).length === 0);
+  assert.equal((await one.ok("service", "run", "db", "ls", "/data")).trim(), "begun");
 });

@@ -27,7 +27,12 @@ test("opens exec streams to local and remote tasks and closes them on daemon shu
   const channelsOf = (host: number) => {
     const container = { pid, execAttached: async () => new FakeProcess().exit(host) };
     const executors = { runtime: { find: async () => container }, engine: {} };
-    const init: object = { node: fixture.host(host).node, executors, clock: systemClock };
+    const init: object = {
+      node: fixture.host(host).node,
+      executors,
+      agent: { sessions: new Map() },
+      clock: systemClock,
+    };
     const channels = new HostChannels(init as HostChannelsInit); // task streams need no other deps
     t.after(() => channels.close());
     return channels;
