@@ -18,6 +18,7 @@ export const featureNames = [
   "veth",
   "nftables NAT",
   "nftables bridge",
+  "nftables egress",
   "conntrack",
   "IPv6",
   "macvlan",
@@ -123,6 +124,26 @@ function bridgeChain(): boolean {
   return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
 }
 
+/**
+ * Creates an egress chain that rewrites frames. The hook needs CONFIG_NETFILTER_EGRESS (Linux 5.16), and newer
+ * kernels reject the rewrite in a user namespace.
+ */
+function egressChain(): boolean {
+  const { expressionClause, rule } = nftables;
+  const hook = { type: "filter", hook: "egress", priority: 0, policy: "accept", devices: ["lo"] } as const;
+  const rewrite = rule("netdev", [
+    expressionClause({ kind: "meta", key: "mark", into: 0 }),
+    expressionClause({ kind: "payload-set", base: "link", offset: 4, length: 2, from: 0 }),
+  ]);
+  const definition = {
+    family: "netdev",
+    table: "probe",
+    sets: {},
+    chains: { frames: { hook, rules: [rewrite] } },
+  } as const;
+  return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
+}
+
 /** Creates an ESP state like those used by encrypted overlay networks. */
 function espState(): boolean {
   const [source, destination] = [parseAddress("192.0.2.1"), parseAddress("192.0.2.2")];
@@ -142,6 +163,11 @@ const probes: Readonly<Record<FeatureName, Probe>> = {
     module: "nft-bridge",
     neededFor: "bridge networks attached to a physical network",
     attempt: bridgeChain,
+  },
+  "nftables egress": {
+    module: "nf_tables",
+    neededFor: "preserving client addresses in the routing mesh",
+    attempt: egressChain,
   },
   conntrack: {
     module: "nf_conntrack_netlink",

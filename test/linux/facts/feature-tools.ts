@@ -12,6 +12,10 @@ const commands: Readonly<Record<FeatureName, readonly string[]>> = {
   veth: ["ip", "link", "add", "x1", "type", "veth", "peer", "name", "x2"],
   "nftables NAT": ["nft", natRules],
   "nftables bridge": ["nft", bridgeRules],
+  "nftables egress": [
+    "nft",
+    "table netdev probe { chain c { type filter hook egress device lo priority 0; }; }",
+  ],
   conntrack: ["conntrack", "-L"],
   IPv6: ["ip", "address", "add", "fd00::1/64", "dev", "l0"],
   vxlan: ["ip", "link", "add", "x3", "type", "vxlan", "id", "7", "dstport", "4789"],
