@@ -157,7 +157,8 @@ export async function checkRun(manager: TestNode, service: string): Promise<void
 export async function checkTerminal(daemon: { readonly socketPath: string }, command: string): Promise<void> {
   const terminal = new Terminal(daemon, `tty; stty rows 31 cols 97; ${command}; echo "status $?"`);
   await terminal.shows("# ");
-  terminal.type("stty size\n");
+  // Docker 20.10 can only set the size after the process has started.
+  terminal.type("until stty size | grep 97; do sleep 0.1; done\n");
   await terminal.shows("31 97");
   terminal.resize(40, 120);
   terminal.type("until [ \"$(stty size)\" = '40 120' ]; do sleep 0.1; done; echo size$((1+1))\n");
