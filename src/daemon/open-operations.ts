@@ -78,7 +78,6 @@ export async function openOperations(
       host,
       images,
       volumes,
-      records: node.records,
       clock,
     }),
     engine: new EngineExecutor(engines, controller, volumes),

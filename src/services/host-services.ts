@@ -30,11 +30,10 @@ import {
   inSlices,
   parseTime,
   timeText,
-  WeftError,
   withErrorContext,
 } from "../core/index.ts";
 import { clusterPolicies, type HostPolicies, networksOf } from "../policy/index.ts";
-import { containerRequest, noMeshWithNetAdmin } from "./agent/runtime-executor.ts";
+import { containerRequest } from "./agent/runtime-executor.ts";
 import { listVolumes, releaseVolume, surveyVolumes } from "./cluster-volumes.ts";
 import { checkServiceName } from "./manager/check-spec.ts";
 import { followChanges } from "./manager/follow-changes.ts";
@@ -374,13 +373,10 @@ export function checkContainer(spec: ServiceSpec): string[] {
   const config = containerRequest({ name: spec.Name, container, ports: [] });
   checkRequest({ id: "0".repeat(64) as Id, config }); // placeholder ID
   if (namespacesOf(config).userNamespace !== true) return [];
-  const needsMesh = spec.Ports.some(({ Mode }) => Mode === "ingress");
   if (Image !== undefined)
     return [
       `NET_ADMIN lets ${spec.Name} tasks running under Docker or Podman access every network on their node, unless the engine uses user namespaces. See SECURITY.md`,
-      ...(needsMesh ? [`on a node without Docker or Podman, ${noMeshWithNetAdmin}`] : []),
     ];
-  if (needsMesh) throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
   return checkCapabilities(config, config);
 }
 

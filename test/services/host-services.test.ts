@@ -15,14 +15,14 @@ function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: stri
   );
 }
 
-test("a service without an image cannot combine NET_ADMIN with an ingress-mode port", () => {
+test("a service can combine NET_ADMIN with an ingress-mode port", () => {
   assert.deepEqual(check(["SYS_NICE"], "ingress"), []);
   assert.deepEqual(check(["NET_ADMIN"], "host"), []);
-  assert.throws(() => check(["NET_ADMIN"], "ingress"), /Publish the port with mode=host/);
+  assert.deepEqual(check(["NET_ADMIN"], "ingress"), []);
   assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
 });
 
-test("warns when an image-based service combines NET_ADMIN with an ingress-mode port", () => {
+test("warns when an image-based service has NET_ADMIN", () => {
   assert.deepEqual(check([], "ingress", "pihole"), []);
   assert.match(check(["NET_ADMIN"], "ingress", "pihole").join(), /access every network on their node/);
 });

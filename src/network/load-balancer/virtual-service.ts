@@ -52,6 +52,11 @@ export const Backend = z
      * no other tasks.
      */
     isStarting: z.literal(true).optional(),
+    /**
+     * Set by the task's host if the task can't return mesh replies to other nodes. Those nodes must then
+     * replace the client IP with their own.
+     */
+    needsSourceNat: z.literal(true).optional(),
   })
   .readonly();
 export type Backend = z.infer<typeof Backend>;

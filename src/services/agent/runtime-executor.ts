@@ -5,24 +5,20 @@ import {
   logLinesOf,
   type VolumeCreate,
 } from "../../api/index.ts";
-import type { NodeRecords } from "../../cluster/index.ts";
 import type { ImageArchive, Images, UnusedImage } from "../../containers/images/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import {
   type ContainerRecord,
   checkRunner,
   execCall,
-  namespacesOf,
   requireProcess,
   volumesOf,
 } from "../../containers/index.ts";
 import { execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
-import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
-import { hasMeshPorts } from "../../network/load-balancer/index.ts";
+import { compact, selectorPrefix, taskLabel } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import { virtualIdOf, virtualTable } from "../model/records.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
 import { type AttachDeps, attachProcess } from "./runtime-attach.ts";
 
@@ -33,12 +29,7 @@ export interface RuntimeExecutorInit extends AttachDeps {
   readonly host: Pick<HostOperations, "logs" | "attachContainer" | "waitContainer">;
   readonly images: Pick<Images, "find" | "pull" | "loadShipped" | "unusedTaskImages">;
   readonly volumes: Pick<Volumes, "existing" | "createVolume" | "removeVolume" | "tryMount">;
-  readonly records: Pick<NodeRecords, "all">;
 }
-
-/** Error message for a task on the built-in runtime that has both NET_ADMIN and a routing mesh port. */
-export const noMeshWithNetAdmin =
-  "tasks with NET_ADMIN cannot use the routing mesh because they run in a separate user namespace. Publish the port with mode=host";
 
 /** Runs tasks on weft's built-in runtime, the same way as `weft run`. */
 export class RuntimeExecutor implements TaskExecutor {
@@ -84,15 +75,7 @@ export class RuntimeExecutor implements TaskExecutor {
   }
 
   async start(task: FilledTask): Promise<void> {
-    const { manager, records } = this.#init;
-    const request = containerRequest(task);
-    const virtuals = [...records.all(virtualTable).values()];
-    const needsMesh = virtuals.some(
-      (one) => one.id === virtualIdOf(task.service, one.network) && hasMeshPorts(one),
-    );
-    if (needsMesh && namespacesOf(request).userNamespace === true)
-      throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);
-    await manager.createContainer(request, { start: true });
+    await this.#init.manager.createContainer(containerRequest(task), { start: true });
   }
 
   async startAttached(task: FilledTask, Size: TerminalSize): Promise<AttachedProcess> {

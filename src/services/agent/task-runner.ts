@@ -37,7 +37,8 @@ import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
-import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
+import { prepareMounts } from "./task-storage.ts";
+import { taskWarnings } from "./task-warnings.ts";
 
 type Status = Omit<TaskReport, "Task">;
 
@@ -323,27 +324,37 @@ async function joinPeers(task: FilledTask, container: ExecutorContainer): Promis
   }
 }
 
-/** Registers a container as a service backend and keeps its weight up to date. Rejects on abort. */
+/**
+ * Registers a container as a service backend and keeps its weight up to date. Returns the reason if the kernel
+ * rejects its rules. Rejects on abort.
+ */
 async function serveTraffic(
   context: TaskContext,
   task: FilledTask,
   container: ExecutorContainer,
   signal: AbortSignal,
-): Promise<never> {
+): Promise<string> {
   const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
   const gateway = gatewayNetworkOf(task.container, context.node.records.networks);
   for (;;) {
     signal.throwIfAborted();
     const weight = weightNow();
-    await Promise.all(
-      container.endpoints().map((endpoint) =>
-        endpoint.setBackend({
-          service: virtualIdOf(task.service, endpoint.networkId),
-          weight,
-          ...(gateway && gateway.id !== endpoint.networkId && { secondary: true }),
-        }),
-      ),
-    );
+    try {
+      await Promise.all(
+        container.endpoints().map((endpoint) =>
+          endpoint.setBackend({
+            service: virtualIdOf(task.service, endpoint.networkId),
+            weight,
+            ...(gateway && gateway.id !== endpoint.networkId && { secondary: true }),
+          }),
+        ),
+      );
+    } catch (error) {
+      if (!isWeftError(error, "KERNEL") || task.status.state === "running") throw error;
+      // An exiting container also causes kernel errors, and its exit code is the better explanation.
+      await context.clock.sleep(drainMs, signal);
+      return `cannot load the task's load-balancing rules: ${messageOf(error)}. Run weft doctor on the node`;
+    }
     await reportRunning(context, task, container, () => weightNow() !== weight, signal);
   }
 }
@@ -359,8 +370,8 @@ async function reportRunning(
   do {
     const ports = portsOf(context, task);
     const { Message, Listeners } = checkListeners(context, task, container);
-    const UnmountedVolumes = unmountedVolumes(task, container.imageVolumes);
-    context.report({ State: "running", Message, Listeners, UnmountedVolumes });
+    const Warnings = taskWarnings(task, container, context.node.records);
+    context.report({ State: "running", Message, Listeners, ...(Warnings.length > 0 && { Warnings }) });
     const done = new AbortController();
     const waiting = AbortSignal.any([signal, done.signal]);
     const pauseMs = listenerPollMs[Message === "" ? "present" : "missing"];

@@ -4,7 +4,6 @@ import { opendirSync, statSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import type { Mount } from "../../api/index.ts";
-import { maxMessageLength } from "../../cluster/index.ts";
 import { messageOf, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { NodeVolume, StorageKind } from "../model/protocol.ts";
@@ -81,7 +80,7 @@ export function unmountedVolumes(
 ): string | undefined {
   const targets = container.Command.Mounts.map(({ Target }) => resolve("/", Target));
   const paths = declared.filter((path) => !targets.includes(resolve("/", path)));
-  return paths.length === 0 ? undefined : paths.join(", ").slice(0, maxMessageLength);
+  return paths.length === 0 ? undefined : paths.join(", ");
 }
 
 /** Lists this node's volumes across executors. `names` filters the list and skips the `UsedBy` lookup. */

@@ -165,14 +165,10 @@ function statusOfService(
     isSettled: isIdle && served.size === desired && writers.length === 0,
     isStable: !running.some(isMonitored),
     failedTask: culprits.find(hasEnded)?.name ?? service.update?.failure?.task,
-    warnings: [...new Set(running.flatMap(({ status }) => status.unmountedVolumes ?? []))]
-      .map(
-        (paths) =>
-          `the image of service ${spec.Name} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
-      )
-      .concat(
-        keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : [],
-      ),
+    warnings: [
+      ...new Set(running.flatMap(({ status }) => status.warnings ?? [])),
+      ...(keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : []),
+    ],
     crowdedNode: isIdle ? crowdedNode(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isIdle

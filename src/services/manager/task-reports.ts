@@ -47,7 +47,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     listeners: report.Listeners ?? known.listeners,
     isUnreachable: State === "starting" ? (report.IsUnreachable ?? known.isUnreachable) : undefined,
     storage: known.storage ?? report.Storage,
-    unmountedVolumes: report.UnmountedVolumes,
+    warnings: report.Warnings,
     presumedEnd: report.IsUnconfirmed && { cause: "timeout" },
   };
   if (State === known.state && hasNewDetails(task, report))

@@ -152,7 +152,7 @@ const TaskStatus = recordOf({
   runningSince: z.number().optional(),
   /** The kind of storage behind each mount, as reported by the node. */
   storage: arrayOf(StorageKind).optional(),
-  unmountedVolumes: z.string().optional(),
+  warnings: arrayOf(z.string()).optional(),
   /** Set if the task is treated as finished without confirmation that its container stopped. */
   presumedEnd: recordOf({
     /**

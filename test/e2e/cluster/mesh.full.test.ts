@@ -257,3 +257,24 @@ clusterTest(
     assert.equal(await httpGet(two, "http://127.0.0.1:8080/"), "");
   },
 );
+
+clusterTest("falls back to source NAT for a task with NET_ADMIN", async ({ nodes, outside }) => {
+  const [one] = nodes;
+  await one.ok("network", "create", "-d", "overlay", "--ipv6", "vpn");
+  const options = "--network vpn --cap-add NET_ADMIN --constraint node.hostname==node2".split(" ");
+  await one.ok("service", "create", "--name", "frontend", ...options, ...webServer);
+  const { status, stderr } = await one.weft("service", "update", "--publish-add", "8080:80", "frontend");
+  assert.equal(status, 0, stderr);
+  assert.match(stderr, /frontend on node2 cannot see the addresses of clients/);
+
+  const urls = nodes.flatMap(({ ipv4, ipv6 }) => [`http://${ipv4}:8080/`, `http://[${ipv6}]:8080/`]);
+  await untilReached(outside, urls, await settled(one, "frontend"));
+  assert.deepEqual((await startLoad(outside, urls, { count: 120, perSecond: 500 }).result()).failures, []);
+  const clients = new Set<string>();
+  for await (const { Text } of one.client.serviceLogs("frontend"))
+    clients.add(Text.replace(/^\[(?:::ffff:)?(.*)\].*/, "$1"));
+  // The task's own node preserves the client's addresses. The other two substitute their own.
+  assert.ok(Object.values(outsideAddresses).every((address) => clients.has(address)));
+  assert.equal(clients.size, 6);
+  for (const node of nodes) assert.equal(await node.ok("drift"), "");
+});

@@ -92,6 +92,7 @@ class ScriptedContainer {
   /** Whether the endpoints still exist. Docker and Podman remove them before reporting an exit. */
   hasEndpoints = true;
   backend: Backend | undefined;
+  backendError: Error | undefined;
   lines: readonly string[] = [];
   #exited = new AbortController();
 
@@ -116,6 +117,7 @@ class ScriptedContainer {
       }),
       setBackend: async (backend: Backend) => {
         assert.equal(backend.service, ids.virtual);
+        if (this.backendError) throw this.backendError;
         this.backend = backend;
         log(backend.isStarting ? "peer" : `weight ${backend.weight}`);
       },

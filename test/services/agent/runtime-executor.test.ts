@@ -42,7 +42,6 @@ containerTest(
         loadShipped: () => assert.fail(),
         unusedTaskImages: () => [],
       },
-      records: { all: () => new Map() },
       launcher: new Launcher({ root: "/not/there" }),
     });
     const Container = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };

@@ -322,3 +322,13 @@ test("stops a one-off task after a daemon restart", async () => {
   const { fixture } = await started(task, (one) => void one.addContainer(task.id));
   assert.deepEqual(await fixture.after(1000), ["0 stop", "0 shutdown"]);
 });
+
+test("fails a task whose rules the kernel rejects, without ever reporting it as running", async () => {
+  const task = taskRecord({ status: { state: "starting" } });
+  const { fixture } = await started(task, (one) => {
+    one.addContainer(task.id).backendError = new WeftError("KERNEL", "EOPNOTSUPP");
+  });
+  const events = (await fixture.after(60_000)).join();
+  assert.match(events, /stop.*failed: cannot load the task's load-balancing rules: EOPNOTSUPP/);
+  assert.doesNotMatch(events, /running|weight/);
+});

@@ -19,6 +19,7 @@ import {
   hasMeshPorts,
   type OpenMeshPort,
   planMeshPort,
+  planMeshSourceNat,
   type VirtualService,
 } from "../../load-balancer/index.ts";
 import { bindError, formatHostPort, type PublishedPort, type TakenPort } from "../../ports/index.ts";
@@ -212,13 +213,15 @@ function takenError({ binding, reason }: TakenPort): WeftError {
 export interface MeshTargets {
   readonly families: readonly Family[];
   readonly targets: readonly BalancerTarget[];
+  /** Addresses of the tasks that this host can only reach with source NAT. */
+  readonly masqueraded: readonly IpAddress[];
 }
 
 /** Returns the sockets and NAT rules that forward a service's published ports to its backends. */
 export function meshPlan(
   context: CnmContext,
   { id, network, balance, open }: HostServiceRecord,
-  { families, targets }: MeshTargets,
+  { families, targets, masqueraded }: MeshTargets,
 ): readonly Wanted[] {
   if (open.length === 0 || !isHostAttached(context, network)) return [];
   const forwards = open.flatMap(forwardsOf);
@@ -255,7 +258,8 @@ export function meshPlan(
       { object: reservedPort(port), ...(!isBound && flows) },
     ];
   });
-  return [...rules, ...taken.flatMap(planTakenPort)];
+  const sourceNat = planMeshSourceNat(masqueraded).map((object) => ({ object }));
+  return [...sourceNat, ...rules, ...taken.flatMap(planTakenPort)];
 }
 
 /** Returns the destinations for a port's NAT rules: its bound addresses, or a wildcard per family. */

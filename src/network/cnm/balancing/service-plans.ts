@@ -20,6 +20,8 @@ export interface ServingEndpoint {
   readonly addresses: readonly IpAddress[];
   /** Unset for a remote endpoint. */
   readonly sandbox?: Id | undefined;
+  /** Undefined for a local endpoint. */
+  readonly node?: Id | undefined;
   readonly silent?: true | undefined;
   readonly away?: true | undefined;
 }
@@ -109,7 +111,12 @@ function meshTargets(
   const families = ([4, 6] as const).filter((family) =>
     (serving.length > 0 ? serving : parts).every(({ vips }) => vips.some((vip) => familyOf(vip) === family)),
   );
-  return { families, targets: targetsOf(serving.flatMap(primaries)) };
+  const tasks = serving.flatMap(primaries);
+  // Local tasks never need source NAT, because their default route already leads to this host.
+  const masqueraded = tasks.flatMap(({ node, backend, addresses }) =>
+    node !== undefined && backend?.needsSourceNat ? addresses : [],
+  );
+  return { families, targets: targetsOf(tasks), masqueraded };
 }
 
 /** Computes the services' load-balancing rules for the sandbox of each client endpoint. */
@@ -252,21 +259,18 @@ function clientPlan(
   if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
   const netns = paths.netns(sandbox.id);
   const { join } = client;
-  const isMeshTask =
+  const routesReplies =
     hasMeshPorts(service) &&
     join?.backend?.service === id &&
     !join.backend.secondary &&
+    !join.backend.needsSourceNat &&
     !join.backend.isStarting && // `secondary` is not known yet
     join.ifname !== "";
-  // Newer kernels reject the mesh return-path rules in a user namespace, which is why services with NET_ADMIN
-  // can't publish mesh ports. However, a task that started before the service was updated may still be
-  // running in a user namespace.
-  const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
   const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
   const objects: readonly KernelObject[] = [
     // Keep the table while draining: removing a namespace's last NAT chain breaks open connections.
     ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
-    ...(isMeshTask && !hasUserNamespace ? planMeshReplies(netns, join.ifname) : []),
+    ...(routesReplies ? planMeshReplies(netns, join.ifname) : []),
   ];
   return objects
     .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins

@@ -1,6 +1,6 @@
-import { familyOf, type IpAddress, inSlices, protocolNumbers } from "../../../core/index.ts";
+import { familyOf, type Id, type IpAddress, inSlices, protocolNumbers } from "../../../core/index.ts";
 import { type Effect, hostNetns } from "../../../linux/kernel/index.ts";
-import type { VirtualService } from "../../load-balancer/index.ts";
+import type { Backend, VirtualService } from "../../load-balancer/index.ts";
 import { awaitsNetns, type CnmContext, takeDown } from "../context.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import {
@@ -19,6 +19,35 @@ import {
 
 /** Batch size, in (task, sandbox) pairs. Each pair has 1 to 40 load balancer slots, usually 1. */
 const pairsPerSlice = 100;
+
+/**
+ * Returns an endpoint's record as a backend. If it is about to receive traffic for the first time, loads its
+ * sandbox's rules first, and throws KernelError if the kernel rejects them.
+ */
+export async function admitBackend(
+  context: CnmContext,
+  previous: EndpointRecord,
+  requested: Backend,
+): Promise<EndpointRecord> {
+  const { join, network } = previous;
+  if (join === undefined) return previous;
+  // Decide once, even if the service has no ports yet: publishing one doesn't replace the task.
+  const needsSourceNat = join.backend ? join.backend.needsSourceNat : !canRouteReplies(context, join.sandbox);
+  const backend: Backend = needsSourceNat ? { ...requested, needsSourceNat } : requested;
+  const endpoint = { ...previous, join: { ...join, backend } };
+  if (backend.weight > 0 && (join.backend === undefined || join.backend.isStarting))
+    await context.reconciler.change(
+      new Map(sandboxPlans(context, { network, ids: [backend.service] }, [endpoint])),
+    );
+  return endpoint;
+}
+
+/** The mesh's return path rewrites frames in the egress hook, which newer kernels forbid in a user namespace. */
+function canRouteReplies({ tables, facts }: CnmContext, sandbox: Id): boolean {
+  return (
+    !tables.sandboxes.get(sandbox)?.userNamespace && facts.missingFeature("nftables egress") === undefined
+  );
+}
 
 /**
  * Installs the service rules in a new backend's own sandbox. Call this in the same tick as the endpoint

@@ -9,7 +9,7 @@ import {
 } from "../../../core/index.ts";
 import type { Backend } from "../../load-balancer/index.ts";
 import { asServing, connectedSandbox } from "../balancing/service-plans.ts";
-import { prepareBackend, syncBackends } from "../balancing/sync-backends.ts";
+import { admitBackend, prepareBackend, syncBackends } from "../balancing/sync-backends.ts";
 import { type CnmContext, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
 import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { checkName } from "../names.ts";
@@ -107,15 +107,15 @@ export class Endpoint {
     await this.#change((endpoint) => ({ ...endpoint, aliases }));
   }
 
-  /** Registers a connected endpoint as a service backend on all hosts. Throws ENDPOINT_NOT_FOUND. */
+  /**
+   * Registers a connected endpoint as a service backend on all hosts. Throws ENDPOINT_NOT_FOUND, or KERNEL if
+   * the backend's rules can't be loaded, in which case it gets no traffic.
+   */
   setBackend(backend: Backend): Promise<void> {
-    return this.#change((endpoint) => ({
-      ...endpoint,
-      join: endpoint.join && { ...endpoint.join, backend },
-    }));
+    return this.#change((endpoint) => admitBackend(this.#context, endpoint, backend));
   }
 
-  #change(change: (endpoint: EndpointRecord) => EndpointRecord): Promise<void> {
+  #change(change: (endpoint: EndpointRecord) => EndpointRecord | Promise<EndpointRecord>): Promise<void> {
     const context = this.#context;
     const { operations, locks, store, tables, reconciler } = context;
     return operations.run(async () => {
@@ -123,7 +123,7 @@ export class Endpoint {
       try {
         await locks.run(networkOwner(this.networkId), async () => {
           const previous = this.record();
-          const endpoint = change(previous);
+          const endpoint = await change(previous);
           if (deepEqual(endpoint, previous)) return;
           await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
           tables.setEndpoint(endpoint);

@@ -1,0 +1,34 @@
+import { maxMessageLength, type NodeRecords } from "../../cluster/index.ts";
+import { hasMeshPorts } from "../../network/load-balancer/index.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import { serviceNameOf, virtualTable } from "../model/records.ts";
+import type { ExecutorContainer } from "./executor.ts";
+import { unmountedVolumes } from "./task-storage.ts";
+
+/** Lists the warnings for a running task. They don't mention the task, so that replicas' warnings merge. */
+export function taskWarnings(task: FilledTask, container: ExecutorContainer, records: NodeRecords): string[] {
+  const [service, node] = [serviceNameOf(task), records.own?.hostname];
+  const warnings: string[] = [];
+
+  const paths = unmountedVolumes(task, container.imageVolumes);
+  if (paths !== undefined)
+    warnings.push(
+      `the image of service ${service} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
+    );
+
+  if (losesClientAddresses(container, records))
+    warnings.push(
+      `service ${service} on ${node} cannot see the addresses of clients that connect through other nodes, because the routing mesh falls back to source NAT. Preserving them requires the nftables egress hook (see weft doctor) and a task without NET_ADMIN, or a port with mode=host`,
+    );
+  return warnings.map((text) => text.slice(0, maxMessageLength));
+}
+
+function losesClientAddresses(container: ExecutorContainer, records: NodeRecords): boolean {
+  return container.endpoints().some((endpoint) => {
+    const backend = endpoint.record().join?.backend;
+    if (!backend?.needsSourceNat) return false;
+    return [...records.all(virtualTable).values()].some(
+      (one) => one.id === backend.service && hasMeshPorts(one),
+    );
+  });
+}
