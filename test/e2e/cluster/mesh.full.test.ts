@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { runWeft } from "../../cli/weft-program.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { until } from "../until.ts";
 import { clusterTests, type LabNetns, outsideAddresses, TestContainer } from "./test-cluster.ts";
@@ -276,5 +277,22 @@ clusterTest("falls back to source NAT for a task with NET_ADMIN", async ({ nodes
   // The task's own node preserves the client's addresses. The other two substitute their own.
   assert.ok(Object.values(outsideAddresses).every((address) => clients.has(address)));
   assert.equal(clients.size, 6);
+  assert.match(await one.ok("trace", "node3", "node1:8080"), /frontend\.1/);
+
+  // Tasks always accept mesh traffic from nodes, so the ingress node must check the real client.
+  for (const [cidr, family] of [
+    [`${outsideAddresses.ipv4}/32`, 0],
+    [`${outsideAddresses.ipv6}/128`, 1],
+  ] as const) {
+    const policy = { name: "clients", network: "vpn", select: {}, ingress: [{ from: [{ cidr }] }] };
+    const applied = await runWeft(one.socketPath, ["policy", "apply", "-f", "-"], JSON.stringify(policy));
+    assert.equal(applied.status, 0, applied.stderr);
+    const responses = await Promise.all(urls.map((url) => httpGet(outside, url)));
+    assert.deepEqual(
+      responses.map(Boolean),
+      urls.map((_, at) => at % 2 === family),
+    );
+  }
+  await one.ok("policy", "rm", "clients");
   for (const node of nodes) assert.equal(await node.ok("drift"), "");
 });
