@@ -37,7 +37,7 @@ export class PacketCapture {
     this.#fd = inNetnsAt(netns, () => sys.socket(AF_PACKET, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0));
     try {
       if (ports.length > 0) sys.attachFilter(this.#fd, encodeBpf(portFilter(ports)));
-      sys.setsockopt(this.#fd, sys.SOL_SOCKET, sys.SO_RCVBUFFORCE, bufferBytes);
+      sys.setBufferSize(this.#fd, "receive", bufferBytes);
       sys.setsockopt(this.#fd, sys.SOL_SOCKET, SO_TIMESTAMP, 1);
       sys.bind(this.#fd, linkLayerAddress(0, ETH_P_ALL), "all links");
     } catch (error) {

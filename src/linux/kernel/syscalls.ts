@@ -99,7 +99,7 @@ export const SO_LINGER = 13;
 export const SO_RCVTIMEO = 20;
 export const SO_ACCEPTCONN = 30;
 export const SO_RCVBUFFORCE = 33;
-export const SO_SNDBUFFORCE = 32;
+const SO_SNDBUFFORCE = 32;
 /** Protocols and their options (include/uapi/linux/{in,in6,tcp}.h). */
 export const IPPROTO_IP = 0;
 export const IPPROTO_TCP = protocolNumbers.tcp;
@@ -234,6 +234,16 @@ export function setsockopt(fd: number, level: number, name: number, value: numbe
   optionValue.writeInt32LE(value);
   const result = raw.setsockopt(fd, level, name, optionValue, 4);
   if (result < 0) check(result, "setsockopt", `level ${level} option ${name}`);
+}
+
+/**
+ * Sets the size of a socket buffer. Only root in the initial user namespace may exceed net.core.rmem_max or
+ * wmem_max, so anyone else gets at most that much. Throws KernelError.
+ */
+export function setBufferSize(fd: number, buffer: "receive" | "send", bytes: number): void {
+  const [forced, capped] = buffer === "receive" ? [SO_RCVBUFFORCE, SO_RCVBUF] : [SO_SNDBUFFORCE, SO_SNDBUF];
+  optionValue.writeInt32LE(bytes);
+  if (raw.setsockopt(fd, SOL_SOCKET, forced, optionValue, 4) < 0) setsockopt(fd, SOL_SOCKET, capped, bytes);
 }
 
 /** Sets a socket option to an encoded struct. Throws KernelError. */

@@ -30,7 +30,7 @@ export function openListener(
 ): number {
   const fd = sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, family);
   try {
-    sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_RCVBUFFORCE, receiveBufferBytes);
+    sys.setBufferSize(fd, "receive", receiveBufferBytes);
     // An unbound socket shares port ID 0 with the kernel, so it wouldn't receive kernel multicasts.
     connectToKernel(fd);
     if (filter !== undefined) sys.attachFilter(fd, filter);

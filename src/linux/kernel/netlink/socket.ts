@@ -88,8 +88,8 @@ export class NetlinkSocket {
       sys.setsockopt(fd, SOL_NETLINK, NETLINK_EXT_ACK, 1);
       sys.setsockopt(fd, SOL_NETLINK, NETLINK_CAP_ACK, 1);
       if (family === NETLINK_ROUTE) sys.setsockopt(fd, SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1);
-      sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_RCVBUFFORCE, receiveBufferBytes);
-      sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_SNDBUFFORCE, sendBufferBytes);
+      sys.setBufferSize(fd, "receive", receiveBufferBytes);
+      sys.setBufferSize(fd, "send", sendBufferBytes);
       connectToKernel(fd);
       return NetlinkSocket.adopt(fd);
     } catch (error) {
@@ -246,7 +246,11 @@ export class NetlinkSocket {
     if (head === undefined) return [];
     this.#requireIdle(head);
     const first = this.#write(exchange);
-    sys.send(this.#fd, this.#writer.finish(), head.call, head.object);
+    try {
+      sys.send(this.#fd, this.#writer.finish(), head.call, head.object);
+    } catch (error) {
+      throw isKernelError(error, "EMSGSIZE") ? exceedsSendBuffer(head, this.#writer.length) : error;
+    }
     return this.#outcomes(exchange, first);
   }
 
@@ -340,6 +344,12 @@ export class NetlinkSocket {
       }
     }
   }
+}
+
+/** An nftables transaction must fit in one datagram. Splitting it would expose a partial firewall. */
+function exceedsSendBuffer({ call, object }: NetlinkRequest, bytes: number): KernelError {
+  const words = `${bytes} bytes exceed the socket's send buffer. If weft runs in an unprivileged container, run sysctl -w net.core.wmem_max=${sendBufferBytes} on its host and restart weft`;
+  return new KernelError({ errno: EMSGSIZE, call, object, words });
 }
 
 function dumpInterrupted({ call, object }: NetlinkRequest): KernelError {
