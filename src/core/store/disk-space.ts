@@ -1,5 +1,5 @@
 import type { Database, RootDatabase } from "lmdb";
-import { diskFullBytes, freeBytes, storeError } from "./lmdb-errors.ts";
+import { diskFullPages, freeBytes, storeError } from "./lmdb-errors.ts";
 
 /** With at least this much free space, transactions skip the size check. */
 const ampleFreeBytes = 64 * 1024 * 1024;
@@ -7,12 +7,11 @@ const ampleFreeBytes = 64 * 1024 * 1024;
 const smallGrowth = 256;
 /** Free pages required for even a small update, since LMDB is copy-on-write. */
 const pagesPerUpdate = 6;
-/** LMDB stores values larger than half a page in overflow pages. */
-const pageSize = 4096;
-const largeValue = pageSize / 2;
 
 /** The getStats() fields used here, which lmdb's types omit. */
 interface PageStats {
+  /** In bytes. Follows the memory page size of the host that created the database. */
+  readonly pageSize: number;
   readonly treeBranchPageCount: number;
   readonly treeLeafPageCount: number;
   readonly overflowPages: number;
@@ -34,12 +33,15 @@ export function checkDiskSpace(
 ): number {
   const free = freeBytes(path) - pendingBytes;
   if (free >= ampleFreeBytes) return 0;
+  const { pageSize } = data.getStats() as PageStats; // as lmdb 3.5 returns it
+  const diskFullBytes = diskFullPages * pageSize;
   let added = 0;
   let pages = pagesPerUpdate;
   for (const [key, text = ""] of writes) {
     const bytes = Buffer.byteLength(text);
     added += bytes - Buffer.byteLength(data.get(key) ?? "");
-    if (bytes > largeValue) pages += Math.ceil(bytes / pageSize) + 1;
+    // LMDB stores values larger than half a page in overflow pages.
+    if (bytes > pageSize / 2) pages += Math.ceil(bytes / pageSize) + 1;
   }
   const isFull =
     added > smallGrowth

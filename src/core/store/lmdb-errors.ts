@@ -49,8 +49,9 @@ const EIO = 5;
 const ENOSPC = 28;
 const EDQUOT = 122;
 
-/** Free space, in bytes, below which a short write is attributed to a full disk. */
-export const diskFullBytes = 64 * 1024;
+/** Free space, in database pages, below which the disk counts as full. */
+export const diskFullPages = 16;
+const maxPageBytes = 64 * 1024;
 
 function isDiskFull(path: string, cause: unknown): boolean {
   const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
@@ -58,7 +59,7 @@ function isDiskFull(path: string, cause: unknown): boolean {
   // lmdb's backup() fails with libc's strerror() text and no code.
   if (code === undefined && messageOf(cause).includes("No space left on device")) return true;
   // A nearly full disk causes a short write, which LMDB reports as EIO.
-  return code === EIO && freeBytes(path) < diskFullBytes;
+  return code === EIO && freeBytes(path) < diskFullPages * maxPageBytes;
 }
 
 /**
