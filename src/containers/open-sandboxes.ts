@@ -182,7 +182,8 @@ function sandboxOptions(
     labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),
     ...namespacesOf(config),
     // Don't apply default sysctls to a namespace that weft didn't create.
-    sysctls: { ...(mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls), ...config.Sysctls },
+    defaultSysctls: mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls,
+    sysctls: config.Sysctls,
     ...(config.Netns === "" ? {} : { netnsPath: config.Netns }),
     endpoints: networks.map((endpoint) => ({
       network: existingNetwork(controller, endpoint.Network, name),

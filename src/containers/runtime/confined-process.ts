@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { newId, systemRandom } from "../../core/index.ts";
 import { findRuntime } from "./binaries.ts";
 import { capabilitiesOf } from "./capabilities.ts";
-import { bind, deviceRules, readOnlyOptions, tmpfs } from "./oci-config.ts";
+import { bind, deviceRules, hardLimit, readOnlyOptions, tmpfs } from "./oci-config.ts";
 
 /** The command to confine and the resources it may access. All paths must be absolute. */
 export interface Confinement {
@@ -96,6 +96,7 @@ function configOf(confinement: Confinement, id: string) {
     [...systemPaths, prefix, ...readable].filter((one) => one !== "/" && existsSync(one)),
   );
   const names = capabilitiesOf({ drop: ["ALL"], add: confinement.capabilities }).map((name) => `CAP_${name}`);
+  const heapBytes = Math.min(maxHeapBytes, hardLimit("data size") ?? maxHeapBytes);
   return {
     ociVersion: "1.0.2",
     root: { path: "root", readonly: true },
@@ -106,7 +107,7 @@ function configOf(confinement: Confinement, id: string) {
       env: Object.entries({ ...environment, TMPDIR: "/tmp" }).map(([name, value]) => `${name}=${value}`),
       noNewPrivileges: true,
       capabilities: { bounding: names, permitted: names, effective: names },
-      rlimits: [{ type: "RLIMIT_DATA", soft: maxHeapBytes, hard: maxHeapBytes }],
+      rlimits: [{ type: "RLIMIT_DATA", soft: heapBytes, hard: heapBytes }],
     },
     mounts: [
       { destination: "/proc", type: "proc", source: "proc", options: ["ro", "nosuid", "nodev", "noexec"] },

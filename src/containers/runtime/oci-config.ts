@@ -345,14 +345,15 @@ function rlimitsOf(requested: readonly UlimitInit[]) {
       `invalid ulimit type: ${unknown.name}. Valid types are ${ulimitNames.join(", ")}`,
     );
   }
-  const hard = hardNofile();
+  const hard = hardLimit("open files") ?? defaultNofile;
   const openFiles = { name: "nofile", soft: Math.min(defaultNofile, hard), hard };
   const ulimits = requested.some(({ name }) => name === "nofile") ? requested : [openFiles, ...requested];
   return ulimits.map(({ name, soft, hard }) => ({ type: `RLIMIT_${name.toUpperCase()}`, soft, hard }));
 }
 
-/** Returns this process's hard limit on open files, which containers can inherit. */
-function hardNofile(): number {
-  const hard = /^Max open files\s+\S+\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1];
-  return hard === undefined ? defaultNofile : Number(hard);
+/** Returns this process's hard limit, which it may not be allowed to raise, or undefined if it has none. */
+export function hardLimit(name: "open files" | "data size"): number | undefined {
+  const limits = readFileSync("/proc/self/limits", "utf8");
+  const hard = new RegExp(`^Max ${name} +\\S+ +(\\d+)`, "m").exec(limits)?.[1];
+  return hard === undefined ? undefined : Number(hard);
 }

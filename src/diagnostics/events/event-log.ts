@@ -198,7 +198,9 @@ export function reportControllerEvent(
   add: (event: NewEvent) => void,
 ): void {
   const { what = "", ...attrs } = attributesOf(event);
-  const level = ["address-conflict", "repaired", "states-lost"].includes(event.event) ? "warn" : "error";
+  const level = ["address-conflict", "repaired", "states-lost", "tuning-skipped"].includes(event.event)
+    ? "warn"
+    : "error";
   const err = "error" in event ? event.error : undefined;
   log[level]({ component: "model", what, ...attrs, err }, event.event);
   add({ Type: "host", Action: event.event, Actor: { Id: "", Name: what, Attributes: attrs } });

@@ -142,6 +142,11 @@ export interface SysctlObject {
    * installed and restored before they are removed.
    */
   readonly opensTraffic?: true | undefined;
+  /**
+   * Marks a sysctl that weft can do without. If the kernel rejects or lacks it, the reconciler warns and
+   * continues. Never set this on a sysctl that isolation depends on, or that the user asked for.
+   */
+  readonly isTuning?: true | undefined;
 }
 
 /** A link's attachment to a bridge. */

@@ -45,6 +45,9 @@ interface BatchResult {
   readonly outcomeUnknown?: boolean;
 }
 
+/** Decides whether a step that the kernel rejected counts as done anyway. */
+type TrySkip = (step: ReconcileStep, error: KernelError) => boolean;
+
 const nothingDone: BatchResult = { done: [], failed: [], skipped: [] };
 
 /** Executes steps in order and records the results in the state cache. */
@@ -52,11 +55,13 @@ export class Executor {
   readonly #kernel: Kernel;
   readonly #handlers: HeldHandlers;
   readonly #cache: StateCache;
+  readonly #trySkip: TrySkip;
 
-  constructor(kernel: Kernel, handlers: HeldHandlers, cache: StateCache) {
+  constructor(kernel: Kernel, handlers: HeldHandlers, cache: StateCache, trySkip: TrySkip) {
     this.#kernel = kernel;
     this.#handlers = handlers;
     this.#cache = cache;
+    this.#trySkip = trySkip;
   }
 
   /**
@@ -193,7 +198,7 @@ export class Executor {
       const depends = parentsOfPlanned(step.object).some((one) => rejected.has(one));
       if (outcome === "skipped" || (isRejected(outcome) && depends)) {
         skipped.push(step);
-      } else if (outcome === undefined || isNothingToRestore(step, outcome)) {
+      } else if (outcome === undefined || isNothingToRestore(step, outcome) || this.#trySkip(step, outcome)) {
         this.#recordResult(step);
         done.push(step);
       } else {

@@ -18,6 +18,7 @@ const JournalObject = z.discriminatedUnion("kind", [
     value: z.string(),
     link: z.string().optional(),
     opensTraffic: z.literal(true).optional(),
+    isTuning: z.literal(true).optional(),
   }),
   recordOf({
     kind: z.literal("port"),

@@ -92,6 +92,8 @@ export class Reconciler {
   readonly #consequences: ReconcilerInit["consequences"];
   readonly #desired = new Desired();
   readonly #cache = new StateCache();
+  /** Keys of the tuning sysctls that this host rejects. They don't count as drift. */
+  readonly #skippedTuning = new Set<string>();
   readonly #previousValues: PreviousValues;
   readonly #executor: Executor;
   readonly #removals: Removals;
@@ -109,7 +111,7 @@ export class Reconciler {
       desired: this.#desired,
       cache: this.#cache,
     });
-    this.#executor = new Executor(kernel, this.#handlers, this.#cache);
+    this.#executor = new Executor(kernel, this.#handlers, this.#cache, this.#skipTuning.bind(this));
     this.#removals = new Removals(kernel, this.#cache, this.events);
   }
 
@@ -237,7 +239,11 @@ export class Reconciler {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
       const found = await this.#kernel.read({ ...this.#dirs, ...queryFor(this.#desired) });
-      return driftOf(this.#desired, withHandedOver(this.#desired, found));
+      const drifts = await driftOf(this.#desired, withHandedOver(this.#desired, found));
+      return drifts.filter(({ identity }) => {
+        const wanted = this.#desired.get(identity)?.object;
+        return !(wanted?.kind === "sysctl" && wanted.isTuning && this.#skippedTuning.has(wanted.key));
+      });
     });
   }
 
@@ -376,6 +382,15 @@ export class Reconciler {
     this.#cache.replaceKernelObjects(await manageableObjects(wants, withHandedOver(wants, found)));
     await this.#previousValues.forgetGoneLinks(found);
     return adoptRemainingObjects(this.#desired, this.#cache, interrupted, found);
+  }
+
+  /** Returns whether a rejected step is only tuning. Warns once per sysctl, not once per container. */
+  #skipTuning({ object }: ReconcileStep, error: unknown): boolean {
+    if (object.kind !== "sysctl" || !object.isTuning) return false;
+    const { key } = object;
+    if (!this.#skippedTuning.has(key)) this.events.emit({ event: "tuning-skipped", what: key, error });
+    this.#skippedTuning.add(key);
+    return true;
   }
 
   /** Returns the desired objects that are missing or incorrect according to the cache. */

@@ -107,6 +107,8 @@ export type ControllerEvent =
   | { readonly event: "repair-failed"; readonly what: string; readonly error: unknown }
   /** weft failed to update a network or sandbox in response to a host or cluster change. */
   | { readonly event: "follow-failed"; readonly what: string; readonly error: unknown }
+  /** The kernel rejected an optional sysctl, and weft continues without it. */
+  | { readonly event: "tuning-skipped"; readonly what: string; readonly error: unknown }
   /** Announcing an address or flushing stale conntrack entries failed. */
   | { readonly event: "effect-failed"; readonly what: string; readonly error: unknown }
   /**

@@ -42,6 +42,7 @@ export function createContext(
   reconciler.events.subscribe((event) => {
     if (event.event === "effect-failed")
       events.emit({ event: "effect-failed", what: event.effect.effect, error: event.error });
+    else if (event.event === "tuning-skipped") events.emit(event);
     else for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
   });
   const context: CnmContext = {

@@ -183,15 +183,20 @@ export function sandboxPlan(
         userNamespace: sandbox.userNamespace,
       },
       { kind: "up", netns, link: "lo" },
-      ...Object.entries(sandbox.sysctls).map(
-        ([key, value]): KernelObject => ({ kind: "sysctl", netns, key, value }),
-      ),
+      ...sysctlsPlan(netns, sandbox),
       ...defaultRoutes(netns, ordered, sandbox.externalNetns === undefined ? 0 : externalMetric),
       ...resolverPlan(sandbox, netns, attachments, searched),
     );
   }
   const ports = portsPlan(context, sandbox, activeBindings(lostPorts, sandbox), ordered);
   return [...objects.map((object) => ({ object })), ...ports];
+}
+
+function sysctlsPlan(netns: NetnsRef, { defaultSysctls, sysctls }: SandboxRecord): readonly KernelObject[] {
+  return Object.entries({ ...defaultSysctls, ...sysctls }).map(([key, value]) => {
+    const sysctl = { kind: "sysctl", netns, key, value } as const;
+    return key in sysctls ? sysctl : { ...sysctl, isTuning: true };
+  });
 }
 
 /**

@@ -72,6 +72,6 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
     { kind: "nft-table", netns, definition: { ...table, family: "inet", chains } },
     { kind: "nft-table", netns, definition: { ...table, family: "netdev", chains: { egress } } },
     // Disable early demux, or Linux 6.1 would look up the socket before NAT remaps the client port.
-    { kind: "sysctl", netns, key: "net/ipv4/ip_early_demux", value: "0" },
+    { kind: "sysctl", netns, key: "net/ipv4/ip_early_demux", value: "0", isTuning: true },
   ];
 }

@@ -21,6 +21,7 @@ const accounting: KernelObject = {
   netns: hostNetns,
   key: "net/netfilter/nf_conntrack_acct",
   value: "1",
+  isTuning: true,
 };
 
 const noChanges: Changes = new Map();

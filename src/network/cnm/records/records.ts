@@ -226,6 +226,8 @@ export const SandboxRecord = recordOf({
   userNamespace: z.boolean().optional(),
   /** Sysctls for the sandbox's network namespace, keyed by path under /proc/sys. */
   sysctls: mapOf(z.string()),
+  /** Like `sysctls`, which override them, but skipped if the kernel rejects them. */
+  defaultSysctls: mapOf(z.string()).optional(),
   extraHosts: arrayOf(HostEntry),
   dns: arrayOf(AddressText),
   /** `--dns` and `--add-host` addresses handled by the engine. Recorded so new subnets avoid them. */

@@ -64,7 +64,7 @@ export function firewallChange(context: CnmContext): Changes {
   const open = [...new Set(chains.flatMap(({ openDockerBridges = [] }) => openDockerBridges))];
   if (open.length > 0) change.set(`${hostOwners}Docker's bridges`, planDockerBridges(open));
   const sysctls = idleBridgeNetfilter.map(
-    (key): Wanted => ({ object: { kind: "sysctl", netns: hostNetns, key, value: "0" } }),
+    (key): Wanted => ({ object: { kind: "sysctl", netns: hostNetns, key, value: "0", isTuning: true } }),
   );
   if (sysctls.length > 0) change.set(`${hostOwners}br_netfilter`, sysctls);
   return change;

@@ -28,6 +28,8 @@ export interface SandboxOptions extends NetnsOptions {
   readonly extraHosts?: Readonly<Record<string, string | readonly string[]>>;
   /** Network namespace sysctls in dotted form, such as `net.ipv4.ip_unprivileged_port_start`. */
   readonly sysctls?: Readonly<Record<string, string>>;
+  /** Like `sysctls`, which override them, but skipped if the kernel rejects them. */
+  readonly defaultSysctls?: Readonly<Record<string, string>>;
   /** Name servers, search domains and resolver options. Default: the host's. */
   readonly dns?: readonly string[];
   readonly dnsSearch?: readonly string[];
@@ -161,7 +163,8 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
   checkHostname("domain name", domainName);
   checkNamespaces(options);
   const extraHosts = extraHostsOf(context, options.extraHosts ?? {});
-  const sysctls = sandboxSysctls(options.sysctls ?? {}, { hostNetns, foreign: netnsPath !== undefined });
+  const namespace = { hostNetns, foreign: netnsPath !== undefined };
+  const sysctls = sandboxSysctls(options.sysctls ?? {}, namespace);
   for (const domain of options.dnsSearch ?? []) checkResolverToken("search domain", domain);
   for (const option of options.dnsOptions ?? []) checkResolverToken("resolver option", option);
   return {
@@ -174,6 +177,7 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
     externalNetns: netnsPath,
     ...(options.handover === true ? handoverFacts(context) : netnsFacts(context, options, sysctls)),
     sysctls,
+    ...(options.defaultSysctls && { defaultSysctls: sandboxSysctls(options.defaultSysctls, namespace) }),
     extraHosts,
     dns: (options.dns ?? []).map(parseAddress),
     dnsSearch: [...(options.dnsSearch ?? [])],
