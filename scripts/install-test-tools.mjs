@@ -16,6 +16,7 @@ const services = {
   containerd: ["containerd.service"],
   "docker-registry": ["docker-registry.service"],
   etcd: ["etcd.service"],
+  "lxc-start": ["lxc.service", "lxc-net.service", "lxc-monitord.service"],
   prometheus: ["prometheus.service"],
   podman: ["podman.service", "podman.socket", "podman-auto-update.timer", "podman-restart.service"],
 };

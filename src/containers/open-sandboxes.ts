@@ -1,6 +1,7 @@
 import { hostname } from "node:os";
 import type { EndpointConfig } from "../api/index.ts";
 import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../core/index.ts";
+import { mappedIds } from "../linux/kernel/index.ts";
 import type {
   Controller,
   EndpointOptions,
@@ -156,10 +157,14 @@ export class OpenSandboxes {
 }
 
 /** Docker's defaults since 20.10: any user can bind low ports and ping without CAP_NET_RAW. */
-const unprivilegedSysctls = {
-  "net.ipv4.ip_unprivileged_port_start": "0",
-  "net.ipv4.ping_group_range": "0 2147483647",
-} as const;
+function unprivilegedSysctls() {
+  // The kernel rejects groups that don't exist in weft's user namespace.
+  const groups = mappedIds("gid_map").find(({ first }) => first === 0)?.size ?? 1;
+  return {
+    "net.ipv4.ip_unprivileged_port_start": "0",
+    "net.ipv4.ping_group_range": `0 ${Math.min(groups, 2 ** 31) - 1}`,
+  };
+}
 
 /** Converts a container record to sandbox options. Throws INVALID_OPTION or NETWORK_NOT_FOUND. */
 function sandboxOptions(
@@ -182,7 +187,7 @@ function sandboxOptions(
     labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),
     ...namespacesOf(config),
     // Don't apply default sysctls to a namespace that weft didn't create.
-    defaultSysctls: mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls,
+    defaultSysctls: mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls(),
     sysctls: config.Sysctls,
     ...(config.Netns === "" ? {} : { netnsPath: config.Netns }),
     endpoints: networks.map((endpoint) => ({

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { AuthConfig } from "../../api/index.ts";
 import { type Clock, findBinary, WeftError } from "../../core/index.ts";
+import { runsInUserNamespace } from "../../linux/kernel/index.ts";
 import { ConfinedProcess, loggedMessage } from "../runtime/index.ts";
 
 /** A single invocation of skopeo(1). */
@@ -95,6 +96,8 @@ export class Skopeo {
         ...process.env,
         [configEnvVar]: this.#settings,
         REGISTRY_AUTH_FILE: join(credentials, "auth.json"),
+        // skopeo can't detect a user namespace from its chroot, and would try to set trusted.* attributes.
+        ...(runsInUserNamespace() && { _CONTAINERS_USERNS_CONFIGURED: "done" }),
       },
       readable: [...userSettings, SSL_CERT_FILE, ...SSL_CERT_DIR.split(":"), this.#settings, credentials],
       writable,

@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { newId, systemRandom } from "../../core/index.ts";
 import { findRuntime } from "./binaries.ts";
 import { capabilitiesOf } from "./capabilities.ts";
-import { bind, deviceRules, hardLimit, readOnlyOptions, tmpfs } from "./oci-config.ts";
+import { bind, deviceRules, hardLimit, readOnlyOptions, tmpfs, withLockedFlags } from "./oci-config.ts";
 
 /** The command to confine and the resources it may access. All paths must be absolute. */
 export interface Confinement {
@@ -115,7 +115,7 @@ function configOf(confinement: Confinement, id: string) {
       ...Array.from(visible, (one) => bind(one, one, readOnlyOptions(one))),
       ...writable.map((one) => bind(one, one, [])),
       ...(inputFile === undefined ? [] : [bind(inputFile, confinedInput, ["ro"])]),
-    ],
+    ].map(withLockedFlags),
     linux: {
       namespaces: ["mount", "pid", "ipc", ...(isOffline ? ["network"] : [])].map((type) => ({
         type,

@@ -13,7 +13,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { WeftError } from "../../core/index.ts";
-import { isKernelError, sys } from "../../linux/kernel/index.ts";
+import { isKernelError, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
 
 /** An overlay mount that gives a container a copy-on-write view of a directory. Writes go to `upper`. */
 export interface OverlayLayer {
@@ -183,6 +183,7 @@ export function layerOptions({ lower, below = [], upper, work }: OverlayLayer): 
     `lowerdir=${[lower, ...below].map(escaped).join(":")}`,
     `upperdir=${escaped(upper)}`,
     `workdir=${escaped(work)}`,
+    ...(runsInUserNamespace() ? ["userxattr"] : []), // trusted.* attributes are off limits there
   ];
 }
 
@@ -236,7 +237,7 @@ function hide(layer: OverlayLayer, path: string): void {
 
 /** Marks an upper directory as opaque, which hides the lower layers' contents. */
 function makeOpaque(dir: string): void {
-  sys.setxattr(dir, "trusted.overlay.opaque", "y");
+  sys.setxattr(dir, `${runsInUserNamespace() ? "user" : "trusted"}.overlay.opaque`, "y");
 }
 
 /** Creates empty copies of the host's /run subdirectories, which daemons expect to exist after boot. */

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import os from "node:os";
 import { isAbsolute, join, normalize } from "node:path";
 import { WeftError } from "../../core/index.ts";
-import { mappedIds } from "../../linux/kernel/index.ts";
+import { mappedIds, runsInUserNamespace } from "../../linux/kernel/index.ts";
 import { capabilitiesOf, ownCapabilities } from "./capabilities.ts";
 import type { ContainerInit, LimitsInit, MountInit, UlimitInit } from "./container-init.ts";
 import type { ResolvedUser } from "./container-user.ts";
@@ -74,7 +74,9 @@ const readonlyPaths = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc
  */
 const hostDeviceFiles = ["null", "zero", "full", "random", "urandom", "tty"].map((name) => `/dev/${name}`);
 
-const identityMap = [{ containerID: 0, hostID: 0, size: mappedIds }];
+function identityMap(map: "uid_map" | "gid_map") {
+  return mappedIds(map).map(({ first, size }) => ({ containerID: first, hostID: first, size }));
+}
 
 /** Major and minor numbers of the default devices: null, zero, full, random, urandom, tty, ptmx, pts. */
 const defaultDevices = [
@@ -120,7 +122,10 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
         ...(userNamespace === undefined ? [] : [{ type: "user", path: userNamespace }]),
       ],
       // The namespace already has these mappings, but runc 1.1 requires them in the config too.
-      ...(userNamespace !== undefined && { uidMappings: identityMap, gidMappings: identityMap }),
+      ...(userNamespace !== undefined && {
+        uidMappings: identityMap("uid_map"),
+        gidMappings: identityMap("gid_map"),
+      }),
       // Older runtimes do not support the `domainname` field.
       ...(domainName !== "" && { sysctl: { "kernel.domainname": domainName } }),
       cgroupsPath: facts.cgroup,
@@ -223,11 +228,12 @@ export function mountsOf(
     ...kernelMounts(init.privileged === true),
     ...own.filter(({ target }) => isReservedPath(target)).map(ociMount),
   ];
-  return userNamespace === undefined ? mounts : mounts.map(withLockedFlags);
+  return userNamespace === undefined && !runsInUserNamespace() ? mounts : mounts.map(withLockedFlags);
 }
 
-function withLockedFlags(mount: OciMount): OciMount {
-  if (mount.type !== "bind") return mount;
+/** Adds the flags that a bind mount must keep in a user namespace. */
+export function withLockedFlags(mount: OciMount): OciMount {
+  if (mount.type !== "bind" || !existsSync(mount.source)) return mount; // sources are created after validation
   return { ...mount, options: [...new Set([...mount.options, ...lockedMountFlags(mount.source)])] };
 }
 

@@ -98,6 +98,8 @@ export interface HostFacts {
   elementsInSet(member: NftElementObject): readonly nftables.SetElement[];
   /** Whether the namespace at `path` is owned by a non-host user namespace. Throws KernelError. */
   hasOwnUserNamespace(path: string): boolean;
+  /** Whether the host itself is in a user namespace, as an unprivileged LXC container is. */
+  runsInUserNamespace(): boolean;
   /**
    * Reads a sysctl such as `net/ipv4/ip_forward`, or returns undefined if the kernel doesn't have it.
    * `netnsPath` defaults to the host namespace. Throws KernelError if the namespace doesn't exist.

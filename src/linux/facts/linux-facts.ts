@@ -27,6 +27,7 @@ import {
   listConnectedSockets,
   type NftElementObject,
   openNetns,
+  runsInUserNamespace,
 } from "../kernel/index.ts";
 import {
   conntrack,
@@ -282,6 +283,10 @@ export class LinuxFacts implements HostFacts {
 
   hasOwnUserNamespace(path: string): boolean {
     return hasOwnUserNamespace(path);
+  }
+
+  runsInUserNamespace(): boolean {
+    return runsInUserNamespace();
   }
 
   sysctl(key: string, netnsPath?: string): string | undefined {

@@ -1,10 +1,23 @@
-import { readlinkSync, writeFileSync } from "node:fs";
+import { readFileSync, readlinkSync, statSync, writeFileSync } from "node:fs";
 import { isKernelError, KernelError } from "./kernel-error.ts";
 import { asKernelError } from "./native/files.ts";
 import * as sys from "./syscalls.ts";
 
-/** Size of the UID and GID maps. Every ID maps to itself, which preserves file ownership. */
-export const mappedIds = 2 ** 32 - 1;
+/** The initial user namespace has a fixed inode number (PROC_USER_INIT_INO in include/linux/proc_ns.h). */
+const initialUserNamespace = 0xeffffffd;
+
+/** Whether weft itself runs in a user namespace, as it does in an unprivileged LXC container. */
+export function runsInUserNamespace(): boolean {
+  const own = statSync("/proc/self/ns/user", { throwIfNoEntry: false });
+  return own !== undefined && own.ino !== initialUserNamespace;
+}
+
+/** Returns the ranges of user or group IDs that exist in this process's user namespace. */
+export function mappedIds(map: "uid_map" | "gid_map"): readonly { first: number; size: number }[] {
+  if (!runsInUserNamespace()) return [{ first: 0, size: 2 ** 32 - 1 }];
+  const lines = readFileSync(`/proc/self/${map}`, "utf8").matchAll(/(\d+) +\d+ +(\d+)/g);
+  return Array.from(lines, ([, first, size]) => ({ first: Number(first), size: Number(size) }));
+}
 
 /**
  * Creates a network namespace owned by a new user namespace and bind-mounts it at `path`. The user namespace
@@ -14,7 +27,11 @@ export function mountNetnsWithOwner(path: string): void {
   // A multithreaded process can't enter a new user namespace, so create it in a short-lived child.
   const child = startChild();
   try {
-    for (const map of ["uid_map", "gid_map"]) writeFileSync(`/proc/${child}/${map}`, `0 0 ${mappedIds}\n`);
+    for (const map of ["uid_map", "gid_map"] as const) {
+      // Every ID maps to itself, which preserves file ownership.
+      const lines = mappedIds(map).map(({ first, size }) => `${first} ${first} ${size}\n`);
+      writeFileSync(`/proc/${child}/${map}`, lines.join(""));
+    }
     sys.mount(`/proc/${child}/ns/net`, path, "none", sys.MS_BIND, null);
   } catch (error) {
     throw asKernelError(error, "write", "the id maps of a user namespace");

@@ -185,7 +185,7 @@ export function sandboxPlan(
       { kind: "up", netns, link: "lo" },
       ...sysctlsPlan(netns, sandbox),
       ...defaultRoutes(netns, ordered, sandbox.externalNetns === undefined ? 0 : externalMetric),
-      ...resolverPlan(sandbox, netns, attachments, searched),
+      ...resolverPlan(context, sandbox, netns, attachments, searched),
     );
   }
   const ports = portsPlan(context, sandbox, activeBindings(lostPorts, sandbox), ordered);

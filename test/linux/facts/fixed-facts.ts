@@ -226,6 +226,10 @@ export class FixedFacts implements HostFacts {
     return false;
   }
 
+  runsInUserNamespace(): boolean {
+    return false;
+  }
+
   sysctl(key: string): string | undefined {
     return this.sysctls.get(key);
   }

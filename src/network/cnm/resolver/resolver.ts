@@ -18,7 +18,7 @@ import {
   type UpstreamServer,
   type ViewConfig,
 } from "../../dns/index.ts";
-import type { EndpointAttachment } from "../context.ts";
+import type { CnmContext, EndpointAttachment } from "../context.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { awaitsEngineNames } from "./engine-names.ts";
@@ -66,6 +66,7 @@ export interface NameSpec {
  * a network never changes the rules. `named` lists the attachments to DNS-enabled networks, in gateway order.
  */
 export function resolverPlan(
+  { facts }: Pick<CnmContext, "facts">,
   sandbox: SandboxRecord,
   netns: NetnsRef,
   attachments: readonly EndpointAttachment[],
@@ -97,7 +98,8 @@ export function resolverPlan(
     search: searchDomains(sandbox),
   };
   const within = [netnsIdentityOf(netns)]; // shared, so that all objects are replaced together
-  const table = sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port);
+  const needsNat = sandbox.userNamespace === true || facts.runsInUserNamespace();
+  const table = needsNat ? resolverNatTable(netns, port) : resolverTable(netns, port);
   return [
     { kind: "held", type: listenerType, id, spec: listener, within },
     sandbox.handover === true ? heldResolverTable(id, table, within) : table,
