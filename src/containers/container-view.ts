@@ -8,7 +8,7 @@ import type {
   ContainerSummary,
 } from "../api/index.ts";
 import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
-import type { EndpointRecord, Sandbox as ModelSandbox } from "../network/cnm/index.ts";
+import { activeAddresses, type EndpointRecord, type Sandbox as ModelSandbox } from "../network/cnm/index.ts";
 import type { PortBinding } from "../network/ports/index.ts";
 import { engineOf, isEngineOwned } from "./container-engine.ts";
 import type { ContainerRecord } from "./container-record.ts";
@@ -132,7 +132,7 @@ export function summaryView(details: ContainerDetails, now: number): ContainerSu
       endpoints.length > 0
         ? endpoints.map(({ network }) => networkName(network))
         : record.networks.map(({ Network }) => Network),
-    IPAddresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
+    IPAddresses: endpoints.flatMap(activeAddresses).map(({ address }) => addressPart(address)),
     ...(Engine !== undefined && { Engine }),
   };
 }
@@ -215,6 +215,8 @@ export function processView(pid: number): ContainerProcess | undefined {
 /** Returns an endpoint's IPv4 or IPv6 address in CIDR notation, or "" if it has none. */
 export function addressOf(record: EndpointRecord, family: 4 | 6): string {
   return (
-    record.addresses.map(({ address }) => address).find((one) => familyOf(addressPart(one)) === family) ?? ""
+    activeAddresses(record)
+      .map(({ address }) => address)
+      .find((one) => familyOf(addressPart(one)) === family) ?? ""
   );
 }

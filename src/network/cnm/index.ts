@@ -9,6 +9,7 @@ export { Controller, type DryRun, type NewSandbox } from "./controller.ts";
 export { openDeps } from "./controller-deps.ts";
 export type { ControllerDeps, ControllerOptions, NativeDriverSettings } from "./controller-options.ts";
 export type { DryRunStep } from "./dry-run/dry-run.ts";
+export { activeAddresses } from "./endpoints/disabled-ipv6.ts";
 export { Endpoint, type EndpointInfo } from "./endpoints/endpoint.ts";
 export type { EndpointOptions, JoinOptions } from "./endpoints/endpoint-options.ts";
 export { compareGateways } from "./endpoints/gateway.ts";

@@ -36,6 +36,7 @@ import {
 } from "./context.ts";
 import { driverEndpoint, driverJoin, driverNetwork, sandboxNetns } from "./driver-calls.ts";
 import { publishedNames, tableEntries } from "./endpoints/announcements.ts";
+import { activeAddresses, disableIpv6Key } from "./endpoints/disabled-ipv6.ts";
 import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
 import { handoverPlan } from "./endpoints/handover-plan.ts";
 import { engineFiles } from "./networks/engine-files.ts";
@@ -94,7 +95,7 @@ export function endpointPlan(
   const planAt = (netns: NetnsRef, ifname: string) =>
     driver.planEndpoint(
       driverNetwork(network),
-      driverEndpoint(endpoint),
+      driverEndpoint({ ...endpoint, addresses: activeAddresses(endpoint) }),
       { ...joined, netns, ifname },
       answer,
     );
@@ -118,11 +119,15 @@ function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): Sa
  */
 function withEndpointOptions(
   plan: readonly Wanted[],
-  { options, linkLocal: addresses = [] }: Pick<EndpointRecord, "options" | "linkLocal">,
+  { options, linkLocal = [], join }: EndpointRecord,
   netns: string,
   link: string,
 ): readonly Wanted[] {
-  const sysctls = interfaceSysctls(options[endpointOption.sysctls] ?? "");
+  const addresses = linkLocal.filter((address) => familyOf(address) === 4 || !join?.isIpv6Disabled);
+  const sysctls = [
+    ...(join?.isIpv6Disabled ? [{ keyFor: disableIpv6Key, value: "1" }] : []),
+    ...interfaceSysctls(options[endpointOption.sysctls] ?? ""),
+  ];
   if (addresses.length + sysctls.length === 0) return plan;
   const own = new Map(
     sysctls.map(({ keyFor, value }) => {

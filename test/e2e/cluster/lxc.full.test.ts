@@ -80,4 +80,14 @@ async function testCluster(context: TestContext, lan: TestNetns, one: LxcHost, t
   await context.test("reaches a task on another node through its VIP", async () => {
     assert.equal(await one.run("weft run --rm --network back app wget -qO- api/hostname"), "task");
   });
+  await context.test("serves IPv6 mesh clients from a task that disabled IPv6", async () => {
+    lan.exec("ip", "address", "add", "2001:db8::fe/64", "dev", "lan", "nodad");
+    await one.run("ip address add 2001:db8::1/64 dev eth0 nodad");
+    const options = `--hostname four --sysctl net.ipv6.conf.all.disable_ipv6=1 ${placement}`;
+    await one.run(`weft service create --name four ${options} -p 8081:80 ${server}`);
+    await until(
+      "the port is open",
+      async () => (await hostnameAt(lan, "[2001:db8::1]:8081").catch(String)) === "four",
+    );
+  });
 }

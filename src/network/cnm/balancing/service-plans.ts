@@ -1,4 +1,4 @@
-import { addressPart, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
+import { addressPart, type Family, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
 import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
 import {
@@ -10,6 +10,7 @@ import {
   type VirtualService,
 } from "../../load-balancer/index.ts";
 import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
+import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
 import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
 import { published } from "../resolver/resolver.ts";
 import { isHostAttached, type MeshTargets, meshPlan } from "./mesh.ts";
@@ -109,7 +110,10 @@ function meshTargets(
   const serving = parts.filter((part) => primaries(part).length > 0);
   // If any task has no IPv6, all IPv6 clients go through the proxy.
   const families = ([4, 6] as const).filter((family) =>
-    (serving.length > 0 ? serving : parts).every(({ vips }) => vips.some((vip) => familyOf(vip) === family)),
+    (serving.length > 0 ? serving : parts).every(
+      (part) =>
+        hasFamily(part.vips, family) && primaries(part).every((task) => hasFamily(task.addresses, family)),
+    ),
   );
   const tasks = serving.flatMap(primaries);
   // Local tasks never need source NAT, because their default route already leads to this host.
@@ -117,6 +121,10 @@ function meshTargets(
     node !== undefined && backend?.needsSourceNat ? addresses : [],
   );
   return { families, targets: targetsOf(tasks), masqueraded };
+}
+
+function hasFamily(addresses: readonly IpAddress[], family: Family): boolean {
+  return addresses.some((address) => familyOf(address) === family);
 }
 
 /** Computes the services' load-balancing rules for the sandbox of each client endpoint. */
@@ -155,11 +163,12 @@ export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
 }
 
 /** Converts a local endpoint to the same shape as a remote one. */
-export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint {
+export function asServing(endpoint: EndpointRecord): ServingEndpoint {
+  const { join } = endpoint;
   return {
     backend: join?.backend,
     sandbox: join?.sandbox,
-    addresses: addresses.map(({ address }) => addressPart(address)),
+    addresses: activeAddresses(endpoint).map(({ address }) => addressPart(address)),
   };
 }
 
@@ -221,10 +230,12 @@ function namesPlan(
   const names = [name, ...aliases];
   const addressesOf = (some: readonly ServingEndpoint[]) => some.flatMap(({ addresses }) => addresses).sort();
   const [tasks, peers] = [addressesOf(backends.filter(isReady)), addressesOf(backends.filter(isPeer))];
+  // If the tasks have disabled IPv6, the IPv6 VIP has no backends.
+  const served = vips.filter((vip) => tasks.length === 0 || hasFamily(tasks, familyOf(vip)));
   const specs = [
     { of: "tasks", names: names.map((one) => `tasks.${one}`), addresses: tasks },
     { of: "peers", names: names.map((one) => `peers.${one}`), addresses: peers },
-    { of: "service", names, addresses: vips.length === 0 ? tasks : vips },
+    { of: "service", names, addresses: vips.length === 0 ? tasks : served },
   ] as const;
   return specs.map((spec) => ({ object: published({ network, endpoint: id, stack, ...spec }) }));
 }

@@ -29,6 +29,7 @@ import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { type EndpointGuard, guardEndpoint, probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { assertGatewayFree } from "./allocate-address.ts";
 import { allocateEndpoint, completeEndpoint, writeEndpoint } from "./create-endpoint.ts";
+import { disablesIpv6, withoutIpv6 } from "./disabled-ipv6.ts";
 import {
   checkJoin,
   type EndpointOptions,
@@ -202,6 +203,11 @@ async function attach(
         ? (options.interfaceName ?? freeInterfaceName(answer.interfacePrefix ?? "eth", new Set(interfaces)))
         : "";
     join = { ...base, ifname, answer };
+    if (network.ipv6 && disablesIpv6(context, sandbox, endpoint)) {
+      if (!network.ipv4)
+        throw new WeftError("INVALID_OPTION", `cannot disable IPv6 on the IPv6-only network ${network.name}`);
+      join = withoutIpv6(join);
+    }
 
     const attached: EndpointRecord = { ...endpoint, state: "creating", join };
     const all = [...others, { endpoint: attached, network }];

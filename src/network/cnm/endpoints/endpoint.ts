@@ -15,7 +15,9 @@ import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { checkName } from "../names.ts";
 import { endpointPlan } from "../plans.ts";
 import type { EndpointRecord } from "../records/records.ts";
+import { followDisabledIpv6 } from "../sandboxes/follow-engine.ts";
 import { connect } from "./connect.ts";
+import { activeAddresses } from "./disabled-ipv6.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
 
@@ -63,7 +65,7 @@ export class Endpoint {
     const network = networkOf(this.#context, record.network);
     const { id, name, macAddress, aliases } = record;
     const join = record.join?.leaving === true ? undefined : record.join;
-    const addresses = record.addresses.map(({ address }) => address);
+    const addresses = activeAddresses(record).map(({ address }) => address);
     return {
       id,
       name,
@@ -120,6 +122,7 @@ export class Endpoint {
     const { operations, locks, store, tables, reconciler } = context;
     return operations.run(async () => {
       let synced: Promise<void> | undefined;
+      await followDisabledIpv6(context, [this.record()]); // before the addresses are published again
       try {
         await locks.run(networkOwner(this.networkId), async () => {
           const previous = this.record();

@@ -17,6 +17,7 @@ import {
   type Port,
 } from "../../policy-rules/index.ts";
 import type { CnmContext } from "../context.ts";
+import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
 import type {
   EndpointRecord,
   NetworkRecord,
@@ -74,7 +75,7 @@ export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
 /** Memoized, so that unchanged records yield the same object and their rules aren't recomputed. */
 const localMember = memoize((endpoint: EndpointRecord) =>
   memoize((sandbox: SandboxRecord): LocalMember => {
-    const addresses = endpoint.addresses.map(({ address }) => addressPart(address));
+    const addresses = activeAddresses(endpoint).map(({ address }) => addressPart(address));
     return {
       id: endpoint.id,
       name: sandbox.containerId,

@@ -102,6 +102,8 @@ const JoinRecord = recordOf({
   links: arrayOf(LinkRecord).optional(),
   /** The result of the driver's join call. Unset until that call returns. */
   answer: JoinResult.optional(),
+  /** Set if the container disabled IPv6, so the endpoint's IPv6 address is unused. */
+  isIpv6Disabled: z.literal(true).optional(),
   /** Set while the sandbox is a service backend. */
   backend: withoutLimits(Backend).optional(),
   /** Set while the endpoint is being disconnected. Its interface may still exist. */

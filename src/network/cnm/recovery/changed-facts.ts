@@ -2,15 +2,23 @@ import type { Id } from "../../../core/index.ts";
 import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
 import { type CnmContext, driverOf, endpointOwner, isOnHost, networkOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
+import { ifIpv6DisabledLater } from "../endpoints/disabled-ipv6.ts";
 import { endpointPlan, networkPlan } from "../plans.ts";
 import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
+import { followDisabledIpv6 } from "../sandboxes/follow-engine.ts";
 
 /**
- * Refreshes the host settings cached in network records, such as a parent link's MTU, and persists any
+ * Refreshes the host settings cached in records, such as a parent link's MTU, and persists any
  * changes. The desired state is not updated. Throws STORE, or KernelError if the host cannot be read.
  */
 export async function recordChangedFacts(context: CnmContext): Promise<void> {
   await saveNetworks(context, changedNetworks(context));
+  const { tables, store } = context;
+  const endpoints = [...tables.endpoints.all()].flatMap((one) => ifIpv6DisabledLater(context, one) ?? []);
+  for (const endpoint of endpoints) {
+    await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
+    tables.setEndpoint(endpoint);
+  }
 }
 
 async function saveNetworks({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
@@ -29,6 +37,8 @@ async function saveNetworks({ tables, store }: CnmContext, changed: readonly Net
  */
 export async function stageChangedFacts(context: CnmContext): Promise<void> {
   await updateChanged(context, "later");
+  // This one change is applied right away, so that no repair turns IPv6 back on.
+  await followDisabledIpv6(context, [...context.tables.endpoints.all()]);
 }
 
 /**

@@ -19,6 +19,7 @@ import {
   type ViewConfig,
 } from "../../dns/index.ts";
 import type { CnmContext, EndpointAttachment } from "../context.ts";
+import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { awaitsEngineNames } from "./engine-names.ts";
@@ -162,7 +163,7 @@ export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbo
     network: network.id,
     endpoint: endpoint.id,
     names: [...new Set(names)].filter((name) => name !== ""),
-    addresses: endpoint.addresses.map(({ address }) => addressPart(address)),
+    addresses: activeAddresses(endpoint).map(({ address }) => addressPart(address)),
   };
 }
 

@@ -1,5 +1,6 @@
 import type { Id } from "../../../core/index.ts";
-import { clientPlans } from "../balancing/service-plans.ts";
+import { asServing, clientPlans } from "../balancing/service-plans.ts";
+import { syncBackends } from "../balancing/sync-backends.ts";
 import {
   attachmentsOf,
   type CnmContext,
@@ -57,6 +58,8 @@ export async function changeSandbox(
     await saveRecords(context, ...previous);
     throw error;
   }
+  // An engine's task may already be a backend when weft finds out that it has no IPv6.
+  await syncBackends(context, endpoints.filter(({ join }) => join?.isIpv6Disabled).map(asServing));
 }
 
 async function saveRecords(

@@ -2,6 +2,7 @@ import { addressPart, deepEqual, type Id, isIpv6 } from "../../../core/index.ts"
 import type { SandboxLink } from "../../../linux/facts/index.ts";
 import { dockerGatewayBridge } from "../../drivers/index.ts";
 import { awaitsNetns, type CnmContext, sandboxOf } from "../context.ts";
+import { ifIpv6DisabledLater, withoutIpv6 } from "../endpoints/disabled-ipv6.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
 import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
@@ -41,6 +42,25 @@ function gatewayPortOf(
   return isKnown ? known : facts.portsInto(netnsPath, dockerGatewayBridge)[0];
 }
 
+/** Withdraws the IPv6 addresses of those `endpoints` whose containers have disabled IPv6. Never rejects. */
+export async function followDisabledIpv6(
+  context: CnmContext,
+  endpoints: readonly EndpointRecord[],
+): Promise<void> {
+  for (const endpoint of endpoints) {
+    try {
+      const id = ifIpv6DisabledLater(context, endpoint)?.join?.sandbox;
+      if (id === undefined) continue;
+      await withAllLocks(context, id, (current) => {
+        const updated = current.map((one) => ifIpv6DisabledLater(context, one) ?? one);
+        return changeSandbox(context, sandboxOf(context, id), updated);
+      });
+    } catch (error) {
+      context.events.emit({ event: "follow-failed", what: `IPv6 of ${endpoint.name}`, error });
+    }
+  }
+}
+
 /** Removes weft's configuration from an interface before the engine moves it out of the sandbox. */
 export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Promise<void> {
   return withAllLocks(context, id, (previous) => {
@@ -63,5 +83,6 @@ function withInterface(endpoint: EndpointRecord, links: readonly SandboxLink[]):
   if (link === undefined) return endpoint;
   const hasIpv6 = own.some((address) => isIpv6(address) && link.addresses.includes(address));
   const handover = { ipv6Route: join.handover.ipv6Route && hasIpv6 };
-  return { ...endpoint, join: { ...join, ifname: link.name, handover } };
+  const found = { ...join, ifname: link.name, handover };
+  return { ...endpoint, join: own.some(isIpv6) && !hasIpv6 ? withoutIpv6(found) : found };
 }

@@ -1,6 +1,7 @@
 import { addressPart, isLoopback, resolverAddress } from "../../../core/index.ts";
 import { type NameServer, parseResolvConf } from "../../../linux/facts/index.ts";
 import type { EndpointAttachment } from "../context.ts";
+import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
 /** Default /etc/hosts entries, matching Docker's (moby: daemon/libnetwork/etchosts/etchosts.go). */
@@ -22,7 +23,7 @@ export function hostsFile(sandbox: SandboxRecord, attachments: readonly Endpoint
     const shortName = hostname.replace(/\..*/, "");
     const names = [...new Set([fullHostname(sandbox), hostname, shortName])].join(" ");
     const addresses = attachments.flatMap(({ endpoint }) =>
-      endpoint.addresses.map(({ address }) => addressPart(address)),
+      activeAddresses(endpoint).map(({ address }) => addressPart(address)),
     );
     // Fall back to 127.0.1.1 like Debian: many programs fail if they can't resolve their own hostname.
     for (const address of addresses.length === 0 ? ["127.0.1.1"] : addresses)

@@ -1,5 +1,6 @@
 import { type Id, WeftError } from "../../../core/index.ts";
 import { type CnmContext, sandboxOwner } from "../context.ts";
+import { disableIpv6Key } from "../endpoints/disabled-ipv6.ts";
 import type { SandboxRecord } from "../records/records.ts";
 import type { Sysctls } from "./sysctl-options.ts";
 
@@ -75,10 +76,12 @@ function hasIpv6Loopback(
   { hostNetns = false, netnsPath }: NetnsOptions,
   sysctls: Sysctls,
 ): boolean {
-  const sysctlOf = (link: string) => `net/ipv6/conf/${link}/disable_ipv6`;
   // If IPv6 is disabled by default for the host's new interfaces, treat it as disabled in sandboxes too.
-  const existing = facts.sysctl(sysctlOf(hostNetns || netnsPath !== undefined ? "lo" : "default"), netnsPath);
-  return Number(sysctls[sysctlOf("lo")] ?? sysctls[sysctlOf("all")] ?? existing) === 0;
+  const existing = facts.sysctl(
+    disableIpv6Key(hostNetns || netnsPath !== undefined ? "lo" : "default"),
+    netnsPath,
+  );
+  return Number(sysctls[disableIpv6Key("lo")] ?? sysctls[disableIpv6Key("all")] ?? existing) === 0;
 }
 
 /**

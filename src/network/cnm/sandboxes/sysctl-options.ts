@@ -39,7 +39,7 @@ export const endpointOption = {
   sysctls: "com.docker.network.endpoint.sysctls",
 } as const;
 
-/** Placeholder for the interface name in a sysctl key. */
+/** Placeholder for the interface name in a sysctl key. Docker's CLI converts it to lower case. */
 const placeholder = "IFNAME";
 
 export interface InterfaceSysctl {
@@ -63,7 +63,7 @@ export function interfaceSysctls(text: string): readonly InterfaceSysctl[] {
       at >= 0 &&
       parts.length === 5 &&
       net === "net" &&
-      link === placeholder &&
+      link?.toUpperCase() === placeholder &&
       ["ipv4", "ipv6", "mpls"].includes(family) &&
       parts.every((piece) => part.test(piece));
     if (!isValid) {

@@ -160,6 +160,7 @@ for (const [what, ipv6Route, ipv6] of [
       engine.box.exec("ip", "link", "set", "eth0", "up");
       assert.equal(await sandbox.followEngine(), true);
       assert.equal(engine.box.exec("ip", "-6", "route", "show", "default"), "");
+      assert.equal((await endpoint.info()).ipv6Address !== undefined, ipv6);
     }));
 
 test("installs load balancer rules in stages as Docker creates a container's namespace and interface", () =>
