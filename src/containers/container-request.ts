@@ -14,6 +14,7 @@ import {
   type Privileges,
   parseSignal,
   type SandboxNamespaces,
+  supportedLimits,
 } from "./runtime/index.ts";
 import { checkVolume } from "./volumes/index.ts";
 
@@ -226,6 +227,7 @@ export function warningsFor(config: ContainerCreate, networks: readonly Network[
   );
   return [
     ...discardedPorts(config, networks),
+    ...(config.Command === undefined ? [] : supportedLimits(config.Command).warnings),
     // The kernel detaches a mount when its mount point file is replaced.
     ...(etc === undefined
       ? []
@@ -285,7 +287,7 @@ export function containerInit(
     Tty,
     OpenStdin,
     ...unused
-  } = command;
+  } = { ...command, ...supportedLimits(command).limits };
   unused satisfies Record<string, never>; // compile error if a new request field is unhandled
   const { MaxSize = 0, MaxFile = 1 } = config.LogConfig;
   const securityOption = (prefix: string) =>

@@ -15,6 +15,41 @@ export function cgroupProblem({ runtime }: RuntimeBinaries) {
   return { kind: "crun-v1" } as const;
 }
 
+/** Each resource limit with its controller, and a file that shows that cgroup v1 supports it. */
+const limitControllers = [
+  { limit: "Memory", controller: "memory", v1File: "memory.limit_in_bytes" },
+  { limit: "NanoCpus", controller: "cpu", v1File: "cpu.cfs_quota_us" },
+  { limit: "PidsLimit", controller: "pids", v1File: "cgroup.procs" },
+] as const;
+
+/** Resource limits as the API names them. Zero means no limit. */
+type Limits = Readonly<Record<(typeof limitControllers)[number]["limit"], number>>;
+
+/** Lists the controllers that resource limits need and this host lacks. */
+export function missingControllers(dir = cgroupDir): readonly string[] {
+  const list = join(dir, "cgroup.controllers");
+  const unified = existsSync(list) ? readFileSync(list, "utf8").split(/\s/) : [];
+  return limitControllers
+    .filter(
+      ({ controller, v1File }) => !unified.includes(controller) && !existsSync(join(dir, controller, v1File)),
+    )
+    .map(({ controller }) => controller);
+}
+
+/** Drops the limits that this host can't enforce, as Docker does, and returns a warning for each. */
+export function supportedLimits({ Memory, NanoCpus, PidsLimit }: Limits, dir = cgroupDir) {
+  const limits = { Memory, NanoCpus, PidsLimit };
+  const warnings: string[] = [];
+  for (const { limit, controller } of limitControllers) {
+    if (limits[limit] <= 0 || !missingControllers(dir).includes(controller)) continue;
+    limits[limit] = 0;
+    warnings.push(
+      `the ${controller} limit is ignored because the host has no ${controller} cgroup controller. Run weft doctor for details`,
+    );
+  }
+  return { limits, warnings };
+}
+
 /** Returns the cgroup v1 hierarchies mounted in `dir`. */
 function hierarchiesIn(dir: string): readonly string[] {
   const mounts = readFileSync("/proc/self/mountinfo", "utf8");

@@ -4,6 +4,7 @@ import {
   appArmorState,
   cgroupProblem,
   findBinaries,
+  missingControllers,
   type RuntimeBinaries,
 } from "../../containers/runtime/index.ts";
 import { type FailingJob, findBinary, isWeftError, messageOf } from "../../core/index.ts";
@@ -47,6 +48,11 @@ const finding = defineFindings({
   ],
   "runtime/ok": (a: { runtime: string; monitor: string }) => ["ok", `${a.runtime}, ${a.monitor}`],
   "cgroups/ok": () => ["ok", "writable"],
+  "cgroups/no-controller": (a: { missing: string }) => [
+    "note",
+    `limits are ignored for these missing controllers: ${a.missing}`,
+    "on a Raspberry Pi, add cgroup_enable=memory to /boot/firmware/cmdline.txt and reboot. Elsewhere, remove cgroup_disable from the kernel command line, or delegate the controllers to the container that weft runs in",
+  ],
   "cgroups/not-mounted": () => ["problem", "not mounted", cgroupAdvice],
   "cgroups/crun-v1": () => [
     "problem",
@@ -216,11 +222,16 @@ function runtimeFindings(): readonly Finding[] {
   const problem = cgroupProblem(programs);
   return [
     finding("runtime/ok", "", { runtime: programs.runtime, monitor: programs.monitor }),
-    problem?.kind === "read-only"
-      ? finding("cgroups/read-only", "", { path: problem.path })
-      : finding(`cgroups/${problem?.kind ?? "ok"}`),
+    cgroupFinding(problem),
     ...appArmorFindings(),
   ];
+}
+
+function cgroupFinding(problem: ReturnType<typeof cgroupProblem>): Finding {
+  if (problem?.kind === "read-only") return finding("cgroups/read-only", "", { path: problem.path });
+  if (problem !== undefined) return finding(`cgroups/${problem.kind}`);
+  const missing = missingControllers().join(", ");
+  return missing === "" ? finding("cgroups/ok") : finding("cgroups/no-controller", "", { missing });
 }
 
 function appArmorFindings(): readonly Finding[] {

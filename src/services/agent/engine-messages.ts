@@ -4,6 +4,7 @@
 import { z } from "zod";
 import type { Mount, TaskContainer } from "../../api/index.ts";
 import { engineImageName } from "../../containers/images/index.ts";
+import { supportedLimits } from "../../containers/runtime/index.ts";
 import type { OutputChunk } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { TaskLogLine } from "./executor.ts";
@@ -83,7 +84,8 @@ export function containerConfig({ container, ports }: FilledTask) {
       ...{ Dns, DnsSearch, DnsOptions, ExtraHosts, Sysctls },
       ...{ ReadonlyRootfs, CapAdd, CapDrop, Privileged, SecurityOpt, Init },
       ...(GroupAdd && { GroupAdd }),
-      ...{ Memory, NanoCpus, PidsLimit, Ulimits },
+      ...supportedLimits({ Memory, NanoCpus, PidsLimit }).limits,
+      Ulimits,
       NetworkMode: Networks[0]?.Network ?? NetworkMode,
       PortBindings,
       ...mountsOf(Mounts.filter((mount) => !isAnonymous(mount))),

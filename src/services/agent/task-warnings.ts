@@ -1,4 +1,5 @@
 import { maxMessageLength, type NodeRecords } from "../../cluster/index.ts";
+import { supportedLimits } from "../../containers/runtime/index.ts";
 import { hasMeshPorts } from "../../network/load-balancer/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { serviceNameOf, virtualTable } from "../model/records.ts";
@@ -15,6 +16,9 @@ export function taskWarnings(task: FilledTask, container: ExecutorContainer, rec
     warnings.push(
       `the image of service ${service} stores data in ${paths}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,
     );
+
+  for (const text of supportedLimits(task.container.Command).warnings)
+    warnings.push(`service ${service} on ${node}: ${text}`);
 
   if (losesClientAddresses(container, records))
     warnings.push(
