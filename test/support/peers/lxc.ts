@@ -3,6 +3,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import type { TestNetns } from "../netns-fixture.ts";
+import { findCgroups, removeCgroupsNamed } from "./cgroups.ts";
 import { runProgram } from "./programs.ts";
 
 /** An unprivileged LXC container with nesting enabled. It has this machine's binaries, and `weft` on its PATH. */
@@ -31,12 +32,16 @@ export async function startLxcHost(netns: TestNetns, number: number): Promise<Lx
   createRootfs(rootfs);
   netns.exec("chown", "-hR", `${firstId}:${firstId}`, rootfs);
   writeFileSync(join(dir, "config"), configOf(rootfs, number));
+  const hadPivot = findCgroups("lxc.pivot").length > 0; // LXC creates this cgroup and never removes it
   const init = ["tini-static", "--", "sh", "-ec", boot];
-  const monitor = netns.start("lxc-start", [...target, "--foreground", "--", ...init], { stdio: ["ignore", "ignore", "inherit"] });
+  const monitor = netns.start("lxc-start", [...target, "--foreground", "--", ...init], {
+    stdio: ["ignore", "ignore", "inherit"],
+  });
   const exited = once(monitor, "exit");
   const close = async () => {
     if (monitor.exitCode === null) await runProgram(netns.path, "lxc-stop", [...target, "--kill"]);
     await exited;
+    if (!hadPivot) await removeCgroupsNamed("lxc.pivot");
     rmSync(dir, { recursive: true });
   };
   try {
