@@ -56,6 +56,7 @@ export {
   parsePorts,
 } from "./listing-filters.ts";
 export type { NewEvent } from "./new-event.ts";
+export { type Checks, programFindings, runChecks } from "./preflight.ts";
 export * from "./schema/index.ts";
 export {
   defineFindings,

@@ -1,4 +1,4 @@
-// API schemas and filters used by CLI commands. Load this file with `import()`, because it pulls in zod.
+// API schemas, filters and checks used by the CLI. Load this file with `import()`, because it pulls in zod.
 // Importing the API's index.ts directly would also load the native modules.
 
-export { Finding, filterBy, identityKeys } from "../api/index.ts";
+export { Finding, filterBy, identityKeys, programFindings, runChecks } from "../api/index.ts";

@@ -170,7 +170,7 @@ export const errorCatalog = {
   ),
   RUNTIME_MISSING: entry(
     "Unavailable",
-    "A binary required to run containers is not installed. See the message for its name. Networking works without it.",
+    "A binary required to run containers is not installed or is too old. See the message for its name. Networking works without it.",
   ),
   TABLE_FULL: entry(
     "Unavailable",

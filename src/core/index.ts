@@ -25,6 +25,7 @@ export * from "./name-pattern.ts";
 export * from "./plain-data.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
+export * from "./programs.ts";
 export * from "./quantities.ts";
 export * from "./slices.ts";
 export * from "./streams.ts";

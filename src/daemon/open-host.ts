@@ -3,7 +3,14 @@ import { join } from "node:path";
 import { type ContainerRegistry, stopContainers } from "../containers/index.ts";
 import { Launcher } from "../containers/runtime/index.ts";
 import { type Dirs, isWeftError, type Jobs, weftVersion } from "../core/index.ts";
-import { NodeProber } from "../diagnostics/index.ts";
+import { NodeProber, ruleSets } from "../diagnostics/index.ts";
+import {
+  essentialFeatures,
+  type FeatureName,
+  missingFeature,
+  requireFeatures,
+} from "../linux/facts/index.ts";
+import { requireRoot } from "../linux/kernel/index.ts";
 import type { Controller } from "../network/cnm/index.ts";
 import { PolicyFollower } from "../policy/index.ts";
 import { DiscoverySocket } from "../services/docker-api/index.ts";
@@ -26,10 +33,13 @@ const podmanPollMs = 3000;
 
 /**
  * Starts every daemon component except the HTTP server and restores the stored state. On failure, closes
- * whatever was opened. Throws INVALID_CONFIG, CONTROLLER_RUNNING, or another startup error.
+ * whatever was opened. Throws INVALID_CONFIG, FEATURE_MISSING, CONTROLLER_RUNNING, or another startup error.
  */
 export async function openHost(options: HostOptions) {
   const config = options.config === undefined ? defaultConfig : readConfig(options.config);
+  requireRoot();
+  const kernel = { missingFeature: (name: FeatureName) => missingFeature(name, ruleSets) };
+  requireFeatures(kernel, "the weft daemon", ...essentialFeatures);
   return withHostDeps(options, config, openLog(config["log-level"]), (deps) => open(deps, options));
 }
 

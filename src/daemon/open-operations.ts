@@ -14,6 +14,7 @@ import {
   hostMetrics,
   type NodeProber,
   overlapWarnings,
+  ruleSets,
 } from "../diagnostics/index.ts";
 import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
 import { LinuxFacts } from "../linux/facts/index.ts";
@@ -152,7 +153,7 @@ function openLocalOperations(
   { launcher, health, images, manager }: Containers,
   prober: NodeProber,
 ) {
-  const facts = new LinuxFacts(hostNetns);
+  const facts = new LinuxFacts(hostNetns, undefined, clock, ruleSets);
   undo.push(() => facts.close());
   const names = new HostDns({ controller, clock, jobs: jobs.group(closing, "exposed networks") });
   const networks = new HostNetworks({

@@ -18,3 +18,4 @@ export { DaemonMetrics } from "./metrics/metrics.ts";
 export { type Loss, lossFindings, lossText } from "./probes/losses.ts";
 export { NodeProber } from "./probes/node-prober.ts";
 export { probeFeature } from "./probes/records.ts";
+export { ruleSets } from "./rule-sets.ts";

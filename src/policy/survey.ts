@@ -30,8 +30,11 @@ const surveyRpc = nodeMethod({
       labels: LabelDigests.optional(),
       imageLabels: LabelDigests.optional(),
     }),
-    /** "obstacle": the node can't enforce policies at all. "gap": enforcement is incomplete. */
-    z.object({ kind: z.enum(["obstacle", "gap"]), network: Text, text: Text }),
+    /**
+     * "unsupported": the node can't enforce policies at all, even for routing mesh clients. "obstacle": it
+     * can't enforce them for its own containers. "gap": enforcement is incomplete.
+     */
+    z.object({ kind: z.enum(["unsupported", "obstacle", "gap"]), network: Text, text: Text }),
     z.object({ kind: z.literal("cut"), flow: Flow }),
   ]),
 });
@@ -85,9 +88,9 @@ export function serveSurveys(deps: PolicyDeps): void {
     );
     const obstacles = networks.flatMap((network) => {
       const blocker = policies.blocker(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may not exist yet
-      return blocker === undefined
-        ? []
-        : ({ kind: "obstacle", network, text: `${blocker.text}: ${blocker.advice}` } as const);
+      if (blocker === undefined) return [];
+      const kind = blocker.reason === "kernel-unsupported" ? "unsupported" : "obstacle";
+      return { kind, network, text: `${blocker.text}: ${blocker.advice}` } as const;
     });
     const gaps = policies
       .gaps(proposed)
@@ -133,11 +136,15 @@ export async function survey(
   const obstacles: PolicySurvey["obstacles"][number][] = [];
   const warnings: string[] = [];
   for (const item of items) {
-    if (item.kind !== "obstacle" && item.kind !== "gap") continue;
+    if (item.kind === "container" || item.kind === "cut") continue;
     const { network, hostname } = item;
     const text = isLocal ? item.text : `on ${hostname}, ${item.text}`;
     if (item.kind === "gap") warnings.push(text);
-    else if (isLocal || containers.some((one) => one.network === network && one.hostname === hostname))
+    else if (
+      isLocal ||
+      item.kind === "unsupported" ||
+      containers.some((one) => one.network === network && one.hostname === hostname)
+    )
       obstacles.push({ network, text });
     else warnings.push(`${text}. Until then, containers on that node cannot join network ${network}`);
   }

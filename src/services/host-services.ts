@@ -71,6 +71,7 @@ export class HostServices implements ServiceOperations {
 
   async createService({ Registries = defaultAccess, ...desired }: ServiceRequest): Promise<ServiceChange> {
     const services = this.#services;
+    this.#node.requireKernel("creating a service");
     const warnings = checkContainer(desired);
     const pinned = await pinImage(desired, undefined, Registries, this.#digestOf);
     const volumes = await this.#surveyVolumes([desired]);
@@ -232,6 +233,7 @@ export class HostServices implements ServiceOperations {
     stack: StackSpec,
     signal: AbortSignal = new AbortController().signal,
   ): Promise<readonly StackChange[]> {
+    this.#node.requireKernel("deploying a stack");
     const {
       Networks,
       Secrets,

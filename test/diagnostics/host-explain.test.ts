@@ -5,6 +5,7 @@ import { HostExplain, type HostExplainInit } from "../../src/diagnostics/host-ex
 import { EventLog, type Loss } from "../../src/diagnostics/index.ts";
 import { collectAll } from "../api/fake-service.ts";
 import { MemoryCluster, type MemoryHost } from "../cluster/simulation/memory-cluster.ts";
+import { unavailable } from "../linux/facts/fixed-facts.ts";
 
 /** Creates a manager and two workers. Each host's doctor is stubbed to return a single finding. */
 async function threeHosts() {
@@ -12,7 +13,7 @@ async function threeHosts() {
   const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
   const { clock } = hosts[0].node.manager;
   const losses: Loss[] = [];
-  const explainOn = ({ node, controller, name }: MemoryHost) => {
+  const explainOn = ({ node, controller, name, facts }: MemoryHost) => {
     const host = {
       doctor: async () => [
         {
@@ -30,6 +31,7 @@ async function threeHosts() {
     const init: unknown = {
       node,
       controller,
+      facts,
       clock,
       random: cluster.random,
       host,
@@ -103,4 +105,13 @@ test("a packet trace fails with a clear error if the source container is unknown
     /container nobody not found on any reachable node\. Could not query host3: (node is|no response) /,
   );
   assert.match(await traceError(manager, "host3"), /cannot send a probe from host3: (node is|no response) /);
+});
+
+test("refuses a packet trace if the kernel can't load the trace rules", async () => {
+  const { cluster, hosts, manager } = await threeHosts();
+  hosts[0].facts.missing.set("nftables trace", unavailable("nftables trace"));
+  await assert.rejects(cluster.during(manager.trace(TraceRequest.parse({ From: "host1", To: "host2" }))), {
+    code: "FEATURE_MISSING",
+    message: /Get nftables trace$/,
+  });
 });

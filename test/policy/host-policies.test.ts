@@ -6,6 +6,7 @@ import type { Policy } from "../../src/network/policy-rules/index.ts";
 import { policyTable } from "../../src/policy/index.ts";
 import { HostServices } from "../../src/services/index.ts";
 import { front } from "../cluster/simulation/service-fixture.ts";
+import { unavailable } from "../linux/facts/fixed-facts.ts";
 import { dbPolicy, policyFixture } from "./policy-fixture.ts";
 
 const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
@@ -307,4 +308,31 @@ test("enforces a stack's policies before the stack's first task starts", async (
   assert.deepEqual([tasksAtRemoval, await deploy({ Policies: [own] })], [[1], ["shop_db created"]]);
   await during(services.removeStack("shop", new AbortController().signal));
   assert.deepEqual(policies.policies({}), []);
+});
+
+test("rejects a cluster policy if any node can't load the rules, even one without containers", async () => {
+  const { fixture, apply, during, sandboxes } = await policyFixture();
+  await during(sandboxes.db.delete());
+  fixture.host(2).facts.missing.set("nftables policy", unavailable("nftables policy"));
+  await assert.rejects(apply([dbPolicy]), /on host2, the kernel cannot load .* Get nftables policy$/);
+  assert.deepEqual(fixture.host(1).policies.policies({}), []);
+});
+
+test("a mesh node that can't load an existing policy reports it and refuses containers", async () => {
+  const { fixture, during, run, sandboxes } = await policyFixture();
+  const { facts, controller, kernel } = fixture.host(2);
+  await during(sandboxes.db.delete());
+  await fixture.serve("shop", { Replicas: 0, Ports: [{ Published: 8080, Target: 80 }] });
+  facts.missing.set("nftables policy", unavailable("nftables policy"));
+  await during(controller.policies.set({ scope: "global", policies: [dbPolicy] }));
+  assert.ok(
+    !kernel
+      .all()
+      .some(({ object }) => object.kind === "nft-table" && object.definition.table === "weft-policy"),
+  );
+  assert.deepEqual(
+    controller.policies.gaps().map(({ level, reason }) => [level, reason]),
+    [["problem", "kernel-unsupported"]],
+  );
+  await assert.rejects(run(2, "late"), { code: "FEATURE_MISSING" });
 });

@@ -10,6 +10,7 @@ import {
 } from "../../src/api/index.ts";
 import { HostServices, whereTasksRun } from "../../src/services/index.ts";
 import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
+import { unavailable } from "../linux/facts/fixed-facts.ts";
 
 const { signal } = new AbortController();
 const digest = `sha256:${"5d".repeat(32)}`;
@@ -277,4 +278,11 @@ test("streams a service's task changes until the service is removed", async () =
   assert.deepEqual(new Set(lines), new Set(["2:  -0", "2: 3 -0", "2:  -1"]));
   await during(services.removeService("web"));
   await during(reading);
+});
+
+test("refuses to create a service if the kernel can't load the load balancer", async () => {
+  const { fixture, services } = await twoHosts();
+  fixture.host(1).facts.missing.set("nftables services", unavailable("nftables services"));
+  await assert.rejects(services.createService(specOf("web")), { code: "FEATURE_MISSING" });
+  assert.deepEqual(await services.services({}), []);
 });

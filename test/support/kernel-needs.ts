@@ -1,5 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
+import { ruleSets } from "../../src/diagnostics/rule-sets.ts";
 import { featureNames, probeFeatures } from "../../src/linux/facts/index.ts";
 import { isKernelError } from "../../src/linux/kernel/index.ts";
 import * as sys from "../../src/linux/kernel/syscalls.ts";
@@ -8,7 +9,7 @@ import * as sys from "../../src/linux/kernel/syscalls.ts";
  * Kernel features that a test can require. weft itself doesn't probe for SCTP or NFS, because that would load
  * their modules on every host.
  */
-export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter", "AppArmor"] as const;
+export const needNames = [...featureNames, "SCTP", "NFS", "AppArmor"] as const;
 
 export type KernelNeed = (typeof needNames)[number];
 
@@ -19,9 +20,8 @@ export function unmetNeeds(
   needs: readonly KernelNeed[],
 ): readonly { readonly name: KernelNeed; readonly module: string }[] {
   const features = probeFeatures(
-    needs.filter(
-      (need) => need !== "SCTP" && need !== "NFS" && need !== "br_netfilter" && need !== "AppArmor",
-    ),
+    needs.filter((need) => need !== "SCTP" && need !== "NFS" && need !== "AppArmor"),
+    ruleSets,
   );
   return [
     ...features.filter(({ available }) => !available),
@@ -29,10 +29,6 @@ export function unmetNeeds(
     ...(needs.includes("NFS") && !hasNfs() ? [{ name: "NFS", module: "nfsd" } as const] : []),
     ...(needs.includes("AppArmor") && !existsSync("/sys/kernel/security/apparmor")
       ? [{ name: "AppArmor", module: "apparmor" } as const]
-      : []),
-    // Tests never load br_netfilter, because it would affect the machine's existing bridges.
-    ...(needs.includes("br_netfilter") && !existsSync("/proc/sys/net/bridge")
-      ? [{ name: "br_netfilter", module: "br_netfilter" } as const]
       : []),
   ];
 }

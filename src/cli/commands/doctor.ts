@@ -1,15 +1,17 @@
 import type { Command } from "commander";
 import type { Finding, NodeList } from "../../api/index.ts";
 import { defineFindings } from "../../api/status/index.ts";
-import { isWeftError } from "../../core/index.ts";
+import { howToStart, isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import { ExitError, errorLine } from "../failures.ts";
 import type { OutputLine } from "../text/color.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";
 
 const finding = defineFindings({
+  "daemon/not-running": (a: { socket: string }) => ["note", "not running", howToStart(a.socket)],
+  "daemon/forbidden": (a: { error: string }) => ["warning", "not checked: permission denied", a.error],
   "node-unchecked/no-response": (a: { node: string; error: string }) => [
     "problem",
     `${a.node} was not checked: ${a.error}`,
@@ -111,9 +113,17 @@ async function findingsOf(context: CliContext): Promise<readonly Finding[]> {
   try {
     return await context.client.doctor();
   } catch (error) {
-    if (!isWeftError(error, "DAEMON_UNREACHABLE") || context.isRemote || process.platform !== "linux")
-      throw error;
-    const { examineHost } = await import("../../daemon/index.ts");
-    return examineHost(context.socketPath);
+    if (context.isRemote || process.platform !== "linux") throw error;
+    if (isWeftError(error, "DAEMON_FORBIDDEN"))
+      return [...(await localFindings()), finding("daemon/forbidden", "", { error: error.message })];
+    if (!isWeftError(error, "DAEMON_UNREACHABLE")) throw error;
+    return [...(await localFindings()), finding("daemon/not-running", "", { socket: context.socketPath })];
   }
+}
+
+async function localFindings(): Promise<readonly Finding[]> {
+  const { programFindings, runChecks } = await import("../api-checks.ts");
+  // The import is part of the check, because it fails if the native modules can't be loaded.
+  const examineHost = async () => (await import("../../daemon/index.ts")).examineHost();
+  return runChecks({ programs: programFindings, "kernel, network and cgroups": examineHost }, errorLine);
 }

@@ -3,7 +3,16 @@ import { once } from "node:events";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { type Clock, findBinary, type Id, type Jobs, messageOf, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  findBinary,
+  type Id,
+  inspectProgram,
+  type Jobs,
+  messageOf,
+  programs,
+  WeftError,
+} from "../../core/index.ts";
 import { EtcdClient } from "../../core/store/index.ts";
 import { lockHolder } from "../../linux/kernel/index.ts";
 import { etcdName, type NodeCredentials } from "../certificates/index.ts";
@@ -26,9 +35,9 @@ const restartMs = 500;
 /** How long etcd must stay up for a start to count as successful. */
 const minUptimeMs = 3000;
 
-/** Whether etcd is installed. Clusters with multiple managers require it. */
-export function hasEtcd(): boolean {
-  return findBinary("etcd") !== undefined;
+/** Whether a supported version of etcd is installed. Clusters with multiple managers require it. */
+export async function hasEtcd(): Promise<boolean> {
+  return (await inspectProgram(programs.etcd)).state === "ok";
 }
 
 /**
@@ -146,11 +155,12 @@ export function explainEtcdError(message: string): string {
   return "this member has lost Raft log entries, possibly after a snapshot restore. On another manager, run weft node demote and then weft node promote for this node";
 }
 
-/** Builds the error for a host that can't be in a multi-manager setup because etcd is missing. */
+/** Builds the error for a host that can't be in a multi-manager setup because etcd is missing or too old. */
 export function etcdMissing(host: string): WeftError {
+  const { minimum, neededFor, advice } = programs.etcd;
   return new WeftError(
     "FEATURE_MISSING",
-    `multiple managers require etcd, but ${host} is missing etcd or runs an older weft version. Install etcd (on Debian, \`apt-get install etcd-server\`) or upgrade weft`,
+    `${host} is missing etcd ${minimum} or later, which is required for ${neededFor}. ${advice}`,
   );
 }
 

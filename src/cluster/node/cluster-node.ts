@@ -11,7 +11,7 @@ import {
   within,
 } from "../../core/index.ts";
 import { DirStore, deleteBatched, type Store, writeBatched } from "../../core/store/index.ts";
-import type { HostFacts } from "../../linux/facts/index.ts";
+import { type HostFacts, requireFeatures } from "../../linux/facts/index.ts";
 import type { Controller, ControllerEvent } from "../../network/cnm/index.ts";
 import { hostParts } from "../../network/drivers/index.ts";
 import type { Role } from "../certificates/index.ts";
@@ -152,12 +152,18 @@ export class ClusterNode {
     this.#session.run();
   }
 
+  /** Throws FEATURE_MISSING unless the kernel supports what every node needs: overlays and load balancing. */
+  requireKernel(neededBy: string): void {
+    requireFeatures(this.#init.facts, neededBy, "vxlan", "nftables overlay", "nftables services");
+  }
+
   /**
-   * Creates a cluster with this host as its first manager. Throws IN_CLUSTER, INVALID_OPTION, PORT_IN_USE, or
-   * a kernel error if the manager cannot listen. Rolls back on failure.
+   * Creates a cluster with this host as its first manager. Throws IN_CLUSTER, FEATURE_MISSING, INVALID_OPTION,
+   * PORT_IN_USE, or a kernel error if the manager cannot listen. Rolls back on failure.
    */
   async create(options: InitOptions): Promise<MemberRecord> {
     if (this.member !== undefined) throw inCluster();
+    this.requireKernel("creating a cluster");
     const { dataPort: data, gossipPort: gossip, listen, advertise } = options;
     checkGossipPort(data, gossip);
     const listenHost = listen?.host ?? (advertise?.includes(":") ? "::" : "0.0.0.0");
@@ -188,6 +194,7 @@ export class ClusterNode {
           "the managers still have quorum, so restoring would split the cluster. Stop or demote the other managers first",
         );
     }
+    this.requireKernel("restoring a cluster");
     const { member, entries, copies } = await prepareRestore(this.#init, backup, this.#records, addresses);
     const isNew = this.member === undefined;
     await this.#session?.close();
@@ -219,6 +226,7 @@ export class ClusterNode {
         "INVALID_JOIN_TOKEN",
         "--token is required. Run `weft cluster join-token worker` on a manager to get one",
       );
+    this.requireKernel("joining a cluster");
     checkJoinPorts(this.#init.facts, { data: parseJoinToken(token).dataPort });
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
     const signingKey = newSigningKey(this.#init.random);

@@ -81,7 +81,7 @@ export async function collectNodeInfo(
         Addresses: outerAddresses(facts, Address, natAddress),
       },
     }),
-    HasEtcd: network.hasEtcd(),
+    HasEtcd: await network.hasEtcd(),
     Machine: machine,
     ...(signingKey && { VerifyingKey: verifyingKeyOf(signingKey) }),
   };

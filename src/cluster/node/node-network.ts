@@ -32,8 +32,8 @@ export interface NodeNetwork extends WireguardNetwork {
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
   /** Returns the hostname reported to the cluster. */
   hostname(): string;
-  /** Whether the etcd binary is installed. Required on managers of a multi-manager cluster. */
-  hasEtcd(): boolean;
+  /** Whether a supported etcd is installed. Required on managers of a multi-manager cluster. */
+  hasEtcd(): Promise<boolean>;
   /** Creates the local etcd process handle without starting it. Data is stored in `dir`. */
   etcd(dir: string, clock: Clock, jobs: Jobs): EtcdProcess;
 }

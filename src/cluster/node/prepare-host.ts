@@ -1,5 +1,5 @@
 import { type Random, WeftError } from "../../core/index.ts";
-import type { HostFacts } from "../../linux/facts/index.ts";
+import { type HostFacts, requireFeatures } from "../../linux/facts/index.ts";
 import { probePort } from "../../network/drivers/index.ts";
 import { parseJoinToken } from "../certificates/index.ts";
 import type { ManagerAddress, MemberRecord } from "../records/member-record.ts";
@@ -39,12 +39,7 @@ export function prepareHost(
     throw invalid(
       `a manager must also listen on the WireGuard interface. Use --listen-addr 0.0.0.0:${listen.port}`,
     );
-  const missing = facts.missingFeature("WireGuard");
-  if (missing !== undefined)
-    throw new WeftError(
-      "FEATURE_MISSING",
-      `the cluster uses --wireguard, but the new node's kernel does not support it. Load the ${missing.module} module, or use Linux 5.6 or later with WireGuard enabled`,
-    );
+  requireFeatures(facts, "a cluster with --wireguard", "WireGuard");
   checkWireguardPort(facts, port, "choose another one with --wireguard-port");
   checkWireguardPort(facts, probePort, "use a cluster without --wireguard");
   return { privateKey: newPrivateKey(random), port };

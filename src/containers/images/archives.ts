@@ -16,7 +16,7 @@ import { buffer } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { createGunzip } from "node:zlib";
 import { z } from "zod";
-import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { isWeftError, messageOf, programs, requireProgram, WeftError } from "../../core/index.ts";
 import { confinedInput, removeTree } from "../runtime/index.ts";
 import type { ImageRecord } from "./image-record.ts";
 import { fullName, parseImageName } from "./registry/index.ts";
@@ -41,12 +41,13 @@ export async function mountableArchive(file: string, { scratch, signal }: Unpack
 
 /**
  * Unpacks a `docker save` or `podman save` archive, or a single-image OCI layout. Returns each image with its
- * fully qualified names from the archive. Throws IMAGE_UNAVAILABLE.
+ * fully qualified names from the archive. Throws IMAGE_UNAVAILABLE or RUNTIME_MISSING.
  */
 export async function unpackArchive(
   file: string,
   unpacking: UnpackContext,
 ): Promise<readonly (readonly [ImageRecord, readonly string[]])[]> {
+  await requireProgram(programs.skopeoLoad);
   const archive = await decompress(await mountableArchive(file, unpacking), unpacking);
   const tags = await dockerTags(archive, unpacking);
   if (tags === undefined)

@@ -4,7 +4,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { AuthConfig } from "../../api/index.ts";
-import { type Clock, findBinary, WeftError } from "../../core/index.ts";
+import { type Clock, ociRuntime, programs, requireProgram, WeftError } from "../../core/index.ts";
 import { runsInUserNamespace } from "../../linux/kernel/index.ts";
 import { ConfinedProcess, loggedMessage } from "../runtime/index.ts";
 
@@ -53,13 +53,8 @@ export class Skopeo {
     const { login, input = "", timeoutMs = idleTimeoutMs } = call;
     const done = new AbortController();
     const signal = AbortSignal.any([call.signal, done.signal]);
+    const [binary] = await Promise.all([requireProgram(programs.skopeo), requireProgram(ociRuntime())]);
     signal.throwIfAborted();
-    const binary = findBinary("skopeo");
-    if (binary === undefined)
-      throw new WeftError(
-        "RUNTIME_MISSING",
-        "skopeo is required for images but was not found. Install it (on Debian: `apt-get install skopeo`)",
-      );
     const dir = this.#prepare(login);
     try {
       const skopeo = this.#start(binary, call, dir);

@@ -1,4 +1,11 @@
-import { findBinary, WeftError } from "../../core/index.ts";
+import {
+  findBinary,
+  ociRuntime,
+  type Program,
+  programError,
+  programs,
+  requireProgram,
+} from "../../core/index.ts";
 
 /** Paths of the binaries needed to run containers. */
 export interface RuntimeBinaries {
@@ -8,26 +15,23 @@ export interface RuntimeBinaries {
   readonly monitor: string;
 }
 
-/** Prefer runc, because Debian 12's crun does not support hybrid cgroup v1/v2 hosts. */
-const runtimes = ["runc", "crun"] as const;
+/** Throws RUNTIME_MISSING unless the OCI runtime and conmon are recent enough to create containers. */
+export async function checkVersions(): Promise<void> {
+  await Promise.all([ociRuntime(), programs.conmon].map(requireProgram));
+}
 
-/** Locates the OCI runtime and conmon. Throws RUNTIME_MISSING, listing the packages to install. */
+/** Locates the OCI runtime and conmon. Any version can manage existing containers. Throws RUNTIME_MISSING. */
 export function findBinaries(): RuntimeBinaries {
-  const runtime = installedRuntime();
-  const monitor = findBinary("conmon");
-  if (runtime !== undefined && monitor !== undefined) return { runtime, monitor };
-  const missing = [runtime === undefined && "runc", monitor === undefined && "conmon"].filter(Boolean);
-  throw new WeftError(
-    "RUNTIME_MISSING",
-    `cannot run containers without ${missing.join(" and ")}. Install the missing packages (on Debian: \`apt-get install ${missing.join(" ")}\`)`,
-  );
+  return { runtime: findRuntime(), monitor: pathOf(programs.conmon) };
 }
 
 /** Returns the path of the OCI runtime. Throws RUNTIME_MISSING. */
 export function findRuntime(): string {
-  return installedRuntime() ?? findBinaries().runtime;
+  return pathOf(ociRuntime());
 }
 
-function installedRuntime(): string | undefined {
-  return runtimes.map(findBinary).find((path) => path !== undefined);
+function pathOf(program: Program): string {
+  const path = findBinary(program.binary);
+  if (path === undefined) throw programError(program, { state: "missing" });
+  return path;
 }

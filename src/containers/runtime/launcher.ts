@@ -15,7 +15,7 @@ import {
   systemRandom,
   WeftError,
 } from "../../core/index.ts";
-import { findBinaries, type RuntimeBinaries } from "./binaries.ts";
+import { checkVersions, findBinaries, type RuntimeBinaries } from "./binaries.ts";
 import { type Container, OciContainer } from "./container.ts";
 import type { ContainerInit } from "./container-init.ts";
 import { ContainerStreams } from "./container-streams.ts";
@@ -108,6 +108,7 @@ export class Launcher {
    */
   async create(init: ContainerInit): Promise<Container> {
     const id = init.id ?? newId(systemRandom);
+    await checkVersions();
     const programs = this.#findBinaries();
     await this.clear(id);
     try {

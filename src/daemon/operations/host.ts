@@ -209,20 +209,18 @@ export class Host implements HostOperations {
 
   async doctor(): Promise<readonly Finding[]> {
     const { controller, facts, dirs, config, cluster } = this.#init;
-    const [health, engines, traffic, names] = await Promise.all([
-      cluster.health(),
-      this.#init.engines(),
-      this.#init.checkTraffic(),
-      this.#init.checkNames(),
-    ]);
+    const pending = {
+      cluster: cluster.health(),
+      engines: this.#init.engines(),
+      traffic: this.#init.checkTraffic(),
+      names: this.#init.checkNames(),
+    };
+    await Promise.allSettled(Object.values(pending)); // diagnose() reports any failures
     return diagnose(facts, {
+      ...pending,
       controller,
       dns: config.dns,
       root: dirs.root,
-      cluster: health,
-      traffic,
-      names,
-      engines,
       jobs: [...this.#init.jobs.failing(), ...this.#init.registry.failingRestarts()],
     });
   }

@@ -10,18 +10,14 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { defineFindings, type Finding } from "../../api/index.ts";
+import type { Finding } from "../../api/index.ts";
 import { removeTree } from "../../containers/runtime/index.ts";
-import { type Dirs, howToStart, isWeftError, WeftError } from "../../core/index.ts";
-import { diagnose } from "../../diagnostics/index.ts";
+import { type Dirs, isWeftError, systemClock, WeftError } from "../../core/index.ts";
+import { diagnose, ruleSets } from "../../diagnostics/index.ts";
 import { LinuxFacts } from "../../linux/facts/index.ts";
-import { isMountPoint } from "../../linux/kernel/index.ts";
+import { isMountPoint, requireRoot } from "../../linux/kernel/index.ts";
 import { checkRecords, restoreRecords } from "../../network/cnm/index.ts";
 import { readConfig } from "../config.ts";
-
-const finding = defineFindings({
-  "daemon/not-running": (a: { socket: string }) => ["note", "not running", howToStart(a.socket)],
-});
 
 /** The result of a store integrity check. */
 export interface StoreReport {
@@ -85,11 +81,12 @@ export async function checkConfig(file: string): Promise<void> {
   readConfig(file);
 }
 
-/** Runs the kernel and host checks of `weft doctor` when no daemon is listening on `socket`. */
-export async function examineHost(socket: string): Promise<readonly Finding[]> {
-  const facts = new LinuxFacts("/proc/self/ns/net");
+/** Runs the kernel and host checks of `weft doctor` without a daemon. Throws ROOT_REQUIRED or KernelError. */
+export async function examineHost(): Promise<readonly Finding[]> {
+  requireRoot();
+  const facts = new LinuxFacts("/proc/self/ns/net", undefined, systemClock, ruleSets);
   try {
-    return [...(await diagnose(facts)), finding("daemon/not-running", "", { socket })];
+    return await diagnose(facts);
   } finally {
     facts.close();
   }

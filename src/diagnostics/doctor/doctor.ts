@@ -1,4 +1,12 @@
-import { defineFindings, type Engine, type Finding, findingOf } from "../../api/index.ts";
+import {
+  type Checks,
+  defineFindings,
+  type Engine,
+  type Finding,
+  findingOf,
+  programFindings,
+  runChecks,
+} from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import {
   appArmorState,
@@ -7,7 +15,7 @@ import {
   missingControllers,
   type RuntimeBinaries,
 } from "../../containers/runtime/index.ts";
-import { type FailingJob, findBinary, isWeftError, messageOf } from "../../core/index.ts";
+import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
 import { freeBytes } from "../../core/store/index.ts";
 import { engineFindings, unaddedEngineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../linux/facts/index.ts";
@@ -36,17 +44,6 @@ const finding = defineFindings({
   "cluster-job/failing": (a: { error: string }) => ["problem", a.error, jobAdvice],
   "job/failing": (a: { error: string }) => ["problem", a.error, jobAdvice],
   "kernel-feature/available": () => ["ok", "available"],
-  "kernel-feature/missing": (a: { module: string; neededFor: string }) => [
-    "note",
-    `missing; needed for ${a.neededFor}`,
-    `load the ${a.module} module, or use a kernel that includes it`,
-  ],
-  "runtime/missing": (a: { error: string }) => [
-    "warning",
-    "containers cannot run, but networking for existing namespaces still works",
-    a.error,
-  ],
-  "runtime/ok": (a: { runtime: string; monitor: string }) => ["ok", `${a.runtime}, ${a.monitor}`],
   "cgroups/ok": () => ["ok", "writable"],
   "cgroups/no-controller": (a: { missing: string }) => [
     "note",
@@ -64,12 +61,6 @@ const finding = defineFindings({
     "warning",
     "apparmor_parser is missing, so containers run without an AppArmor profile",
     "install the apparmor package",
-  ],
-  "images/ok": (a: { path: string }) => ["ok", a.path],
-  "images/skopeo-missing": () => [
-    "note",
-    "skopeo is missing, so only Docker or Podman can run images here",
-    "install skopeo (on Debian: `apt-get install skopeo`)",
   ],
   "forwarding/on": () => ["ok", "on"],
   "forwarding/not-needed": () => ["ok", "off"],
@@ -95,7 +86,6 @@ const finding = defineFindings({
     "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 at the end of FORWARD",
   ],
   "bridge-netfilter/off": () => ["ok", "off"],
-  "bridge-netfilter/not-loaded": () => ["ok", "not loaded"],
   "bridge-netfilter/on": () => [
     "note",
     "on: traffic between containers on the same network goes through the host firewall",
@@ -131,12 +121,12 @@ export interface DaemonState {
   /** The daemon's data directory. */
   readonly root: string;
   /** Undefined if the host isn't in a cluster. */
-  readonly cluster: NodeHealth | undefined;
+  readonly cluster: Promise<NodeHealth | undefined>;
   /** The result of checkTraffic(). */
-  readonly traffic: readonly Finding[];
+  readonly traffic: Promise<readonly Finding[]>;
   /** Findings on whether the host can resolve container names on exposed networks. */
-  readonly names: readonly Finding[];
-  readonly engines: readonly Engine[];
+  readonly names: Promise<readonly Finding[]>;
+  readonly engines: Promise<readonly Engine[]>;
   readonly jobs: readonly FailingJob[];
 }
 
@@ -144,59 +134,54 @@ export interface DaemonState {
 export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<readonly Finding[]> {
   const forwards =
     daemon?.controller.networks().some(({ driver }) => driver === "bridge" || driver === "overlay") ?? false;
-  return [
-    ...facts.features().map(featureFinding),
-    ...runtimeFindings(),
-    imageFinding(),
-    ...egressFindings(facts),
-    ...(await nameserverFindings(
-      facts,
-      daemon?.dns ?? [],
-      routedSubnets(daemon?.controller.networks() ?? []),
-    )),
-    ...forwardingFindings(facts, forwards),
-    ...(forwards ? linkForwardingFindings(facts) : []),
-    ...firewallFindings(facts),
-    bridgeNetfilterFinding(facts),
-    ...tableFindings(facts),
-    ...(daemon === undefined ? underlayFindings(facts, []) : await daemonFindings(facts, daemon)),
-  ];
+  return runChecks({
+    kernel: () => facts.features().map(featureFinding),
+    cgroups: runtimeFindings,
+    "default route": () => egressFindings(facts),
+    "upstream DNS": () =>
+      nameserverFindings(facts, daemon?.dns ?? [], routedSubnets(daemon?.controller.networks() ?? [])),
+    forwarding: () => forwardingFindings(facts, forwards),
+    "interface forwarding": () => (forwards ? linkForwardingFindings(facts) : []),
+    firewall: () => firewallFindings(facts),
+    "bridge netfilter": () => bridgeNetfilterFindings(facts),
+    "kernel tables": () => tableFindings(facts),
+    ...(daemon === undefined ? { underlay: () => underlayFindings(facts, []) } : daemonChecks(facts, daemon)),
+  });
 }
 
-async function daemonFindings(
+function daemonChecks(
   facts: HostFacts,
   { controller, dns, root, cluster, traffic, names, engines, jobs }: DaemonState,
-): Promise<readonly Finding[]> {
+): Checks {
   const subnets = routedSubnets(controller.networks());
-  return [
-    ...diskFindings(root),
-    ...(cluster === undefined ? [] : clusterFindings(cluster)),
-    ...traffic,
-    ...engines.flatMap(engineFindings),
-    ...unaddedEngineFindings(
-      engines,
-      facts.hostSubnets().flatMap(({ link }) => link ?? []),
-    ),
-    ...jobs.map(jobFinding),
-    ...(await addressFindings(facts, controller)),
-    ...overlapFindings(facts, subnets, dns, cluster?.usedByOthers ?? []),
-    ...bridgeRouteFindings(facts, subnets),
-    ...arpFindings(facts, subnets),
-    ...shadowedNameFindings(controller),
-    ...names,
-    ...floodFindings(facts, controller),
-    ...controller.connectionLimit
-      .offenders()
-      .map((name) => finding("connection-limit/blocked", "", { name })),
-    ...controller.policies
-      .gaps()
-      .map(({ network, reason, args, level, text, advice }) =>
-        findingOf(`policies/${reason}`, network, args, [level, text, advice]),
-      ),
-    ...portFindings(facts, controller.sandboxes()),
-    ...underlayFindings(facts, underlayNetworksOf(controller)),
-    ...driftFindings(await controller.drift()),
-  ];
+  const links = () => facts.hostSubnets().flatMap(({ link }) => link ?? []);
+  return {
+    programs: programFindings, // without a daemon, the CLI runs this check
+    disk: () => diskFindings(root),
+    cluster: () => cluster.then((health) => (health === undefined ? [] : clusterFindings(health))),
+    traffic: () => traffic,
+    engines: () =>
+      engines.then((all) => [...all.flatMap(engineFindings), ...unaddedEngineFindings(all, links())]),
+    jobs: () => jobs.map(jobFinding),
+    addresses: () => addressFindings(facts, controller),
+    subnets: async () => overlapFindings(facts, subnets, dns, (await cluster)?.usedByOthers ?? []),
+    routes: () => bridgeRouteFindings(facts, subnets),
+    ARP: () => arpFindings(facts, subnets),
+    names: () => shadowedNameFindings(controller),
+    "host DNS": () => names,
+    flooding: () => floodFindings(facts, controller),
+    "connection limit": () =>
+      controller.connectionLimit.offenders().map((name) => finding("connection-limit/blocked", "", { name })),
+    policies: () =>
+      controller.policies
+        .gaps()
+        .map(({ network, reason, args, level, text, advice }) =>
+          findingOf(`policies/${reason}`, network, args, [level, text, advice]),
+        ),
+    "published ports": () => portFindings(facts, controller.sandboxes()),
+    underlay: () => underlayFindings(facts, underlayNetworksOf(controller)),
+    drift: async () => driftFindings(await controller.drift()),
+  };
 }
 
 function jobFinding({ component, name, error }: FailingJob): Finding {
@@ -205,26 +190,25 @@ function jobFinding({ component, name, error }: FailingJob): Finding {
     : finding("job/failing", `${component}: ${name}`, { error: messageOf(error) });
 }
 
-function featureFinding({ name, available, module, neededFor }: Feature): Finding {
+const missingLevels = { essential: "problem", major: "warning", optional: "note" } as const;
+
+function featureFinding({ name, available, importance, module, neededFor, advice, error }: Feature): Finding {
   if (available) return finding("kernel-feature/available", name);
-  return finding("kernel-feature/missing", name, { module, neededFor });
+  const text = [missingLevels[importance], `missing; needed for ${neededFor}`, advice] as const;
+  return findingOf("kernel-feature/missing", name, { module, neededFor, error }, text);
 }
 
-/** Checks that the OCI runtime, conmon, cgroups and AppArmor are set up for `weft run`. */
+/** Checks that cgroups and AppArmor are set up for `weft run`. */
 function runtimeFindings(): readonly Finding[] {
   let programs: RuntimeBinaries;
   try {
     programs = findBinaries();
   } catch (error) {
     if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
-    return [finding("runtime/missing", "", { error: messageOf(error) })];
+    return []; // reported by programFindings()
   }
   const problem = cgroupProblem(programs);
-  return [
-    finding("runtime/ok", "", { runtime: programs.runtime, monitor: programs.monitor }),
-    cgroupFinding(problem),
-    ...appArmorFindings(),
-  ];
+  return [cgroupFinding(problem), ...appArmorFindings()];
 }
 
 function cgroupFinding(problem: ReturnType<typeof cgroupProblem>): Finding {
@@ -238,12 +222,6 @@ function appArmorFindings(): readonly Finding[] {
   const { isEnabled, parser } = appArmorState();
   if (!isEnabled || parser !== undefined) return [];
   return [finding("apparmor/parser-missing")];
-}
-
-function imageFinding(): Finding {
-  const path = findBinary("skopeo");
-  if (path !== undefined) return finding("images/ok", "", { path });
-  return finding("images/skopeo-missing");
 }
 
 function forwardingFindings(
@@ -272,11 +250,10 @@ function firewallFindings(
   return [...findings, finding("firewall/legacy-iptables", "iptables-legacy")];
 }
 
-function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
+function bridgeNetfilterFindings(facts: Pick<HostFacts, "sysctl">): readonly Finding[] {
   const value = facts.sysctl("net/bridge/bridge-nf-call-iptables");
-  if (value === undefined) return finding("bridge-netfilter/not-loaded");
-  if (value !== "1") return finding("bridge-netfilter/off");
-  return finding("bridge-netfilter/on");
+  if (value === undefined) return []; // reported as a missing kernel feature
+  return [finding(value === "1" ? "bridge-netfilter/on" : "bridge-netfilter/off")];
 }
 
 /** Free disk space below which weft may soon start rejecting changes. */

@@ -1,6 +1,7 @@
 import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
 import type { NodeMethod, NodeResponse } from "../../cluster/index.ts";
 import { type Id, newId, WeftError } from "../../core/index.ts";
+import { requireFeatures } from "../../linux/facts/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
 import { checkTarget, findNameOwner, findSource, rpcTimeoutMs, type TraceSource } from "./find.ts";
 import type { TraceDeps } from "./node/trace-deps.ts";
@@ -19,7 +20,7 @@ export interface TraceResult {
 
 /**
  * Sends real probes from a container or node, and reports how far they got and why. Throws INVALID_REQUEST,
- * NODE_UNREACHABLE if the source node doesn't respond, or any {@link findSource} error.
+ * FEATURE_MISSING, NODE_UNREACHABLE if the source node doesn't respond, or any {@link findSource} error.
  */
 export async function traceConnection(deps: TraceDeps, request: TraceRequest): Promise<TraceResult> {
   if (/^(0\.0\.0\.0|[0:]*::[0:]*)$/.test(request.To))
@@ -28,6 +29,7 @@ export async function traceConnection(deps: TraceDeps, request: TraceRequest): P
       `cannot trace to wildcard address ${request.To}. Specify an IP address, container name or node name`,
     );
   const source = await findSource(deps, request.From);
+  if (source.node === deps.node.nodeRpc.own) requireFeatures(deps.facts, "weft trace", "nftables trace");
   const traced = await traceAllPackets(deps, source, request);
   if (traced.trace.Reachable && traced.alsoIpv6) {
     // Many clients try IPv6 first. They fall back to IPv4 on an error, but hang if packets are dropped.

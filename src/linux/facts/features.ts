@@ -1,213 +1,214 @@
+// The catalog of kernel features that weft uses. `weft doctor` prints it, and commands refuse to run with the
+// same advice. Kernel versions appear only in the advice, because distributions backport and omit features.
+
 import { existsSync } from "node:fs";
-import { parseAddress } from "../../core/index.ts";
-import { inNewNetns, isKernelError } from "../kernel/index.ts";
-import {
-  conntrack,
-  NETLINK_NETFILTER,
-  NETLINK_ROUTE,
-  NETLINK_XFRM,
-  NetlinkSocket,
-  nftables,
-  rtnetlink,
-  xfrm,
-} from "../kernel/netlink/index.ts";
+import { WeftError } from "../../core/index.ts";
+import type { KernelObject } from "../kernel/index.ts";
+import { conntrackDump, espState, link, loadTables, type Probe, runProbe, subInterface } from "./probes.ts";
 
-/** The kernel features that weft uses, as named in `weft doctor`. */
-export const featureNames = [
-  "bridge",
-  "veth",
-  "nftables NAT",
-  "nftables bridge",
-  "nftables egress",
-  "conntrack",
-  "IPv6",
-  "macvlan",
-  "ipvlan",
-  "802.1Q",
-  "dummy",
-  "vxlan",
-  "ESP",
-  "WireGuard",
-] as const;
-
-export type FeatureName = (typeof featureNames)[number];
-
-/** An optional kernel feature. */
+/** A kernel feature, and whether this host has it. */
 export interface Feature {
   readonly name: FeatureName;
   readonly available: boolean;
-  /** The kernel module that provides the feature. */
+  /** The daemon can't start without an essential feature. Most installations use the major ones. */
+  readonly importance: "essential" | "major" | "optional";
+  /** The main kernel module that provides the feature. */
   readonly module: string;
   /** The weft functionality that depends on the feature. */
   readonly neededFor: string;
+  /** How to get the feature, as a sentence without the final period. */
+  readonly advice: string;
+  /** The kernel's error, if it rejected the probe. */
+  readonly error?: string;
 }
 
-/** Tests a feature in the current namespace. Returns false or throws KernelError if unsupported. */
-type Attempt = () => boolean;
-
-interface Probe extends Pick<Feature, "module" | "neededFor"> {
-  readonly attempt: Attempt;
+interface Requirement extends Pick<Feature, "importance" | "module" | "neededFor" | "advice"> {
+  /** Omitted for nftables features, which are probed by loading their {@link RuleSets}. */
+  readonly probe?: Probe;
+  /** Set if loading a module can't provide the feature, so there is no point in probing it again. */
+  readonly needsReboot?: true;
 }
 
-/** Parent ifindexes for the probes. Two are needed, as macvlan and ipvlan can't share a parent. */
-const lowerIndex = 1000;
-const secondLowerIndex = 1001;
+/** `options` are kernel configuration options without the CONFIG_ prefix. */
+function fromModule(module: string, ...options: readonly string[]) {
+  const config = options.map((option) => `CONFIG_${option}`).join(", ");
+  return {
+    module,
+    advice: `Load the ${module} module (Ubuntu may need the linux-modules-extra package), or use a kernel with ${config}`,
+  };
+}
+
+const catalog = {
+  bridge: {
+    importance: "essential",
+    neededFor: "bridge networks",
+    ...fromModule("bridge", "BRIDGE"),
+    probe: link({ kind: "bridge" }),
+  },
+  veth: {
+    importance: "essential",
+    neededFor: "connecting containers to networks",
+    ...fromModule("veth", "VETH"),
+    probe: link({ kind: "veth" }),
+  },
+  "nftables NAT": {
+    importance: "essential",
+    neededFor: "network isolation, outbound access and published ports",
+    ...fromModule("nf_tables", "NFT_CT", "NFT_NAT", "NFT_MASQ", "NFT_FIB_INET", "NFT_REJECT"),
+  },
+  "nftables DNS": {
+    importance: "essential",
+    neededFor: "container DNS",
+    ...fromModule("nf_tables", "NF_TABLES_IPV4", "NFT_NAT"),
+  },
+  "nftables bridge": {
+    importance: "optional",
+    neededFor: "bridge networks attached to a physical network",
+    ...fromModule("nf_tables", "NF_TABLES_BRIDGE"),
+  },
+  "nftables overlay": {
+    importance: "major",
+    neededFor: "clusters, overlay networks and services",
+    ...fromModule("nft_limit", "NF_TABLES_BRIDGE", "NFT_LIMIT"),
+  },
+  "nftables services": {
+    importance: "major",
+    neededFor: "clusters, service VIPs and the routing mesh",
+    ...fromModule("nft_numgen", "NFT_NUMGEN", "NFT_HASH", "NF_TABLES_IPV6"),
+  },
+  "nftables egress": {
+    importance: "major",
+    neededFor: "preserving client IPs. The routing mesh works, but tasks on this node see a node's address",
+    module: "nf_tables",
+    advice:
+      "Use Linux 5.16 or later with CONFIG_NETFILTER_EGRESS (on Ubuntu 22.04, install linux-generic-hwe-22.04), and run weft outside of a user namespace",
+    needsReboot: true,
+  },
+  "nftables policy": {
+    importance: "major",
+    neededFor: "network policies and complete results from weft flows",
+    ...fromModule("nft_ct", "NF_TABLES_BRIDGE", "NF_CONNTRACK_ZONES", "NF_CONNTRACK_MARK"),
+  },
+  br_netfilter: {
+    importance: "major",
+    neededFor: "network policies and complete results from weft flows",
+    module: "br_netfilter",
+    advice: "Run modprobe br_netfilter and add the module to /etc/modules-load.d/weft.conf",
+    probe: () => existsSync("/proc/sys/net/bridge"),
+  },
+  "nftables trace": {
+    importance: "major",
+    neededFor: "weft trace",
+    ...fromModule("nft_limit", "NFT_LIMIT"),
+  },
+  conntrack: {
+    importance: "major",
+    neededFor: "weft flows and closing connections to ports that are no longer published",
+    ...fromModule("nf_conntrack_netlink", "NF_CT_NETLINK"),
+    probe: conntrackDump,
+  },
+  vxlan: {
+    importance: "major",
+    neededFor: "clusters, overlay networks and services",
+    ...fromModule("vxlan", "VXLAN"),
+    probe: link({ kind: "vxlan", id: 1, port: 4789 }),
+  },
+  IPv6: {
+    importance: "optional",
+    neededFor: "networks with IPv6",
+    module: "ipv6",
+    advice: "Boot without ipv6.disable=1",
+    probe: () => existsSync("/proc/sys/net/ipv6"),
+  },
+  macvlan: {
+    importance: "optional",
+    neededFor: "macvlan networks",
+    ...fromModule("macvlan", "MACVLAN"),
+    probe: subInterface({ kind: "macvlan", mode: "bridge" }),
+  },
+  ipvlan: {
+    importance: "optional",
+    neededFor: "ipvlan networks",
+    ...fromModule("ipvlan", "IPVLAN"),
+    probe: subInterface({ kind: "ipvlan" }),
+  },
+  "802.1Q": {
+    importance: "optional",
+    neededFor: "VLAN sub-interfaces",
+    ...fromModule("8021q", "VLAN_8021Q"),
+    probe: subInterface({ kind: "vlan", id: 2 }),
+  },
+  dummy: {
+    importance: "optional",
+    neededFor: "macvlan and ipvlan networks without a parent",
+    ...fromModule("dummy", "DUMMY"),
+    probe: link({ kind: "dummy" }),
+  },
+  ESP: {
+    importance: "optional",
+    neededFor: "encrypted overlay networks",
+    ...fromModule("esp4", "INET_ESP", "XFRM_USER", "CRYPTO_GCM"),
+    probe: espState,
+  },
+  WireGuard: {
+    importance: "optional",
+    neededFor: "clusters with --wireguard",
+    ...fromModule("wireguard", "WIREGUARD"),
+    probe: link({ kind: "wireguard" }),
+  },
+} satisfies Record<string, Requirement>;
+
+export type FeatureName = keyof typeof catalog;
+
+/** The kernel features that weft uses, as named in `weft doctor`. */
+export const featureNames = Object.keys(catalog) as readonly FeatureName[]; // Object.keys() widens to string
+
+/** The features that the daemon can't start without. */
+export const essentialFeatures = featureNames.filter((name) => catalog[name].importance === "essential");
+
+/** Sample plans that contain each feature's nftables tables, supplied by the layers that define the tables. */
+export type RuleSets = { readonly [Name in FeatureName]?: () => readonly KernelObject[] };
+
+/** Results that can't change, keyed by what was probed. They hold for every network namespace. */
+const settled = new WeakMap<object, Feature>();
 
 /**
- * Detects kernel features by creating an object of each type in a temporary namespace, which also autoloads
- * modules where possible. Throws KernelError if the namespace can't be created.
+ * Tries each feature in a temporary namespace, which also autoloads modules where possible. Leaves out
+ * nftables features that have no entry in `ruleSets`. Throws KernelError if a namespace can't be created.
  */
-export function probeFeatures(names: readonly FeatureName[]): readonly Feature[] {
-  return inNewNetns(() => {
-    // If this fails, so will the probes that need a parent link, but weft can't work without veth anyway.
-    const pair = { kind: "veth", peer: { name: "lower2", index: secondLowerIndex } } as const;
-    succeeds(link(pair, undefined, { name: "lower1", index: lowerIndex }));
-    return names.map((name) => {
-      const { attempt, ...feature } = probes[name];
-      return { name, ...feature, available: succeeds(attempt) };
-    });
+export function probeFeatures(names: readonly FeatureName[], ruleSets: RuleSets): readonly Feature[] {
+  return names.flatMap((name) => {
+    const { probe, needsReboot, ...description }: Requirement = catalog[name];
+    const ruleSet = ruleSets[name];
+    const key = ruleSet ?? probe;
+    if (key === undefined) return [];
+    const feature = settled.get(key) ?? {
+      name,
+      ...description,
+      ...runProbe((open) => (probe?.(open) ?? true) && loadTables(open, ruleSet?.() ?? [])),
+    };
+    if (feature.available || needsReboot) settled.set(key, feature);
+    return feature;
   });
 }
 
-function succeeds(attempt: Attempt): boolean {
-  try {
-    return attempt();
-  } catch (error) {
-    if (isKernelError(error)) return false;
-    throw error;
+/** Returns the feature's details if the kernel is missing it. See {@link probeFeatures}. */
+export function missingFeature(name: FeatureName, ruleSets: RuleSets): Feature | undefined {
+  return probeFeatures([name], ruleSets).find(({ available }) => !available);
+}
+
+/** Throws FEATURE_MISSING, with the advice from `weft doctor`, unless the kernel has all the features. */
+export function requireFeatures(
+  facts: { missingFeature(name: FeatureName): Pick<Feature, "advice"> | undefined },
+  neededBy: string,
+  ...names: readonly FeatureName[]
+): void {
+  for (const name of names) {
+    const missing = facts.missingFeature(name);
+    if (missing !== undefined)
+      throw new WeftError(
+        "FEATURE_MISSING",
+        `${neededBy} requires kernel support for ${name}. ${missing.advice}`,
+      );
   }
 }
-
-function withSocket(family: number, work: (socket: NetlinkSocket) => void): true {
-  const socket = NetlinkSocket.open(family);
-  try {
-    work(socket);
-    return true;
-  } finally {
-    socket.close();
-  }
-}
-
-function link(
-  kind: rtnetlink.LinkKind,
-  lower?: number,
-  also: { readonly name?: string; readonly index?: number } = {},
-): Attempt {
-  const name = `probe-${rtnetlink.kindName(kind)}`;
-  return () =>
-    withSocket(NETLINK_ROUTE, (socket) =>
-      socket.execute(rtnetlink.createLink({ name, kind, lower, ...also })),
-    );
-}
-
-function natChain(): boolean {
-  const { masquerade, priorities, rule } = nftables;
-  const hook = { type: "nat", hook: "postrouting", priority: priorities.srcnat, policy: "accept" } as const;
-  const definition = {
-    family: "inet",
-    table: "probe",
-    sets: {},
-    chains: { nat: { hook, rules: [rule("inet", [masquerade()])] } },
-  } as const;
-  return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
-}
-
-/** Creates a bridge-family chain. Some kernels have nftables but not CONFIG_NF_TABLES_BRIDGE. */
-function bridgeChain(): boolean {
-  const hook = { type: "filter", hook: "forward", priority: 0, policy: "accept" } as const;
-  const definition = {
-    family: "bridge",
-    table: "probe",
-    sets: {},
-    chains: { frames: { hook, rules: [] } },
-  } as const;
-  return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
-}
-
-/**
- * Creates an egress chain that rewrites frames. The hook needs CONFIG_NETFILTER_EGRESS (Linux 5.16), and newer
- * kernels reject the rewrite in a user namespace.
- */
-function egressChain(): boolean {
-  const { expressionClause, rule } = nftables;
-  const hook = { type: "filter", hook: "egress", priority: 0, policy: "accept", devices: ["lo"] } as const;
-  const rewrite = rule("netdev", [
-    expressionClause({ kind: "meta", key: "mark", into: 0 }),
-    expressionClause({ kind: "payload-set", base: "link", offset: 4, length: 2, from: 0 }),
-  ]);
-  const definition = {
-    family: "netdev",
-    table: "probe",
-    sets: {},
-    chains: { frames: { hook, rules: [rewrite] } },
-  } as const;
-  return withSocket(NETLINK_NETFILTER, (socket) => nftables.commit(socket, nftables.createTable(definition)));
-}
-
-/** Creates an ESP state like those used by encrypted overlay networks. */
-function espState(): boolean {
-  const [source, destination] = [parseAddress("192.0.2.1"), parseAddress("192.0.2.2")];
-  const state = { source, destination, spi: 0x100, reqid: 1, key: new Uint8Array(36) };
-  return withSocket(NETLINK_XFRM, (socket) => socket.execute(xfrm.addState(state)));
-}
-
-const probes: Readonly<Record<FeatureName, Probe>> = {
-  bridge: { module: "bridge", neededFor: "bridge networks", attempt: link({ kind: "bridge" }) },
-  veth: { module: "veth", neededFor: "bridge network endpoints", attempt: link({ kind: "veth" }) },
-  "nftables NAT": {
-    module: "nft_masq",
-    neededFor: "outbound access from bridge networks and container DNS",
-    attempt: natChain,
-  },
-  "nftables bridge": {
-    module: "nft-bridge",
-    neededFor: "bridge networks attached to a physical network",
-    attempt: bridgeChain,
-  },
-  "nftables egress": {
-    module: "nf_tables",
-    neededFor: "preserving client addresses in the routing mesh",
-    attempt: egressChain,
-  },
-  conntrack: {
-    module: "nf_conntrack_netlink",
-    neededFor: "closing connections to ports that are no longer published",
-    attempt: () => withSocket(NETLINK_NETFILTER, (socket) => void conntrack.listFlows(socket)),
-  },
-  IPv6: {
-    module: "ipv6",
-    neededFor: "networks with IPv6",
-    attempt: () => existsSync("/proc/sys/net/ipv6"),
-  },
-  vxlan: {
-    module: "vxlan",
-    neededFor: "overlay networks",
-    attempt: link({ kind: "vxlan", id: 1, port: 4789 }),
-  },
-  macvlan: {
-    module: "macvlan",
-    neededFor: "macvlan networks",
-    attempt: link({ kind: "macvlan", mode: "bridge" }, lowerIndex),
-  },
-  ipvlan: {
-    module: "ipvlan",
-    neededFor: "ipvlan networks",
-    attempt: link({ kind: "ipvlan" }, secondLowerIndex),
-  },
-  "802.1Q": {
-    module: "8021q",
-    neededFor: "VLAN sub-interfaces",
-    attempt: link({ kind: "vlan", id: 2 }, lowerIndex),
-  },
-  dummy: {
-    module: "dummy",
-    neededFor: "macvlan and ipvlan networks without a parent",
-    attempt: link({ kind: "dummy" }),
-  },
-  ESP: { module: "esp4", neededFor: "encrypted overlay networks", attempt: espState },
-  WireGuard: {
-    module: "wireguard",
-    neededFor: "clusters with --wireguard",
-    attempt: link({ kind: "wireguard" }, undefined, { name: "probe-wg" }),
-  },
-};

@@ -39,7 +39,14 @@ import {
 } from "../kernel/netlink/index.ts";
 import { addressesInUse, guardAddresses } from "./addresses-in-use.ts";
 import { type EgressRoute, readDownLinks, readEgressRoute, readLinkTo } from "./egress-route.ts";
-import { type Feature, type FeatureName, featureNames, probeFeatures } from "./features.ts";
+import {
+  type Feature,
+  type FeatureName,
+  featureNames,
+  missingFeature,
+  probeFeatures,
+  type RuleSets,
+} from "./features.ts";
 import { type ForeignChain, foreignForwardChains } from "./foreign-chains.ts";
 import { type HostAddress, readHostAddresses } from "./host-addresses.ts";
 import type { HostFacts, KernelTable } from "./host-facts.ts";
@@ -75,15 +82,23 @@ export class LinuxFacts implements HostFacts {
   readonly #resolvConfPath: string;
   readonly #prober: AddressProber;
   readonly #watchers = new Set<ResolvConfWatcher>();
-  /** Cache of kernel features already found to be available. */
-  readonly #available = new Set<FeatureName>();
+  readonly #ruleSets: RuleSets;
   /** Opened lazily and reused, because closing a netfilter socket can block on kernel cleanup. */
   #netfilter: NetlinkSocket | undefined;
   /** Cached until the next microtask. */
   #linkSummary: LinkSummary | undefined;
 
-  /** Opens the namespace at `netnsPath`. `clock` is used for probe timeouts. Throws KernelError. */
-  constructor(netnsPath: string, resolvConfPath = "/etc/resolv.conf", clock: Clock = systemClock) {
+  /**
+   * Opens the namespace at `netnsPath`. `clock` is used for address probe timeouts, and `ruleSets` for probing
+   * nftables features. Throws KernelError.
+   */
+  constructor(
+    netnsPath: string,
+    resolvConfPath = "/etc/resolv.conf",
+    clock: Clock = systemClock,
+    ruleSets: RuleSets = {},
+  ) {
+    this.#ruleSets = ruleSets;
     this.#netnsPath = netnsPath;
     this.#resolvConfPath = resolvConfPath;
     const opened: (() => void)[] = [];
@@ -340,15 +355,11 @@ export class LinuxFacts implements HostFacts {
   }
 
   features(): readonly Feature[] {
-    return probeFeatures(featureNames);
+    return probeFeatures(featureNames, this.#ruleSets);
   }
 
   missingFeature(name: FeatureName): Feature | undefined {
-    if (this.#available.has(name)) return undefined;
-    const [feature] = probeFeatures([name]);
-    if (feature?.available === false) return feature;
-    this.#available.add(name);
-    return undefined;
+    return missingFeature(name, this.#ruleSets);
   }
 
   close(): void {

@@ -32,6 +32,7 @@ import { lockController, RootPaths } from "./records/root-dir.ts";
 import { schema } from "./records/schema.ts";
 import { resolverTableHandler } from "./resolver/held-resolver-table.ts";
 import { nameHandlers } from "./resolver/resolver.ts";
+import { networkRuleSets } from "./rule-sets.ts";
 
 const ownNetns = "/proc/self/ns/net";
 
@@ -66,7 +67,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
     if (!isMountPoint(paths.run)) onFailure.push(() => unmountPrivateDir(paths.run));
     prepareRunDir(paths);
     const kernel = opened(new LinuxKernel(hostNetnsPath));
-    const facts = opened(new LinuxFacts(hostNetnsPath, options.resolvConf));
+    const facts = opened(new LinuxFacts(hostNetnsPath, options.resolvConf, systemClock, networkRuleSets));
     const restartingProxies = new RestartingProxies(() => ProxyService.start(hostNetnsPath));
     const hostPorts = opened(
       new HostPorts({

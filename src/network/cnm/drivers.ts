@@ -81,7 +81,7 @@ function parentFacts(
     link: (name) => facts.link(name),
     linksOn: (name) => facts.linksOn(name),
     addressesOn: (name) => facts.addressesOn(name),
-    missingModule: (feature) => facts.missingFeature(feature)?.module,
+    missingFeature: (name) => facts.missingFeature(name),
     ipv6Available: () => ipv6,
     hasRaMetric: () => facts.sysctl("net/ipv6/conf/default/ra_defrtr_metric") !== undefined,
     users: () => parentUsers(tables, drivers),

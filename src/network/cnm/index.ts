@@ -51,6 +51,7 @@ export { checkRecords, hasRecords, restoreRecords } from "./records/root-dir.ts"
 export type { HostDrift } from "./recovery/drift.ts";
 export type { RepairCounters } from "./recovery/self-repair.ts";
 export { awaitsEngineNames, needsEngineNames } from "./resolver/engine-names.ts";
+export { networkRuleSets } from "./rule-sets.ts";
 export { configuredHosts } from "./sandboxes/configured-hosts.ts";
 export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
 export { Sandbox } from "./sandboxes/sandbox.ts";

@@ -9,19 +9,23 @@ export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export { hostLinkName } from "./bridge/plan.ts";
 export * from "./contract.ts";
+export { closedNetworkObjects } from "./firewall/closed-overlays.ts";
 export { connectionLimitObjects, type TrafficSource } from "./firewall/connection-limit.ts";
+export { encryptionObjects } from "./firewall/encryption-guard.ts";
 export { dockerGatewayBridge } from "./firewall/filter.ts";
-export { droppedFloods, floodLimit, floodTtlMinutes } from "./firewall/flood-limit.ts";
+export { droppedFloods, floodLimit, floodLimitObjects, floodTtlMinutes } from "./firewall/flood-limit.ts";
 export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
 export {
   type EtcdPeers,
+  networkGuardObjects,
   probeVni,
   type TunnelEnds,
   type TunnelPorts,
   tunnelPorts,
 } from "./firewall/overlay-guard.ts";
 export { reservedPort } from "./firewall/published-ports.ts";
-export { probePort } from "./firewall/wireguard-guard.ts";
+export { hostTable, sandboxTable } from "./firewall/table.ts";
+export { probePort, wireguardGuard } from "./firewall/wireguard-guard.ts";
 export { ImperativeDriver } from "./imperative-driver.ts";
 export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";
 export { type DriverKit, driverKit } from "./kit.ts";

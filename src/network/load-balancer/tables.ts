@@ -89,6 +89,11 @@ export const boundTables: Readonly<Record<Family, BalancerTable>> = {
   6: meshTable("ip6", { isBound: true }),
 };
 
+/** All load balancer tables, for checking kernel support. */
+export const balancerTables = [vipTables, exposedTables, meshTables, boundTables].flatMap((tables) =>
+  Object.values(tables),
+);
+
 function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts: boolean }): BalancerTable {
   const [address, field] = [addressType[family], `${family} daddr` as const];
   const vip = payload(field);

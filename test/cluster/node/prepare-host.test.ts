@@ -2,6 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prepareHost } from "../../../src/cluster/node/prepare-host.ts";
 import { systemRandom } from "../../../src/core/index.ts";
+import { unavailable } from "../../linux/facts/fixed-facts.ts";
+import { MemoryCluster } from "../simulation/memory-cluster.ts";
+import { MemoryHost } from "../simulation/memory-host.ts";
 
 const plain = `WEFT-1-${"a".repeat(50)}-04789-${"b".repeat(25)}`;
 const token = `${plain}-wg`;
@@ -36,10 +39,22 @@ test("rejects configurations incompatible with WireGuard and suggests a fix", ()
     assert.throws(() => prepareHost(facts, systemRandom, text, choices), message);
   const udpPortUsers = (port: number) => (port === 300 ? ["the program rpc"] : []);
   assert.throws(() => prepareHost({ ...facts, udpPortUsers }, systemRandom, token, {}), /UDP port 300/);
-  const missingFeature = () =>
-    ({ name: "WireGuard", available: false, module: "wireguard", neededFor: "" }) as const;
-  assert.throws(
-    () => prepareHost({ ...facts, missingFeature }, systemRandom, token, {}),
-    /Load the wireguard module/,
-  );
+  const missingFeature = () => unavailable("WireGuard");
+  assert.throws(() => prepareHost({ ...facts, missingFeature }, systemRandom, token, {}), /Get WireGuard/);
+});
+
+test("a host without overlay or load balancing support can neither create nor join a cluster", async () => {
+  const cluster = new MemoryCluster("kernel");
+  const host = new MemoryHost(cluster, 1);
+  await cluster.during(host.start());
+  for (const name of ["vxlan", "nftables overlay", "nftables services"] as const) {
+    host.facts.missing.clear();
+    host.facts.missing.set(name, unavailable(name));
+    const refusal = { code: "FEATURE_MISSING", message: new RegExp(`Get ${name}$`) };
+    await assert.rejects(host.node.create({ pools: [], dataPort: 4789, gossipPort: 7946 }), refusal);
+    await assert.rejects(
+      host.node.join({ token: plain, manager: { host: "192.0.2.9", port: 2377 } }),
+      refusal,
+    );
+  }
 });

@@ -268,7 +268,7 @@ export class MemoryHost {
       timers: life.timers,
       hostname: () => this.name,
       ...this.#cluster.wireguard.networkOf(this, life),
-      hasEtcd: () => true,
+      hasEtcd: async () => true,
       etcd: () => this.etcd.processOf(life),
       openTransport: (address) => life.ifAlive(async () => this.#openTransport(address, life)),
       pathMtu: async (path) => {

@@ -23,10 +23,10 @@ containerTest("metrics and doctor report a job while it is failing", async ({ wo
     controller,
     dns: [],
     root: "/",
-    cluster: undefined,
-    traffic: [],
-    names: [],
-    engines: [],
+    cluster: Promise.resolve(undefined),
+    traffic: Promise.resolve([]),
+    names: Promise.resolve([]),
+    engines: Promise.resolve([]),
     jobs: jobs.failing(),
   };
   controller.connectionLimit.offenders = () => ["container web"];

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ruleSets } from "../../../src/diagnostics/rule-sets.ts";
 import { featureNames, probeFeatures } from "../../../src/linux/facts/index.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
@@ -10,7 +11,7 @@ needsKernel("macvlan", "ipvlan", "802.1Q", "dummy", "ESP");
 test("detects every optional networking feature on a kernel that has all modules", async () => {
   await withNetns(["host"], ({ host }) => {
     assert.deepEqual(
-      probeFeatures(featureNames).filter(({ available }) => !available),
+      probeFeatures(featureNames, ruleSets).filter(({ available }) => !available),
       [],
     );
     assert.deepEqual(availableToTools(host), Object.fromEntries(featureNames.map((name) => [name, true])));
@@ -18,5 +19,5 @@ test("detects every optional networking feature on a kernel that has all modules
 });
 
 test("kernel feature detection gives the same result when run twice", () => {
-  assert.deepEqual(probeFeatures(featureNames), probeFeatures(featureNames));
+  assert.deepEqual(probeFeatures(featureNames, ruleSets), probeFeatures(featureNames, ruleSets));
 });

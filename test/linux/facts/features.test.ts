@@ -1,22 +1,30 @@
 import assert from "node:assert/strict";
 import { readlinkSync } from "node:fs";
 import { test } from "node:test";
-import { featureNames, probeFeatures } from "../../../src/linux/facts/index.ts";
+import { ruleSets } from "../../../src/diagnostics/rule-sets.ts";
+import {
+  type FeatureName,
+  featureNames,
+  missingFeature,
+  probeFeatures,
+  requireFeatures,
+} from "../../../src/linux/facts/index.ts";
+import { hostTable } from "../../../src/network/drivers/index.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 import { availableToTools } from "./feature-tools.ts";
 
 test("detects the same kernel features as ip, nft and conntrack", async () => {
   await withNetns(["host"], ({ host }) => {
-    const found = probeFeatures(featureNames).map(({ name, available }) => [name, available]);
+    const found = probeFeatures(featureNames, ruleSets).map(({ name, available }) => [name, available]);
     assert.deepEqual(Object.fromEntries(found), availableToTools(host));
   });
 });
 
 test("probing kernel features leaves the thread in its original network namespace", () => {
   const before = readlinkSync("/proc/thread-self/ns/net");
-  assert.deepEqual(probeFeatures([]), []);
+  assert.deepEqual(probeFeatures([], ruleSets), []);
   assert.deepEqual(
-    probeFeatures(["veth", "bridge"]).map(({ name, available }) => [name, available]),
+    probeFeatures(["veth", "bridge"], ruleSets).map(({ name, available }) => [name, available]),
     [
       ["veth", true],
       ["bridge", true],
@@ -24,4 +32,31 @@ test("probing kernel features leaves the thread in its original network namespac
   );
   assert.equal(readlinkSync("/proc/thread-self/ns/net"), before);
   assert.equal(new Set(featureNames).size, featureNames.length);
+});
+
+/** The kernel rejects this table because its rules refer to missing sets. */
+const rejectedTable = { ...hostTable, definition: { ...hostTable.definition, sets: {} } };
+
+test("refuses a feature whose rules the kernel rejects, with the catalog's advice", () => {
+  const facts = {
+    missingFeature: (name: FeatureName) => missingFeature(name, { "nftables NAT": () => [rejectedTable] }),
+  };
+  const missing = facts.missingFeature("nftables NAT");
+  assert.match(missing?.error ?? "", /^NFT_MSG_NEWRULE .*ENOENT/);
+  assert.throws(() => requireFeatures(facts, "this test", "bridge", "nftables NAT"), {
+    code: "FEATURE_MISSING",
+    message: `this test requires kernel support for nftables NAT. ${missing?.advice}`,
+  });
+});
+
+test("probes again only if loading a module could change the result", (t) => {
+  for (const [name, table, probes] of [
+    ["nftables NAT", hostTable, 1],
+    ["nftables NAT", rejectedTable, 2],
+    ["nftables egress", rejectedTable, 1],
+  ] as const) {
+    const ruleSet = t.mock.fn(() => [table]);
+    probeFeatures([name, name], { [name]: ruleSet });
+    assert.equal(ruleSet.mock.callCount(), probes, name);
+  }
 });

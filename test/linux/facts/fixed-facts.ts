@@ -282,3 +282,8 @@ export class FixedFacts implements HostFacts {
 
   close(): void {}
 }
+
+/** Describes a feature that the kernel lacks. */
+export function unavailable(name: FeatureName, importance: Feature["importance"] = "major"): Feature {
+  return { name, available: false, importance, module: "x", neededFor: "tests", advice: `Get ${name}` };
+}

@@ -334,8 +334,7 @@ test("probing kernel features leaves no interfaces or files behind", async () =>
     const before = readdirSync(dir);
     const features = facts.features();
     const names = features.flatMap(({ name, available }) => (available ? [name] : []));
-    for (const needed of ["bridge", "veth", "nftables NAT", "IPv6"] as const)
-      assert.ok(names.includes(needed), needed);
+    for (const needed of ["bridge", "veth", "IPv6"] as const) assert.ok(names.includes(needed), needed);
     for (const { module, neededFor } of features) assert.ok(module !== "" && neededFor !== "");
     assert.deepEqual(readdirSync(dir), before);
     assert.doesNotMatch(host.exec("ip", "link"), /probe/);

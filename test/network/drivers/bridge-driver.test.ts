@@ -474,7 +474,7 @@ const throwingFacts: BridgeFacts = {
     link: fail,
     linksOn: fail,
     addressesOn: fail,
-    missingModule: fail,
+    missingFeature: fail,
     ipv6Available: fail,
     hasRaMetric: fail,
     users: fail,

@@ -36,7 +36,7 @@ const samplesPerSecond = 20;
 
 /** Returns the rules that match probe packets. With `tunnels`, they also match inside VXLAN. */
 export function marksFor(
-  round: ProbeRound,
+  round: Pick<ProbeRound, "protocol" | "probes" | "size">,
   family: nftables.TableFamily,
   tunnels?: TunnelPorts,
 ): readonly Mark[] {
@@ -78,7 +78,7 @@ export function marksFor(
 
 /** Matches a probe's or reply's transport header, `offset` bytes past the outer transport header. */
 function transportMatches(
-  { protocol, size }: ProbeRound,
+  { protocol, size }: Pick<ProbeRound, "protocol" | "size">,
   { address, tag }: ProbeRound["probes"][number],
   direction: Mark["direction"],
   offset: number,

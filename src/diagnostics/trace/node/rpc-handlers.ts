@@ -5,6 +5,7 @@ import {
   type Id,
   WeftError,
 } from "../../../core/index.ts";
+import { requireFeatures } from "../../../linux/facts/index.ts";
 import { limits } from "../evidence.ts";
 import { locateRpc, probeRpc, reportRpc, resolveRpc, watchRpc } from "../rpcs.ts";
 import { NodeTracer } from "./node-tracer.ts";
@@ -53,6 +54,7 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
     await resolveTarget(deps, sender, to, isIpv6),
   ]);
   nodeRpc.handle(watchRpc, (round) => {
+    requireFeatures(deps.facts, "weft trace", "nftables trace");
     if (watches.size >= maxWatches)
       throw new WeftError("QUOTA_EXCEEDED", `too many concurrent traces (limit ${maxWatches})`);
     const ended = new AbortController();

@@ -18,7 +18,7 @@ import type { Sender } from "../rpcs.ts";
 export interface TraceDeps {
   readonly node: ClusterNode;
   readonly controller: Controller;
-  readonly facts: Pick<HostFacts, "hostAddresses">;
+  readonly facts: Pick<HostFacts, "hostAddresses" | "missingFeature">;
   /** The path of the host's network namespace. */
   readonly hostNetns: string;
   readonly clock: Clock;

@@ -41,6 +41,10 @@ const messages = {
     "the br_netfilter kernel module, which is required to filter bridge traffic, is not loaded",
     "run modprobe br_netfilter and add the module to /etc/modules-load.d/weft.conf",
   ],
+  "kernel-unsupported": (a: { advice: string }) => [
+    "the kernel cannot load the nftables rules for policies",
+    `add the missing kernel support. ${a.advice}`,
+  ],
   "labels-unknown": (a: { container: string }) => [
     `${a.container} is isolated because its container engine has not reported its labels`,
     "check weft engine ls. For Podman, run systemctl enable --now podman.socket",
@@ -112,6 +116,8 @@ function blockerOf(context: CnmContext, network: NetworkRecord): Finding | undef
 /** Returns the reason, if any, that this host can't enforce policies on a driver's networks. */
 export function driverBlockerOf(context: CnmContext, driver: string): Finding | undefined {
   if (context.drivers.get(driver)?.bridging === undefined) return gap("unsupported-driver", { driver });
+  const missing = context.facts.missingFeature("nftables policy");
+  if (missing !== undefined) return gap("kernel-unsupported", { advice: missing.advice });
   if (hasBridgeNetfilter(context)) return undefined;
   return gap("no-br-netfilter");
 }

@@ -48,7 +48,7 @@ export class Policies {
   }
 
   /** If this host can't enforce policies on a driver's networks, returns why and how to fix it. */
-  blocker(driver: string): Pick<PolicyGap, "text" | "advice"> | undefined {
+  blocker(driver: string): Pick<PolicyGap, "reason" | "text" | "advice"> | undefined {
     return driverBlockerOf(this.#context, driver);
   }
 

@@ -123,6 +123,8 @@ function planAll(context: CnmContext, changes: Changes): CachedPlans {
         reconciler.cache.get(linkIdentity(hostNetns, bridging.portOf(one.id))) !== undefined,
     );
     if (locals.length === 0 && network.meshAddresses === undefined) continue;
+    // Rejected rules would roll back the policy record, which is what keeps containers off this network.
+    if (locals.length === 0 && context.facts.missingFeature("nftables policy") !== undefined) continue;
     const linked = locals.filter((one) => isLinked(one.id));
     for (const { local } of locals) sandboxes.add(local.sandbox);
     for (const member of locals) memberships.set(member.id, { network, member });

@@ -17,7 +17,7 @@ const sets = {
 
 const port = [meta("l4proto"), payload("th dport")];
 
-const table: KernelObject = {
+export const takenPortsTable: KernelObject = {
   kind: "nft-table",
   netns: hostNetns,
   definition: {
@@ -72,5 +72,5 @@ export function planTakenPort({ protocol, hostAddress, hostPort }: HostPort): re
     type: sets[name],
     element: { key },
   };
-  return [{ object: table }, { object: element }];
+  return [{ object: takenPortsTable }, { object: element }];
 }

@@ -1,4 +1,5 @@
 import { WeftError } from "../../../core/index.ts";
+import { requireFeatures } from "../../../linux/facts/index.ts";
 import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
 import type { Wanted } from "../../../linux/reconciler/index.ts";
 import type { DriverNetwork } from "../contract.ts";
@@ -8,7 +9,6 @@ import {
   findParent,
   type ParentState,
   planParent,
-  requireFeature,
 } from "../parent/index.ts";
 import type { BridgeFacts, BridgeState } from "./facts.ts";
 import { lanAdvice, type RequestedNetwork } from "./lan-advice.ts";
@@ -23,7 +23,7 @@ export function foreignPorts(
   { underlayPorts, parents }: Pick<BridgeFacts, "underlayPorts" | "parents">,
 ): readonly string[] {
   const ports = underlayPorts(bridge);
-  return ports.length === 0 || parents.missingModule("nftables bridge") === undefined ? ports : [];
+  return ports.length === 0 || parents.missingFeature("nftables bridge") === undefined ? ports : [];
 }
 
 /** The network settings that a parent interface must be compatible with. */
@@ -40,7 +40,7 @@ export function findBridgeParent(
 ): ParentState | undefined {
   if (parent === undefined) return undefined;
   checkNotBridged(parent, bridge, facts);
-  requireFeature("nftables bridge", "a bridge network with a parent", facts.parents);
+  requireFeatures(facts.parents, "a bridge network with a parent", "nftables bridge");
   const state = findParent({ driver: "bridge", parent, use: "bridge port" }, facts.parents);
   const lanHint = lanAdvice({ name, pools }, parent, facts);
   checkNoAddresses(

@@ -15,6 +15,7 @@ import {
   nodeMac,
   WeftError,
 } from "../../../core/index.ts";
+import { requireFeatures } from "../../../linux/facts/index.ts";
 import type { Wanted } from "../../../linux/reconciler/index.ts";
 import { BridgeDriver } from "../bridge/bridge-driver.ts";
 import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
@@ -36,7 +37,6 @@ import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
 import { routeLocalnet } from "../firewall/published-ports.ts";
 import { NativeDriver } from "../native-driver.ts";
 import { rejectMultipleSubnets } from "../options.ts";
-import { requireFeature } from "../parent/index.ts";
 import type { JoinResult } from "../results.ts";
 import { planEncryption } from "./encryption.ts";
 import { type OverlayFacts, type OverlayState, overlayStateOf } from "./facts.ts";
@@ -110,9 +110,8 @@ export class OverlayDriver extends NativeDriver {
     others: readonly DriverNetwork[],
   ): Promise<OverlayState> {
     rejectMultipleSubnets(this.name, network);
-    for (const feature of ["vxlan", "nftables bridge"] as const)
-      requireFeature(feature, "an overlay network", this.#host.parents);
-    if (isEncrypted(network)) requireFeature("ESP", "an encrypted network", this.#host.parents);
+    requireFeatures(this.#host.parents, "an overlay network", "vxlan", "nftables overlay");
+    if (isEncrypted(network)) requireFeatures(this.#host.parents, "an encrypted network", "ESP");
     const node = this.#facts.node();
     const answer = await this.#bridge.createNetwork(asBridgeNetwork(network, node), others);
     return { ...answer, mac: nodeMac(node.number), node };

@@ -1,5 +1,5 @@
 import { type Id, shortId, WeftError } from "../../../core/index.ts";
-import type { HostLink } from "../../../linux/facts/index.ts";
+import { type HostLink, requireFeatures } from "../../../linux/facts/index.ts";
 import { checkInterfaceName } from "../options.ts";
 import {
   adoptedParent,
@@ -62,7 +62,7 @@ export function dummyParent(
   mtu: number | undefined,
   facts: ParentFacts,
 ): DummyParent {
-  requireFeature("dummy", "a network without a parent", facts);
+  requireFeatures(facts, "a network without a parent", "dummy");
   return {
     origin: "dummy",
     link: `${prefix}-${shortId(network)}`,
@@ -73,20 +73,6 @@ export function dummyParent(
 
 /** The Linux default MTU for dummy links. */
 const defaultMtu = 1500;
-
-/** Throws FEATURE_MISSING, naming the module to load, if the kernel doesn't support `feature`. */
-export function requireFeature(
-  feature: Parameters<ParentFacts["missingModule"]>[0],
-  neededBy: string,
-  facts: Pick<ParentFacts, "missingModule">,
-): void {
-  const module = facts.missingModule(feature);
-  if (module === undefined) return;
-  throw new WeftError(
-    "FEATURE_MISSING",
-    `${neededBy} requires kernel support for ${feature}. Load the ${module} module, or use a kernel that includes it`,
-  );
-}
 
 /** Whether this is a weft VLAN subinterface left over from a crash or an unfinished deletion. */
 function isOwnVlan({ ours, kind }: HostLink): boolean {
@@ -128,7 +114,7 @@ function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts:
   // Use the link's primary name. The user may have given an altname, which later lookups won't match.
   const own = { parent: lower.name, id: vlan.id };
   rejectDuplicateVlan(name, own, facts);
-  requireFeature("802.1Q", `VLAN sub-interface ${name}`, facts);
+  requireFeatures(facts, `VLAN sub-interface ${name}`, "802.1Q");
   return { origin: "created", link: name, mtu: lower.mtu, vlan: own, ipv6Available: facts.ipv6Available() };
 }
 

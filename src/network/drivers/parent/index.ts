@@ -1,4 +1,4 @@
-export { findParent, requireFeature } from "./find-parent.ts";
+export { findParent } from "./find-parent.ts";
 export type { ParentFacts, ParentRequest, ParentUse, ParentUser } from "./parent.ts";
 export { ParentState } from "./parent.ts";
 export { checkIpv6Mtu, checkNoAddresses, checkParentMtu, ipv6MtuError } from "./parent-checks.ts";

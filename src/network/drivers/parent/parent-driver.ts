@@ -8,6 +8,7 @@ import {
   WeftError,
 } from "../../../core/index.ts";
 import { recordOf } from "../../../core/store/index.ts";
+import { requireFeatures } from "../../../linux/facts/index.ts";
 import { isKernelError, type KernelError } from "../../../linux/kernel/index.ts";
 import type { Wanted } from "../../../linux/reconciler/index.ts";
 import type {
@@ -24,7 +25,7 @@ import { checkIpv6Support } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
 import type { JoinResult } from "../results.ts";
 import { stateReader } from "../results.ts";
-import { dummyParent, findParent, requireFeature } from "./find-parent.ts";
+import { dummyParent, findParent } from "./find-parent.ts";
 import { type ParentFacts, type ParentRequest, ParentState, type ParentUse } from "./parent.ts";
 import { checkForeignUse, checkIpv6Mtu, checkNoAddresses, checkParentMtu } from "./parent-checks.ts";
 import { type EndpointKind, type ParentOptions, parseParentOptions } from "./parent-options.ts";
@@ -92,7 +93,7 @@ export abstract class ParentDriver extends NativeDriver {
     const options = this.#options(network);
     const { use, spec } = this.endpointKind(network);
     checkIpv6Support(network, facts.ipv6Available());
-    requireFeature(this.feature, `the ${this.name} driver`, facts);
+    requireFeatures(facts, `the ${this.name} driver`, this.feature);
     const { parent: requested, mtu } = options;
     const parent =
       requested === undefined

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import type { InterfaceAddress } from "../../../core/index.ts";
 import { recordOf } from "../../../core/store/index.ts";
-import type { HostLink } from "../../../linux/facts/index.ts";
+import type { Feature, FeatureName, HostLink } from "../../../linux/facts/index.ts";
 import type { IpvlanSpec, MacvlanSpec } from "../../../linux/kernel/index.ts";
 
 /** The parent interface that a network requests through its `parent` option. */
@@ -71,10 +71,8 @@ export interface ParentFacts {
   linksOn(name: string): readonly HostLink[];
   /** Returns a host link's addresses, excluding IPv6 link-local ones. */
   addressesOn(link: string): readonly InterfaceAddress[];
-  /** Returns the kernel module needed for `feature`, or undefined if it is already available. */
-  missingModule(
-    feature: "802.1Q" | "dummy" | "macvlan" | "ipvlan" | "nftables bridge" | "vxlan" | "ESP",
-  ): string | undefined;
+  /** Returns how to get a kernel feature, or undefined if it is already available. */
+  missingFeature(name: FeatureName): Pick<Feature, "advice"> | undefined;
   ipv6Available(): boolean;
   /** Whether the kernel has ra_defrtr_metric (Linux 5.12), the metric for advertised default routes. */
   hasRaMetric(): boolean;

@@ -41,7 +41,8 @@ export function parentFacts({
     link: (name) => links.find((link) => link.name === (altnames[name] ?? name)),
     linksOn: (name) => links.filter(({ vlan }) => vlan?.parent === name),
     addressesOn: (name) => (addresses[name] ?? []).map(parseInterfaceAddress),
-    missingModule: (feature) => (missing.includes(feature) ? `mod-${feature}` : undefined),
+    missingFeature: (feature) =>
+      missing.includes(feature) ? { advice: `Load the mod-${feature} module` } : undefined,
     ipv6Available: () => ipv6,
     hasRaMetric: () => ranks,
     users: () => users,

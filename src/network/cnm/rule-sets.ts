@@ -1,0 +1,50 @@
+import { nodeMac, parseAddress, parsePrefix } from "../../core/index.ts";
+import type { RuleSets } from "../../linux/facts/index.ts";
+import { hostNetns, runsInUserNamespace } from "../../linux/kernel/index.ts";
+import {
+  closedNetworkObjects,
+  connectionLimitObjects,
+  encryptionObjects,
+  floodLimitObjects,
+  hostTable,
+  networkGuardObjects,
+  sandboxTable,
+  wireguardGuard,
+} from "../drivers/index.ts";
+import { balancerTables, planMeshReplies, planMeshSourceNat } from "../load-balancer/index.ts";
+import { guardNetwork, policyTable } from "../policy-rules/index.ts";
+import { takenPortsTable } from "./published-ports/taken-ports.ts";
+import { resolverNatTable, resolverTable } from "./resolver/resolver-table.ts";
+
+// The sample values don't matter, except that the link must exist in a new namespace.
+const link = "lo";
+const port = 4789;
+const subnet = parsePrefix("192.0.2.0/24");
+const address = parseAddress("192.0.2.1");
+
+/** Every nftables table in the network layer, grouped by the feature that a host loses if it can't be loaded. */
+export const networkRuleSets: RuleSets = {
+  "nftables NAT": () => [
+    hostTable,
+    takenPortsTable,
+    ...connectionLimitObjects([{ name: "", subnets: [subnet] }]),
+  ],
+  "nftables DNS": () => [
+    resolverNatTable(hostNetns, port),
+    ...(runsInUserNamespace() ? [] : [resolverTable(hostNetns, port)]),
+  ],
+  "nftables bridge": () => [sandboxTable],
+  "nftables overlay": () => [
+    ...networkGuardObjects({ bridge: link, mac: nodeMac(1), port }),
+    ...closedNetworkObjects(link, link),
+    ...floodLimitObjects(link),
+  ],
+  "nftables services": () => [
+    ...balancerTables.map((definition) => ({ kind: "nft-table", netns: hostNetns, definition }) as const),
+    ...planMeshSourceNat([address]),
+  ],
+  "nftables egress": () => planMeshReplies(hostNetns, link),
+  "nftables policy": () => [policyTable, ...guardNetwork([])],
+  ESP: () => encryptionObjects({ link, port }),
+  WireGuard: () => [wireguardGuard(subnet, subnet, address)],
+};
