@@ -1,9 +1,10 @@
 // Builds packages that bundle Node.js, so hosts need neither Node nor npm:
-//  npm run package                          build dist/package/weft_VERSION_ARCH.deb, a matching .tar.xz,
+//  npm run package                          build dist/package/weft_VERSION_ARCH.deb, a matching .tar.gz,
 //                                           a license list and SHA256SUMS
 //  npm run package -- amd64                 build for one architecture
 //  npm run package -- --node FILE arm64     bundle this binary from an official Node.js release
-//  npm run package -- --fast                skip compression and the .tar.xz, for tests
+//  npm run package -- --fast                use little or no compression, for tests
+//  npm run package -- --format deb          build only this format: deb, tar or npm
 //  npm run package -- --pin-node            pin the latest Node build in packaging/node.json
 //
 // Node comes from conda-forge, whose build runs on glibc 2.28 or later. Debian 12's Node is too old, and the
@@ -13,12 +14,10 @@ import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import {
   chmodSync,
-  closeSync,
   cpSync,
   existsSync,
   lstatSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -43,6 +42,7 @@ const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     node: { type: "string" },
+    format: { type: "string", multiple: true, default: ["deb", "tar", "npm"] },
     fast: { type: "boolean", default: false },
     "pin-node": { type: "boolean", default: false },
     output: { type: "string", default: "dist/package" },
@@ -55,6 +55,9 @@ const { version, description, engines } = readJson("package.json");
 if (options["pin-node"]) pinNode();
 else {
   for (const name of positionals.length > 0 ? positionals : Object.keys(architectures)) buildPackage(name);
+  if (options.format.includes("npm"))
+    run("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", options.output]);
+  if (existsSync("install.sh")) copy("install.sh", join(options.output, "install.sh"));
   writeChecksums();
 }
 
@@ -75,16 +78,26 @@ function buildPackage(architecture) {
     `${licenses.join("\n")}\n`,
   );
   addDocsAndConfig(root);
+  addManifest(root);
   addControl(root, architecture);
   setModes(root);
-  console.error(`${architecture}: writing ${deb}`);
-  run("dpkg-deb", ["--root-owner-group", options.fast ? "-Znone" : "-Zxz", "--build", root, deb]);
-  if (!options.fast) {
-    // A .deb is an ar archive whose data.tar.xz member holds the files, relative to `/`.
-    const archive = openSync(join(options.output, `weft-${version}-linux-${architecture}.tar.xz`), "w");
-    run("ar", ["p", deb, "data.tar.xz"], archive);
-    closeSync(archive);
+  if (options.format.includes("deb"))
+    run("dpkg-deb", ["--root-owner-group", options.fast ? "-Znone" : "-Zxz", "--build", root, deb]);
+  if (options.format.includes("tar")) {
+    const archive = join(options.output, `weft-${version}-linux-${architecture}.tar.gz`);
+    const gzip = options.fast ? "gzip -1" : "gzip";
+    run("tar", ["--owner=0", "--group=0", "-I", gzip, "-cf", archive, "-C", root, "./etc", "./usr"]);
   }
+}
+
+/** Lists what the package installs under /usr. A directory that weft owns stands for its contents. */
+function addManifest(root) {
+  const owned = [`/${home}`, "/usr/share/doc/weft"];
+  const list = (path) =>
+    owned.includes(path) || !lstatSync(join(root, path)).isDirectory()
+      ? [path]
+      : readdirSync(join(root, path)).flatMap((name) => list(join(path, name)));
+  write(join(root, home, "files"), `${list("/usr").join("\n")}\n`);
 }
 
 /** Adds Node.js to the package, from `--node` or conda-forge. Returns lines for the license list. */
@@ -132,7 +145,7 @@ function writeChecksums() {
     const sum = createHash("sha256").update(readFileSync(join(options.output, file)));
     return `${sum.digest("hex")}  ${file}\n`;
   };
-  const files = readdirSync(options.output).filter((file) => /^weft[-_]/.test(file));
+  const files = readdirSync(options.output).filter((file) => /^(weft[-_]|install\.sh$)/.test(file));
   write(join(options.output, "SHA256SUMS"), files.sort().map(lineOf).join(""));
 }
 

@@ -9,7 +9,7 @@ import { repositoryDir } from "../support/fixture-file.ts";
 export function makePackage(dir: string): string {
   const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
   const node = canFetchNode() ? [] : ["--node", process.execPath];
-  const options = ["--fast", "--output", dir, ...node, architecture];
+  const options = ["--fast", "--format", "deb", "--output", dir, ...node, architecture];
   execFileSync(process.execPath, ["packaging/build.mjs", ...options], {
     cwd: repositoryDir(),
     stdio: "pipe",
