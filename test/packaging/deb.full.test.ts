@@ -45,7 +45,7 @@ test("the license list covers weft, Node, and both bundled and external dependen
 });
 
 test("the man page has a section for each command", () => {
-  const extract = "dpkg-deb --fsys-tarfile new.deb | tar -xO ./usr/share/man/man1/weft.1";
+  const extract = "dpkg-deb --fsys-tarfile new.deb | tar -xO ./usr/share/man/man1/weft.1.gz | gunzip";
   const page = execFileSync("sh", ["-c", extract], { cwd: packages, encoding: "utf8" });
   assert.match(page, /^\.SH weft run\n\.nf\nweft run \[options\] /m);
 });

@@ -1,0 +1,45 @@
+// Selects the Node.js build to bundle. The npm packages that ship Node are unofficial, so they are never used.
+import { existsSync, realpathSync } from "node:fs";
+import { join } from "node:path";
+import { addCondaNode } from "./conda-node.mjs";
+import { addOfficialNode } from "./official-node.mjs";
+import { copy, Unavailable } from "./tools.mjs";
+
+/**
+ * Installs Node as `target`/bin/node from the first available source, and returns lines for the license list.
+ * Throws Unavailable if there is none.
+ */
+export async function addNode(architecture, target, { node, release }) {
+  if (node !== undefined) return addBinary(node, target);
+  const official = { "nodejs.org": () => addOfficialNode(architecture, target, { release }) };
+  const fallbacks = {
+    "conda-forge": () => addCondaNode(architecture, target),
+    "this machine": () => addRunningNode(architecture, target),
+  };
+  const reasons = [];
+  for (const [source, add] of Object.entries(release ? official : { ...official, ...fallbacks })) {
+    try {
+      const licenses = await add();
+      console.error([`${architecture.name}: using Node from ${source}`, ...reasons].join("\n  "));
+      return licenses;
+    } catch (error) {
+      if (!(error instanceof Unavailable)) throw error;
+      reasons.push(`${source}: ${error.message}`);
+    }
+  }
+  throw new Unavailable(["no Node build is available", ...reasons].join("\n  "));
+}
+
+function addRunningNode({ cpu }, target) {
+  if (process.platform !== "linux" || process.arch !== cpu)
+    throw new Unavailable(`its Node is for ${process.platform}-${process.arch}. Use --node FILE`);
+  return addBinary(process.execPath, target);
+}
+
+function addBinary(file, target) {
+  const binary = realpathSync(file);
+  copy(binary, join(target, "bin/node"));
+  const license = join(binary, "../../LICENSE");
+  if (existsSync(license)) copy(license, join(target, "LICENSE"));
+  return ["nodejs, license: MIT, and those in the file LICENSE of its release"];
+}
