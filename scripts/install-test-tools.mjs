@@ -55,7 +55,8 @@ if (missing.length > 0) {
   const installed = withoutServices(() =>
     [
       ["apt-get", "update", "-q"],
-      ["apt-get", "install", "-q", "-y", "--no-install-recommends", ...timeout, ...missing],
+      // Fail rather than remove anything: Debian's runc and docker.io conflict with Docker CE.
+      ["apt-get", "install", "-q", "-y", "--no-remove", "--no-install-recommends", ...timeout, ...missing],
     ].every(run),
   );
   if (!installed) process.exit(1);
