@@ -31,11 +31,11 @@ function install(dir: string): void {
   const modules = path.join(dir, "node_modules");
   mkdirSync(path.join(modules, "weft"), { recursive: true });
   execFileSync("tar", ["-xf", path.join(dir, archive), "--strip=1", "-C", path.join(modules, "weft")]);
-  const { dependencies, optionalDependencies } = JSON.parse(
+  const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(
     readFileSync(path.join(modules, "weft/package.json"), "utf8"),
   );
   mkdirSync(path.join(modules, "@types"));
-  for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), "@types/node"])
+  for (const name of Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }))
     symlinkSync(path.join(repository, "node_modules", name), path.join(modules, name));
 }
 
