@@ -1,0 +1,499 @@
+#!/bin/sh
+# Installs, upgrades or uninstalls weft. `weft node add` runs this same script over SSH.
+#
+# The host is not changed until the package has been verified and its `weft doctor` has run from a temporary
+# directory. Every step inspects the host first, so running the script again resumes after a failure.
+set -eu
+
+home=/usr/lib/weft
+program=$home/dist/bundle/main.cjs
+# Packages are unpacked on the destination filesystem, because /tmp may be small or mounted noexec.
+work=/usr/lib/weft-install
+min_free_mb=400
+min_glibc=2.34
+min_node=20.19
+
+usage() {
+  cat << EOF
+Usage: install.sh [OPTIONS]
+
+Install or upgrade weft, start the daemon, and check the host.
+
+  --from SOURCE      Release URL, release directory or package file
+                     (default: the release directory or clone that contains this script)
+  --yes              Answer yes to all prompts
+  --manager          Also install etcd, for clusters with multiple managers
+  --wireguard        Require WireGuard support in the kernel
+  --reinstall        Install even if the host has the same or a newer version
+  --ignore-problems  Install even if weft doctor finds problems
+  --uninstall        Stop all weft containers and remove weft, keeping volumes and other data
+EOF
+}
+
+main() {
+  umask 022
+  export PATH="$PATH:/usr/sbin:/sbin" LC_ALL=C
+  # Ubuntu's needrestart would restart unrelated services after apt runs.
+  export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
+  parse_options "$@"
+  detect_system
+  if [ "$action" = install ] && [ -z "$from" ]; then find_source; fi
+  become_root "$@"
+  take_lock
+  detect_installation
+  case $action in
+    install)
+      set_up_host
+      # Adding an engine changes where tasks and their volumes live, so an upgrade never does it.
+      if [ -z "$installed" ]; then offer_engines; fi
+      local_weft doctor || fail "weft is installed, but weft doctor found problems"
+      echo "weft $(version_of local_weft) is ready."
+      ;;
+    uninstall) uninstall ;;
+    # These two are for `weft node add`, which selects the package and reports doctor's findings itself.
+    inspect) describe_host ;;
+    provision) set_up_host > /dev/null ;;
+  esac
+}
+
+parse_options() {
+  action=install from='' yes=false manager=false wireguard=false reinstall=false ignore_problems=false
+  while [ $# -gt 0 ]; do
+    case $1 in
+      --from)
+        [ -n "${2-}" ] || fail "--from requires a URL, directory or file"
+        from=$2
+        shift
+        ;;
+      --yes | -y) yes=true ;;
+      --manager) manager=true ;;
+      --wireguard) wireguard=true ;;
+      --reinstall) reinstall=true ;;
+      --ignore-problems) ignore_problems=true ;;
+      --uninstall | --inspect | --provision) action=${1#--} ;;
+      --help | -h) usage && exit ;;
+      *) fail "unknown option $1. See install.sh --help" ;;
+    esac
+    shift
+  done
+}
+
+set_up_host() {
+  package=''
+  if [ -n "$from" ]; then get_package; fi
+  if [ -n "$package" ]; then try_package; fi
+  install_dependencies
+  if [ -n "$package" ]; then install_package; fi
+  start_daemon
+}
+
+# --- Helpers
+
+has() { command -v "$1" > /dev/null; }
+has_systemd() { [ -d /run/systemd/system ]; } # same check as sd_booted(3)
+# Root's current context may point to another host.
+local_weft() { "$program" --host unix:///run/weft/weft.sock "$@"; }
+staged_weft() { "$work/root$home/node/bin/node" -- "$work/root$program" --host "$work/no-daemon" "$@"; }
+is_running() { local_weft info > /dev/null 2>&1; }
+version_of() { "$1" --version | sed -n 's/^weft version //p'; }
+free_mb() { df -Pm /usr/lib | { read -r _ && read -r _ _ _ free _ && echo "$free"; }; }
+warn() { printf '%s\n' "$*" >&2; }
+
+fail() {
+  warn "$@"
+  exit 1
+}
+
+# Runs a command, and shows its output only if it fails.
+quietly() {
+  "$@" > "$work/log" 2>&1 && return
+  tail -n 20 "$work/log" >&2
+  return 1
+}
+
+# Prompts on the terminal, since stdin may be this script. Without a terminal, the answer is no.
+confirm() {
+  if $yes; then return 0; fi
+  (: < /dev/tty) 2> /dev/null || return 1
+  printf '%s [y/N] ' "$1" > /dev/tty
+  read -r answer < /dev/tty || return 1
+  case $answer in [yY]*) return 0 ;; *) return 1 ;; esac
+}
+
+# Whether version $1 precedes $2. The tilde makes a prerelease sort before its release.
+is_older() { ! printf '%s\n' "$2" "$1" | tr - '~' | sort -V -C; }
+
+# Whether to install version $1. Prints the reason if not.
+should_install() {
+  if $reinstall || [ -z "$installed" ] || is_older "$installed" "$1"; then return 0; fi
+  if is_older "$1" "$installed"; then
+    warn "Keeping weft $installed, which is newer than $1. To downgrade, use --reinstall"
+  else
+    echo "weft $installed is already installed. To replace it, use --reinstall"
+  fi
+  return 1
+}
+
+# --- Inspect the host
+
+# Sets cpu, architecture, package_manager and native_format.
+detect_system() {
+  [ "$(uname -s)" = Linux ] || fail "weft hosts must run Linux. On other systems, install the client with npm"
+  glibc=$(getconf GNU_LIBC_VERSION 2> /dev/null) ||
+    fail "weft requires glibc. Distributions that use musl, such as Alpine, are not supported"
+  if is_older "${glibc#glibc }" $min_glibc; then
+    fail "weft requires glibc $min_glibc or later (Debian 12, Ubuntu 22.04, RHEL 9), but this host has $glibc"
+  fi
+  cpu=$(uname -m)
+  bits=$(getconf LONG_BIT) # 32-bit Raspberry Pi OS runs a 64-bit kernel
+  case $cpu/$bits in
+    x86_64/64) architecture=amd64 ;;
+    aarch64/64) architecture=arm64 ;;
+    *) fail "weft requires a 64-bit system on amd64 or arm64, but this is a $bits-bit system on $cpu" ;;
+  esac
+  for package_manager in apt-get dnf yum zypper none; do
+    if has $package_manager; then break; fi
+  done
+  case $package_manager in
+    apt-get) native_format=deb ;;
+    none) native_format='' ;;
+    *) native_format=rpm ;;
+  esac
+}
+
+# Sets installed (the version, if the installation is complete), installed_format, and formats (those that this
+# host accepts, best first). Files that belong to a package manager are only ever replaced through it.
+detect_installation() {
+  if has weft && [ "$(readlink -f "$(command -v weft)")" != $program ]; then
+    fail "$(command -v weft) was not installed from a weft package. Remove it first (npm uninstall -g weft)"
+  fi
+  installed=$(version_of local_weft 2> /dev/null)
+  deb_status=$(dpkg-query --showformat "\${db:Status-Status}" --show weft 2> /dev/null) || deb_status=not-installed
+  if [ "$deb_status" != not-installed ] && [ "$deb_status" != config-files ]; then
+    installed_format=deb formats=deb
+    [ "$deb_status" = installed ] || installed=''
+  elif [ "$native_format" = rpm ] && rpm --quiet --query weft; then
+    installed_format=rpm formats=rpm
+  elif [ -f $home/files ]; then
+    installed_format=tar.gz formats="tar.gz${native_format:+ $native_format}"
+  else
+    installed_format='' formats="${native_format:+$native_format }tar.gz"
+  fi
+  if has_systemd && ! systemctl --quiet is-active weft.service && is_running; then
+    fail "The running weft daemon is not managed by systemd. Stop it with weft down (containers keep running)"
+  fi
+}
+
+# Parsed by src/cli/node-add/inspect-host.ts.
+describe_host() {
+  has_systemd || fail "The host is not running systemd. Run install.sh there, and then weft cluster join"
+  echo "architecture=$architecture"
+  echo "formats=$formats"
+  echo "version=$installed"
+  echo "spare_mb=$(($(free_mb) - min_free_mb))"
+  echo "info=$(local_weft info --format json 2> /dev/null)"
+}
+
+# When the script is piped, $0 is the shell.
+is_script_file() { [ -f "$0" ] && [ "${0%.sh}" != "$0" ]; }
+
+become_root() {
+  if [ "$(id -u)" = 0 ]; then return; fi
+  if is_script_file && has sudo; then exec sudo sh "$0" ${from:+--from "$from"} "$@"; fi
+  fail "The installer requires root. Run it as root or with sudo"
+}
+
+# Waits for any other run, such as one that outlived its SSH connection, and takes over the work directory.
+take_lock() {
+  (umask 077 && : >> /run/weft-install.lock) # anyone who can open the file can hold the lock
+  exec 9> /run/weft-install.lock
+  flock --wait 600 9 || fail "Another installation has held /run/weft-install.lock for ten minutes"
+  trap 'rm -rf $work' EXIT
+  trap 'exit 1' HUP INT TERM
+  rm -rf $work
+  mkdir $work
+}
+
+# --- Get the package
+
+# Sets from, unless this is a clone whose version is already installed.
+find_source() {
+  here=$(dirname "$0")
+  if is_script_file && [ -f "$here/SHA256SUMS" ]; then
+    from=$here
+  elif is_script_file && [ -f "$here/packaging/build.mjs" ]; then
+    detect_installation
+    if should_install "$(sed -n 's/^  "version": "\(.*\)".*/\1/p' "$here/package.json")"; then build_clone; fi
+  else
+    fail "Nothing to install. Use --from with a release URL, release directory or package file"
+  fi
+}
+
+# Runs before sudo, so that the build finds the user's Node and leaves no root-owned files in the clone.
+build_clone() {
+  advice="Install it from https://nodejs.org, or use --from with packages built on another machine"
+  { has node && has npm; } || fail "Building weft requires Node.js $min_node or later with npm. $advice"
+  if is_older "$(node -p process.versions.node)" $min_node; then
+    fail "Building weft requires Node.js $min_node or later, but found $(node --version). $advice"
+  fi
+  format=${formats%% *}
+  if [ "$format" = rpm ] && ! has rpmbuild; then format=tar.gz; fi
+  echo "Building weft"
+  from=$here/dist/install
+  rm -rf "$from"
+  (cd "$here" && npm ci --silent --include=dev &&
+    npm run --silent package -- --fast --format "${format%.gz}" --output dist/install $architecture) ||
+    fail "The build failed"
+}
+
+# Sets package (an absolute path) and format, unless the release has nothing newer.
+get_package() {
+  if [ -f "$from" ]; then
+    name=$(basename "$from")
+    for format in $formats none; do
+      case $name in *."$format") break ;; esac
+    done
+    [ "$format" != none ] || fail "Cannot install $name. Package formats that this host accepts: $formats"
+    require_space
+    package=$(realpath --no-symlinks "$from")
+    sums=$(dirname "$from")/SHA256SUMS
+    if grep -qsF "  $name" "$sums"; then verify_package; fi
+  else
+    sums=$work/SHA256SUMS
+    fetch SHA256SUMS
+    select_from_release
+    should_install "$version" || return 0
+    require_space
+    echo "Fetching $name"
+    fetch "$name"
+    package=$work/$name
+    verify_package
+  fi
+}
+
+# Sets name, version and format to those of the best package listed in SHA256SUMS.
+select_from_release() {
+  for format in $formats; do
+    case $format in
+      deb) prefix=weft_ suffix=_$architecture.deb ;;
+      rpm) prefix=weft- suffix=-1.$cpu.rpm ;;
+      tar.gz) prefix=weft- suffix=-linux-$architecture.tar.gz ;;
+    esac
+    version=$(sed -n "s/^[0-9a-f]*  $prefix\([0-9][0-9A-Za-z.+~-]*\)$suffix\$/\1/p" "$sums" | sort -V | tail -n 1)
+    name=$prefix$version$suffix
+    if [ -n "$version" ]; then return; fi
+  done
+  fail "$from has no $architecture package in a format that this host accepts: $formats"
+}
+
+# Copies file $1 from the release to the work directory.
+fetch() {
+  location=${from%/}/$1
+  case $from in
+    http://* | https://*) download "$location" "$work/$1" ;;
+    *) cp -- "$location" "$work/$1" ;;
+  esac || fail "Cannot fetch $location"
+}
+
+download() {
+  if has curl; then
+    curl --fail --silent --show-error --location --retry 3 --speed-time 60 --output "$2" "$1"
+  elif has wget; then
+    quietly wget -O "$2" "$1"
+  else
+    fail "Downloading requires curl or wget. Install one of them"
+  fi
+}
+
+require_space() {
+  [ "$(free_mb)" -ge $min_free_mb ] ||
+    fail "Not enough disk space: /usr has $(free_mb) MB free, but $min_free_mb MB is required"
+}
+
+verify_package() {
+  sum=$(sha256sum < "$package")
+  grep -qxF "${sum%% *}  $name" "$sums" || fail "Checksum mismatch for $name. Nothing was changed"
+}
+
+# Runs the new weft from the work directory. Sets version, and clears package if it is not an upgrade.
+try_package() {
+  mkdir $work/root
+  (cd $work/root && quietly unpack) || fail "Cannot unpack $name. Nothing was changed"
+  version=$(version_of staged_weft)
+  [ -n "$version" ] || fail "$name does not run on this $architecture host. Nothing was changed"
+  if should_install "$version"; then check_host; else package=''; fi
+}
+
+unpack() {
+  case $format in
+    deb) dpkg-deb --extract "$package" . ;;
+    rpm) if has cpio; then rpm2cpio "$package" | cpio -id; else rpm2archive - < "$package" | tar -xz; fi ;;
+    tar.gz) tar --no-same-owner -xzf "$package" ;;
+  esac
+}
+
+# Unlike --version, doctor loads the native modules. It exits with code 1 if it finds a problem.
+check_host() {
+  echo "Checking the host"
+  staged_weft doctor --format '{{.Level}} {{.Code}} {{.Subject}};{{.Check}}: {{.Found}} ({{.Advice}})' > $work/findings ||
+    [ -s $work/findings ] || fail "weft doctor from $name does not run on this host. Nothing was changed"
+  if $ignore_problems; then return; fi
+  blocking='^problem '
+  if $wireguard; then blocking="$blocking|^(note|warning) kernel-feature WireGuard;"; fi
+  problems=$(grep -E "$blocking" $work/findings | cut -d ';' -f 2- | paste -s -d ' ')
+  [ -z "$problems" ] ||
+    fail "Installation aborted because weft doctor found problems: $problems. Fix them or use --ignore-problems"
+}
+
+# --- Change the host
+
+# Installs packages, and fails rather than remove a conflicting one.
+add_packages() {
+  case $package_manager in
+    apt-get)
+      # A fresh machine has no package lists. If either command fails, the install reports what matters.
+      if [ ! -e $work/apt-update ]; then
+        { dpkg --force-confold --configure --pending; apt-get update; } > $work/apt-update 2>&1 || true
+      fi
+      quietly apt-get install --yes --no-remove --no-install-recommends \
+        -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold "$@"
+      ;;
+    zypper) quietly zypper --non-interactive install --no-force-resolution "$@" ;;
+    dnf | yum) quietly "$package_manager" install --assumeyes "$@" ;;
+    none) return 1 ;;
+  esac
+}
+
+# Looks for binaries instead of packages: Docker CE's runc comes from containerd.io, which conflicts with `runc`.
+install_dependencies() {
+  has runc || has crun || add_dependency runc required
+  has conmon || add_dependency conmon required
+  has skopeo || add_dependency skopeo "pulling images"
+  if [ "$native_format" = deb ]; then
+    has tini-static || add_dependency tini "--init"
+    if $manager && ! has etcd; then
+      add_dependency etcd-server required
+      # Debian's package starts its own etcd service, which weft doesn't use.
+      if has_systemd; then quietly systemctl disable --now etcd.service; fi
+    fi
+  else
+    has tini-static || has catatonit || has docker-init || add_dependency catatonit "--init"
+    if $manager && ! has etcd; then add_dependency etcd "multiple managers"; fi
+  fi
+}
+
+# Installs package $1. $2 is "required", or the feature that is lost without it.
+add_dependency() {
+  echo "Installing $1"
+  if add_packages "$1"; then return; fi
+  [ "$2" != required ] || fail "Cannot install $1. Install it manually and try again"
+  warn "Cannot install $1, which weft needs for $2. Install it manually"
+}
+
+# Every format restarts a running daemon, which leaves containers running.
+install_package() {
+  echo "Installing weft $version${installed:+ (replacing $installed)}"
+  if [ "$format" = tar.gz ]; then
+    install_files
+    return
+  fi
+  rm -r $work/root # frees the space that the package needs
+  if [ "$format" = deb ]; then
+    add_packages --reinstall --allow-downgrades "$package"
+  elif [ "$package_manager" = zypper ]; then
+    add_packages --force --allow-unsigned-rpm "$package"
+  elif [ "$(rpm --query weft)" = "$(rpm --query --package "$package")" ]; then
+    quietly "$package_manager" reinstall --assumeyes "$package"
+  else
+    add_packages "$package"
+  fi || fail "Cannot install $name"
+}
+
+# Moves the application directory into place last, so that an interrupted run doesn't count as installed.
+install_files() {
+  mv $work/root$home $work/new
+  cp -RP --remove-destination $work/root/usr/. /usr
+  if [ -f $work/root/etc/default/weft ] && [ ! -e /etc/default/weft ]; then
+    install -D -m 644 $work/root/etc/default/weft /etc/default/weft
+  fi
+  if [ -f $home/files ]; then grep -vxFf $work/new/files $home/files | remove_paths; fi
+  if [ -e $home ]; then mv $home $work/old; fi
+  mv $work/new $home
+  sync -f $home
+  if has_systemd; then
+    systemctl daemon-reload
+    systemctl try-restart weft.service || true # start_daemon reports failures
+  fi
+}
+
+# Removes the manifest entries on stdin. The pattern keeps a damaged manifest from removing a shared directory.
+remove_paths() {
+  while read -r path; do
+    case $path in /usr/*weft*) rm -rf "$path" ;; esac
+  done
+}
+
+start_daemon() {
+  if has_systemd; then
+    systemctl --quiet enable weft.service
+    if systemctl start weft.service; then return; fi
+    journalctl --no-pager --output cat --lines 10 _SYSTEMD_UNIT=weft.service >&2
+    fail "The daemon failed to start. See journalctl -u weft"
+  elif ! is_running; then
+    local_weft up 9>&- # the daemon must not inherit the lock
+    warn "This host is not running systemd, so run weft up after each boot"
+  elif [ -n "$package" ]; then
+    # Only the operator knows which options the daemon was started with.
+    fail "weft $version is installed, but the previous daemon is still running. Run weft down && weft up"
+  fi
+}
+
+offer_engines() {
+  for engine in $(local_weft doctor --format '{{.Reason}} {{.Subject}}' | sed -n 's|^engine/not-added ||p'); do
+    if confirm "Make weft networks available to $engine, and use it to run this host's service tasks?"; then
+      local_weft engine add "$engine" || fail "weft is installed, but weft engine add $engine failed"
+    fi
+  done
+}
+
+# --- Uninstall
+
+uninstall() {
+  if [ -z "$installed_format" ]; then
+    echo "weft is not installed."
+    return
+  fi
+  confirm "Stop all weft containers and remove weft? Volumes and other data are kept." ||
+    fail "Nothing was removed. Use --yes to skip the confirmation prompt"
+  disconnect_engines
+  if has_systemd; then systemctl --quiet disable --now weft-docker.socket; fi
+  # Containers outlive a normal stop, and nothing could manage them once weft is gone.
+  if is_running; then local_weft down --shutdown; fi
+  if has_systemd; then systemctl --quiet disable --now weft.service && systemctl stop 'weft-shutdown*'; fi
+  rm -f /run/docker/plugins/weft.sock # Docker would wait for a plugin that never responds
+  # Unlike apt and dnf, these never remove other packages along with weft.
+  case $installed_format in
+    deb) quietly dpkg --remove weft ;;
+    rpm) quietly rpm --erase weft ;;
+    tar.gz) remove_paths < $home/files ;;
+  esac
+  if has_systemd; then systemctl daemon-reload; fi
+  echo "Removed weft. Its network interfaces and firewall rules remain until the next reboot."
+  echo "Volumes, cluster keys and other data are kept (by default in /var/lib/weft), and reused if you reinstall."
+}
+
+disconnect_engines() {
+  # weft down --purge removes /run/weft. Starting the daemon after that would recreate its data.
+  if is_running || { has_systemd && [ -d /run/weft ] && systemctl start weft.service; }; then
+    engines=$(local_weft engine ls --format '{{.Name}}')
+    for engine in $engines; do
+      local_weft engine rm "$engine" || fail "weft was not removed, because it cannot be disconnected from $engine"
+    done
+  else
+    warn "The daemon is down, so any running weft containers will keep running until the next reboot."
+    warn "Remove any weft networks from Docker or Podman manually."
+  fi
+}
+
+# The braces make a truncated download a syntax error, instead of a run with missing options.
+{ main "$@" < /dev/null; }

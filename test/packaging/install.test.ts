@@ -1,0 +1,168 @@
+// Runs install.sh on a throwaway copy of /usr and /etc, with a fake weft and fake system commands.
+// install.full.test.ts runs it against the real ones.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { readFixture, repositoryDir } from "../support/fixture-file.ts";
+import { findProgram } from "../support/peers/programs.ts";
+
+const installer = path.join(repositoryDir(), "install.sh");
+
+/** Runs shell commands on a fresh fake host, without a terminal, and returns their output. */
+function onHost(commands: string): string {
+  const script = `${readFixture("installer-host.sh")}\n${commands}`;
+  return execFileSync("setsid", ["--wait", "unshare", "--mount", "sh", "-ec", script], {
+    input: readFileSync(installer),
+    env: { PATH: "/usr/sbin:/usr/bin:/sbin:/bin" },
+    encoding: "utf8",
+  });
+}
+
+test("install.sh passes shellcheck", () => {
+  const { status, stdout } = spawnSync(findProgram("shellcheck"), [installer], { encoding: "utf8" });
+  assert.equal(status, 0, stdout);
+});
+
+test("install.sh does nothing if its download was truncated", () => {
+  const output = onHost(`for missing in $(seq 2 30) 1000 10000; do
+    head -c -$missing install.sh | sh -s -- --help 2>&1 | grep -E 'Usage|Nothing to install' || true
+  done`);
+  assert.equal(output, "");
+});
+
+for (const [setup, options, message] of [
+  ["LIBC=", "", /use musl/],
+  ["LIBC='glibc 2.9'", "", /requires glibc .* has glibc 2\.9/],
+  ["CPU=riscv64", "", /64-bit system on riscv64/],
+  ["CPU=aarch64 BITS=32", "", /32-bit system on aarch64/],
+  ["CPU=aarch64", "", /has no arm64 package/],
+  ["FREE=399", "", /Not enough disk space/],
+  ["echo >> 2.0.0/weft_2.0.0_amd64.deb", "", /Checksum mismatch/],
+  ["echo >> 2.0.0/weft_2.0.0_amd64.deb", "--from 2.0.0/*.deb", /Checksum mismatch for weft_2/],
+  ["echo junk > weft.tar.gz", "--from weft.tar.gz", /Cannot unpack/],
+  ["", "--from nowhere", /Cannot fetch nowhere\/SHA256SUMS/],
+  ["FAILING='weft --version'", "", /does not run on this amd64 host/],
+  ["FAILING='weft doctor*'", "", /weft doctor from \S+ does not run/],
+  ["FINDING='problem cgroups ;cgroups: read-only'", "", /found problems: cgroups: read-only/],
+  ["FINDING='note kernel-feature WireGuard;no WireGuard'", "--wireguard", /found problems: no WireGuard/],
+  ["DEB=installed", "--from 2.0.0/*.tar.gz", /formats that this host accepts: deb\n/],
+  ['BINARIES="weft"; ln -s /bin/true bin/weft', "", /was not installed from a weft package/],
+  ["", "--form x", /unknown option --form/],
+] as const)
+  test(`install.sh changes nothing after the error: ${message.source}`, () => {
+    const output = onHost(`${setup}\nrun --from 2.0.0 ${options}; installed`);
+    assert.match(output, message);
+    assert.match(output, /exit 1\n$/);
+    assert.doesNotMatch(output, /^\+ /m);
+  });
+
+for (const [manager, command] of [
+  ["apt-get", /^\+ apt-get install --yes --no-remove .*\/weft_2\.0\.0_amd64\.deb$/m],
+  ["dnf", /^\+ dnf install --assumeyes \S+\/weft-2\.0\.0-1\.x86_64\.rpm$/m],
+  ["yum", /^\+ yum install --assumeyes \S+\.rpm$/m],
+  ["zypper", /^\+ zypper --non-interactive install --no-force-resolution .*\.rpm$/m],
+  ["pacman", /^Installing weft 2\.0\.0\n\+ systemctl daemon-reload$/m],
+] as const)
+  test(`install.sh selects the package for a host with ${manager}`, () => {
+    const output = onHost(`MANAGER=${manager} FAILING='apt-get update'; run --from 2.0.0`);
+    assert.match(output, command);
+    assert.match(
+      output,
+      /enable weft.service\n\+ systemctl start weft.service\n.*2\.0\.0 is ready.\nexit 0\n$/s,
+    );
+  });
+
+test("install.sh installs only missing dependencies, so Docker CE keeps its runc", () => {
+  const output = onHost("BINARIES='runc skopeo'; run --from 2.0.0 --manager");
+  assert.deepEqual(output.match(/(?<=^\+ apt-get install .* )[\w-]+$/gm), ["conmon", "tini", "etcd-server"]);
+  assert.match(output, /disable --now etcd/);
+});
+
+test("install.sh fails without a required dependency, and warns about an optional one", () => {
+  const without = (name: string) => onHost(`BINARIES= FAILING='* ${name}'; run --from 2.0.0; installed`);
+  assert.match(without("runc"), /Cannot install runc.*\nexit 1\n$/);
+  assert.match(without("skopeo"), /Cannot install skopeo.*exit 0/s);
+});
+
+for (const [before, options, after, message] of [
+  ["1.10.0", "", "2.0.0", /replacing 1\.10\.0/],
+  ["2.0.0-rc.1", "", "2.0.0", /replacing 2\.0\.0-rc\.1/],
+  ["2.0.0", "", "2.0.0", /already installed/],
+  ["10.0.0", "", "10.0.0", /Keeping weft 10\.0\.0, which is newer/],
+  ["10.0.0", "--from 2.0.0/*.tar.gz", "10.0.0", /Keeping weft/],
+  ["10.0.0", "--reinstall", "2.0.0", /replacing 10\.0\.0/],
+] as const)
+  test(`install.sh 2.0.0 ${options} leaves ${after} on a host with ${before}`, () => {
+    const output = onHost(`preinstall ${before}; run --from 2.0.0 ${options}; installed`);
+    assert.match(output, message);
+    assert.equal(output.includes("restart"), before !== after);
+    assert.ok(output.endsWith(`exit 0\n/usr/lib/weft\n/usr/lib/weft-${after}\n`), output);
+  });
+
+test("install.sh completes a half-installed .deb", () =>
+  assert.match(onHost("preinstall 2.0.0; DEB=unpacked; run --from 2.0.0"), /--configure.*--reinstall/s));
+
+test("install.sh fails if the daemon does not start, is not managed by systemd, or reports problems", () => {
+  assert.match(
+    onHost("FAILING='systemctl start*'; run --from 2.0.0"),
+    /journalctl.*failed to start.*exit 1/s,
+  );
+  assert.match(onHost("preinstall 1.0.0; FAILING='*is-active*'; run --from 2.0.0"), /not managed.*exit 1/s);
+  assert.match(
+    onHost("FINDING='problem x'; run --from 2.0.0 --ignore-problems"),
+    /weft is installed, but weft doctor found problems\nexit 1/,
+  );
+});
+
+test("install.sh starts the daemon directly on a host without systemd, which node add rejects", () =>
+  assert.match(
+    onHost("rmdir /run/systemd/system; FAILING='weft info'; run --from 2.0.0; run --inspect"),
+    /\+ weft up\n.*after each boot.*exit 0\nThe host is not running systemd.*exit 1/s,
+  ));
+
+test("install.sh adds an engine only with consent, and never during an upgrade", () => {
+  const addsDocker = (commands: string) =>
+    onHost(`FINDING='engine/not-added docker'; ${commands}`).includes("+ weft engine add docker");
+  const answer = (text: string) =>
+    `echo ${text} | script -qec 'cat install.sh | sh -s -- --from 2.0.0 3>&1' /dev/null`;
+  assert.equal(addsDocker("run --from 2.0.0"), false);
+  assert.equal(addsDocker("run --from 2.0.0 --yes"), true);
+  assert.equal(addsDocker(answer("y")), true);
+  assert.equal(addsDocker(answer("n")), false);
+  assert.equal(addsDocker("preinstall 1.0.0; run --from 2.0.0 --yes"), false);
+});
+
+test("install.sh uses the release directory that contains it, but never the working directory", () =>
+  assert.match(
+    onHost("cp install.sh 2.0.0; cd 2.0.0; run; sh install.sh"),
+    /^Nothing to install.*exit 1\n.*weft 2\.0\.0 is ready/s,
+  ));
+
+test("install.sh builds the clone that contains it, and explains a missing or old Node", () => {
+  const inClone = (setup: string) =>
+    onHost(`mkdir packaging; touch packaging/build.mjs package.json; ${setup}; sh install.sh || true`);
+  const { engines } = JSON.parse(readFileSync(path.join(repositoryDir(), "package.json"), "utf8"));
+  assert.ok(inClone("true").startsWith(`Building weft requires Node.js ${engines.node.slice(2)} or later`));
+  assert.match(inClone("BINARIES='node npm' NODE=18.19.0"), /but found 18\.19\.0/);
+  assert.match(inClone("BINARIES='node npm' NODE=22.0.0"), /npm ci.*--format deb.*weft 2\.0\.0 is ready/s);
+});
+
+test("install.sh describes the host for node add", () =>
+  assert.equal(
+    onHost("preinstall 1.0.0; run --inspect"),
+    "architecture=amd64\nformats=tar.gz deb\nversion=1.0.0\nspare_mb=600\ninfo={}\nexit 0\n",
+  ));
+
+test("install.sh --uninstall disconnects engines and stops containers before removing files", () => {
+  const uninstall = (setup: string, options = "--yes") =>
+    onHost(`preinstall 2.0.0; ${setup}\nrun --uninstall ${options}; installed`);
+  assert.match(uninstall(""), /engine rm docker\n.*weft-docker.socket\n.*weft down --shutdown\n.*exit 0\n$/s);
+  assert.match(uninstall("", ""), /^Nothing was removed.*\nexit 1\n\/usr/);
+  assert.match(uninstall("FAILING='weft engine rm*'"), /^.*\nweft was not removed.*\nexit 1\n\/usr/);
+  assert.match(uninstall("FAILING='weft info|systemctl start*'"), /will keep running.*exit 0\n$/s);
+  assert.doesNotMatch(uninstall("FAILING='weft info'; rmdir /run/weft"), /systemctl start/);
+  assert.equal(onHost("run --uninstall"), "weft is not installed.\nexit 0\n");
+});
