@@ -113,6 +113,10 @@ const page = await build({
   sourcemap: false,
 });
 
+// `weft node add` sends the installer to Linux hosts, even from a Windows checkout with CRLF line endings.
+const installer = readFileSync("install.sh", "utf8").replaceAll("\r\n", "\n");
+writeFileSync(`${outdir}/install.sh`, installer, { mode: 0o755 });
+
 // The licenses of the bundled packages require us to ship their text.
 const packages = new Set(
   [command, page, ...builtParts]

@@ -66,10 +66,10 @@ async function failedChecksChangeNothing({ run, hosts: { a } }: Laptop): Promise
   );
   assert.match(
     await errorOf("weft node add root@a --init"),
-    /cannot copy weft to a because the local copy was not installed from a package\. Use --package weft_VERSION_/,
+    /cannot copy weft to a because the local copy was not installed from a package\. Use --package with a \.deb/,
   );
   a.run("mount -o remount,size=200m /var/lib");
-  assert.match(await errorOf(addFirst), /^weft: not enough disk space on a: \/usr has \S+ free, but/);
+  assert.match(await errorOf(addFirst), /^weft: not enough disk space on a\. Free up \S+ in \/usr/);
   a.run("mount -o remount,size=2g /var/lib");
   assert.equal(a.run(listFiles), "");
 }
@@ -96,10 +96,7 @@ async function resumesInterruptedInstall({ run, start, hosts: { a } }: Laptop): 
   assert.match(a.run("dpkg-query --status weft"), /^Status: install ok unpacked$/m);
 
   const printed = await run(addFirst);
-  assert.match(
-    printed,
-    /^a: inspecting.*^a: copying.*^a: checking.*^a: installing weft.*^a: starting.*^a: creating/ms,
-  );
+  assert.match(printed, /^a: inspecting.*^a: copying.*^a: installing weft.*^a: creating/ms);
   assert.match(lastLine(printed), /^a is node \w+ \(a\), a manager at 192\.0\.2\.1\.$/);
   assert.equal(a.run("systemctl is-enabled weft; systemctl is-active weft"), "enabled\nactive\n");
   assert.equal(a.run(listFiles), "/usr/bin/weft\n/usr/lib/weft\n");
@@ -129,7 +126,7 @@ async function joinsHosts({ run, hosts: { b, c } }: Laptop): Promise<void> {
   );
 
   await run(
-    "tar -C root -c ./usr | xz -0 -T0 > weft.tar.xz && weft node add root@c --init --package weft.tar.xz",
+    "tar -C root -c ./usr | gzip -1 > weft.tar.gz && weft node add root@c --init --package weft.tar.gz",
   );
   assert.match(lastLine(await run("weft node add root@c", 1)), /^weft: c belongs to another cluster/);
   c.run("weft cluster leave --force && systemctl stop weft");
@@ -157,13 +154,13 @@ async function neverDowngrades({ run, hosts: { b } }: Laptop): Promise<void> {
     b.run(`cd /usr/lib/weft/dist/bundle && rm -f *.cache && sed -i 's/"${from}"/"${to}"/' program.cjs`);
   const daemon = () => b.run("systemctl show --property MainPID weft");
   const before = daemon();
-  const add = `weft node add root@b --package weft-${version}-linux-*.tar.xz`;
-  await run(`mv weft.tar.xz weft-${version}-linux-$(dpkg --print-architecture).tar.xz`);
+  const add = `weft node add root@b --package weft-${version}-linux-*.tar.gz`;
+  await run(`mv weft.tar.gz weft-${version}-linux-$(dpkg --print-architecture).tar.gz`);
   fakeVersion(version, "99.0.0");
-  assert.match(await run(add), /^b: weft 99\.0\.0 is already installed$/m);
+  assert.match(await run(add), /^b: weft 99\.0\.0 is already installed/m);
   assert.equal(daemon(), before);
   fakeVersion("99.0.0", "0.0.1");
-  assert.match(await run(add), /^b: installing weft \S+ \(replacing 0\.0\.1\)/m);
+  assert.match(await run(add), /^b: installing weft \(replacing 0\.0\.1\)/m);
   assert.notEqual(daemon(), before);
   assert.equal(
     b.run(`weft --version; ${listFiles}`),
@@ -209,7 +206,7 @@ async function reinstallsManager({ run, hosts: { a } }: Laptop): Promise<void> {
   const daemon = () => a.run("systemctl show --property MainPID weft");
   const before = daemon();
   assert.match(
-    lastLine(await run("weft node add root@a --reinstall --package weft_*.deb")),
+    lastLine(await run("weft node add root@a --reinstall --package .")),
     /^a is node \w+ \(a\), a manager/,
   );
   assert.notEqual(daemon(), before);

@@ -1,9 +1,8 @@
-import { resolve } from "node:path";
 import { type Command, Option } from "commander";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { addNode } from "../node-add/add-node.ts";
-import { localPackage, packageFile } from "../node-add/weft-package.ts";
+import { localInstallation, packageSource } from "../node-add/weft-package.ts";
 import { parseSshAddress } from "../ssh/ssh-address.ts";
 import { idText } from "../text/listing.ts";
 import { count } from "../weft-command.ts";
@@ -29,7 +28,10 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
     .option("--wireguard-port <port>", "WireGuard UDP port on this host (default: 51820)", count)
     .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
     .option("--advertise-addr <address>", "Address or interface to advertise to other nodes")
-    .option("--package <file>", "Package to install, .deb or .tar.xz (default: the local weft installation)")
+    .option(
+      "--package <source>",
+      "Package file, release directory or release URL (default: the local weft installation)",
+    )
     .option("--reinstall", "Install even if the host has the same or a newer version")
     .option("--ignore-problems", "Install even if weft doctor finds problems on the host")
     .addHelpText("after", examples)
@@ -46,8 +48,8 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         );
       const source =
         options.package === undefined
-          ? localPackage(process.argv[1] ?? "")
-          : packageFile(resolve(context.environment.cwd(), options.package));
+          ? localInstallation(process.argv[1] ?? "")
+          : packageSource(options.package, context.environment.cwd());
       const { Id, Hostname, Role, Address, Wireguard, Status, Message } = await addNode(context, address, {
         role: init ? "first" : manager ? "manager" : "worker",
         advertiseAddr: options.advertiseAddr,
@@ -72,4 +74,4 @@ upgrade a host, or after a failure.
 Examples:
   weft context create prod --host ssh://root@a.example.org && weft context use prod
   weft node add root@a.example.org --init --wireguard
-  weft node add root@b.example.org --package weft_0.1.0_arm64.deb`;
+  weft node add root@b.example.org --package dist/package`;

@@ -5,14 +5,7 @@ import { isWeftError, systemClock, WeftError, waitUntil } from "../../core/index
 import type { CliContext } from "../context.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
 import { type HostMembership, inspectHost } from "./inspect-host.ts";
-import {
-  findingText,
-  type InstallOptions,
-  installDependencies,
-  installWeft,
-  startDaemon,
-  step,
-} from "./install-weft.ts";
+import { type InstallOptions, installWeft, step } from "./install-weft.ts";
 import { publicAddress } from "./public-address.ts";
 import { RootShell } from "./root-shell.ts";
 
@@ -37,9 +30,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
     const host = await step(context, shell, "inspecting", () => inspectHost(shell));
     checkMembership(address, host.membership, nodes);
     const wireguard = nodes?.some(({ Wireguard }) => Wireguard !== undefined) ?? options.wireguard;
-    await installWeft(context, shell, host, { ...options, wireguard });
-    if (host.hasApt) await installDependencies(context, shell, role !== "worker");
-    await step(context, shell, "starting the daemon", () => startDaemon(shell));
+    await installWeft(context, shell, host, { ...options, wireguard, isManager: role !== "worker" });
 
     const connection = shell.connectToDaemon();
     const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
@@ -132,7 +123,9 @@ async function printFindings(context: CliContext, daemon: WeftClient, { host }: 
   const findings = (await daemon.doctor()).filter(
     ({ Code, Level }) => (Level === "problem" || Level === "warning") && !isClusterCheck(Code),
   );
-  await context.printWarnings(findings.map((finding) => `${host}: ${findingText(finding)}`));
+  await context.printWarnings(
+    findings.map(({ Check, Found, Advice }) => `${host}: ${Check}: ${Found}${Advice && ` (${Advice})`}`),
+  );
 }
 
 async function createCluster(

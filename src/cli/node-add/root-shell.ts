@@ -33,7 +33,7 @@ export class RootShell {
   async login(): Promise<void> {
     await this.#ssh.login(prompt);
     await this.#send(`
-      export LC_ALL=C DEBIAN_FRONTEND=noninteractive PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+      export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
       umask 022; cd /; trap 'exit 1' HUP PIPE TERM`);
   }
 

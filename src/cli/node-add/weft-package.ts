@@ -1,76 +1,103 @@
-import { createReadStream, existsSync, realpathSync, statSync } from "node:fs";
-import { basename } from "node:path";
-import { hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/index.ts";
+import { createReadStream, existsSync, readFileSync, realpathSync, statSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import { architectureOf, hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
+import type { InspectedHost } from "./inspect-host.ts";
 
-/** Install directory and entry point of the packages built by packaging/build.mjs. */
-export const installDir = "/usr/lib/weft";
-export const entryPoint = `${installDir}/dist/bundle/main.cjs`;
+/** Entry point and list of installed paths in the packages built by packaging/build.mjs. */
+export const entryPoint = "/usr/lib/weft/dist/bundle/main.cjs";
+const manifest = "/usr/lib/weft/files";
 
-/** A weft package to install on a remote host. */
+const packageExtension = /\.(deb|rpm|tar\.gz)$/;
+
+/** A weft package to upload to a remote host. */
 export interface WeftPackage {
-  /** Display name. */
+  /** File name. The extension is the package format. */
   readonly name: string;
-  /** Tarballs contain the same files as the .deb, under `./usr`. */
-  readonly format: "deb" | "tar.xz" | "tar.gz";
   /** Parsed from the file name. If the file was renamed, this is determined on the host instead. */
   readonly version: string | undefined;
   readonly architecture: string | undefined;
+  /** Expected checksum, if the package is part of a release. */
+  readonly sha256?: string | undefined;
   /** Actual or estimated file size. */
   readonly bytes: number;
   readonly read: () => AsyncIterable<Buffer>;
 }
 
-/** Describes a package file built by `npm run package`. Throws UsageError. */
-export function packageFile(path: string): WeftPackage {
-  const name = basename(path);
-  const format = (["deb", "tar.xz"] as const).find((one) => name.endsWith(`.${one}`));
-  if (format === undefined)
-    throw new UsageError(`invalid --package ${name}: expected a weft .deb or .tar.xz package`);
-  const stats = statSync(path, { throwIfNoEntry: false });
-  if (!stats?.isFile()) throw new UsageError(`invalid --package ${name}: file ${path} not found`);
-  const [, version, architecture] =
-    /^weft[_-](\d[^_]*?)(?:_|-linux-)([a-z\d]+)\.(?:deb|tar\.xz)$/.exec(name) ?? [];
-  return { name, format, version, architecture, bytes: stats.size, read: () => createReadStream(path) };
+/** A release that the host downloads itself, or the local packages to choose from. */
+export type PackageSource =
+  | { readonly kind: "url"; readonly url: string }
+  | { readonly kind: "local"; readonly packages: readonly WeftPackage[] };
+
+/** Parses `--package`: a release URL, release directory or package file. Throws UsageError. */
+export function packageSource(value: string, cwd: string): PackageSource {
+  if (/^https?:\/\//.test(value)) return { kind: "url", url: value };
+  const path = resolve(cwd, value);
+  if (!existsSync(path)) throw new UsageError(`invalid --package: ${path} not found`);
+  const isRelease = statSync(path).isDirectory();
+  const dir = isRelease ? path : dirname(path);
+  const checksums = readChecksums(join(dir, "SHA256SUMS"));
+  const packages = (isRelease ? [...checksums.keys()] : [basename(path)])
+    .filter((name) => packageExtension.test(name) && existsSync(join(dir, name)))
+    .map((name) => packageFile(join(dir, name), checksums.get(name)));
+  if (packages.length === 0)
+    throw new UsageError(
+      `invalid --package ${value}: expected a .deb, .rpm or .tar.gz package, or a directory with packages and SHA256SUMS`,
+    );
+  return { kind: "local", packages };
 }
 
-/** Paths that a package installs, relative to /usr. */
-const installedFiles = [
-  "lib/weft",
-  "bin/weft",
-  "lib/systemd/system/weft.service",
-  "lib/systemd/system/weft-docker.socket",
-  "lib/cni/weft-cni",
-  "lib/netavark/weft",
-  "share/doc/weft",
-  "share/man/man1/weft.1",
-  "share/bash-completion/completions/weft",
-  "share/zsh/vendor-completions/_weft",
-  "share/fish/vendor_completions.d/weft.fish",
-];
+/** Maps file names to checksums. */
+function readChecksums(path: string): ReadonlyMap<string, string> {
+  const lines = existsSync(path) ? readFileSync(path, "utf8").matchAll(/^([\da-f]{64}) {2}(.+)$/gm) : [];
+  return new Map(Array.from(lines, ([, sum = "", name = ""]) => [name, sum]));
+}
 
-/**
- * Repackages the local installation. Returns undefined for an npm installation, which lacks Node and the
- * systemd unit.
- */
-export function localPackage(program: string): WeftPackage | undefined {
-  const path = existsSync(program) ? realpathSync(program) : "";
-  if (!path.endsWith(entryPoint)) return undefined;
-  const root = `${path.slice(0, -entryPoint.length)}/`;
-  const files = installedFiles.map((file) => `./usr/${file}`).filter((file) => existsSync(root + file));
+function packageFile(path: string, sha256: string | undefined): WeftPackage {
+  const name = basename(path);
+  const [, version, cpu] =
+    /^weft[_-](\d[^_]*?)(?:_|-linux-|-1\.)([a-z]\w+)$/.exec(name.replace(packageExtension, "")) ?? [];
   return {
-    name: "the local weft installation",
-    format: "tar.gz",
-    version: weftVersion,
-    architecture: hostArchitecture,
-    bytes: 80_000_000,
-    read: () => archiveOf(root, files),
+    name,
+    version: version?.replace("~", "-"), // deb and rpm mark a prerelease with a tilde
+    architecture: cpu && architectureOf(cpu),
+    sha256,
+    bytes: statSync(path).size,
+    read: () => createReadStream(path),
   };
 }
 
-async function* archiveOf(root: string, files: readonly string[]): AsyncGenerator<Buffer> {
+/** Returns the newest package for the host's architecture, in the best format that the host accepts. */
+export function selectPackage(
+  packages: readonly WeftPackage[],
+  { architecture, formats }: Pick<InspectedHost, "architecture" | "formats">,
+): WeftPackage | undefined {
+  const newestFirst = packages
+    .filter((one) => (one.architecture ?? architecture) === architecture)
+    .sort((a, b) => (isOlder(a.version ?? "", b.version ?? "") ? 1 : -1));
+  return formats.flatMap((format) => newestFirst.filter(({ name }) => name.endsWith(`.${format}`)))[0];
+}
+
+/** Repackages the local installation. An npm installation yields no package, since it lacks Node. */
+export function localInstallation(program: string): PackageSource {
+  const path = existsSync(program) ? realpathSync(program) : "";
+  if (!path.endsWith(entryPoint)) return { kind: "local", packages: [] };
+  const tarball = {
+    name: `weft-${weftVersion}-linux-${hostArchitecture}.tar.gz`,
+    version: weftVersion,
+    architecture: hostArchitecture,
+    bytes: 80_000_000,
+    read: () => archiveOf(`${path.slice(0, -entryPoint.length)}/`),
+  };
+  return { kind: "local", packages: [tarball] };
+}
+
+async function* archiveOf(root: string): AsyncGenerator<Buffer> {
   const { tarArchive } = await import("./tar-archive.ts"); // lazy, to keep the tar library out of CLI startup
   try {
+    const paths = readFileSync(join(root, manifest), "utf8").trimEnd().split("\n");
+    // Minimal systems don't install documentation.
+    const files = paths.map((path) => `.${path}`).filter((file) => existsSync(join(root, file)));
     yield* tarArchive(root, files);
   } catch (cause) {
     throw new WeftError("HOST_SETUP", `cannot archive the local weft installation: ${messageOf(cause)}`, {

@@ -17,36 +17,25 @@ import { withFakeSsh } from "../ssh/fake-ssh.ts";
 interface Fixture {
   /** Overrides for what weft detects on the host. The defaults describe a fresh Debian install. */
   readonly found?: Readonly<Record<string, string>>;
-  /** Canned output for the setup scripts, keyed by step name, such as "check for systemd". */
-  readonly answers?: Readonly<Record<string, string>>;
-  readonly finding?: Finding;
+  /** What install.sh prints, or the error that it fails with. */
+  readonly installer?: string | Error;
   readonly daemon?: Partial<AllOperations>;
   readonly manager?: Partial<AllOperations>;
 }
 
-const ok: Finding = {
-  Code: "cgroups",
-  Reason: "cgroups/test",
-  Args: {},
-  Subject: "",
-  Check: "cgroups",
-  Level: "ok",
-  Found: "writable",
-  Advice: "",
-};
-
-/** Runs `weft node add east OPTIONS`. Every package reports version 2.0.0. */
+/** Runs `weft node add east OPTIONS`. */
 async function add(t: TestContext, options: string, fixture: Fixture = {}) {
-  const found = { machine: "x86_64", free: "9000000", apt: "/usr/bin/apt-get", ...fixture.found };
+  const found = { architecture: "amd64", formats: "deb tar.gz", spare_mb: "9000", ...fixture.found };
   const scripts = new Map<string, string>();
   const answer = async (what: string, script: string) => {
-    scripts.set(what, script);
-    if (what.startsWith("run ")) return `weft version 2.0.0\n${JSON.stringify([fixture.finding ?? ok])}`;
-    if (what === "inspect the system")
+    scripts.set(what, script.replace(/^printf .* \| sh -s -- /s, "")); // keeps only the options of install.sh
+    if (what === "set up weft")
       return Object.entries(found)
         .map((pair) => pair.join("="))
         .join("\n");
-    return { "check for systemd": "yes", ...fixture.answers }[what] ?? "";
+    if (what !== "install weft") return "";
+    if (fixture.installer instanceof Error) throw fixture.installer;
+    return fixture.installer ?? "";
   };
   const { service, calls } = fakeService(fixture.daemon);
   let outcome: Awaited<ReturnType<typeof weft>> | undefined;
@@ -79,10 +68,9 @@ async function add(t: TestContext, options: string, fixture: Fixture = {}) {
 }
 
 const deb = "weft_2.0.0_amd64.deb";
-const installed = (version: string) => ({ version: `weft version ${version}`, deb: "installed" });
+const installed = (version: string) => ({ version, formats: "deb" });
 const member = (NodeId: string, NodeRole = "manager") => ({
   ...installed("2.0.0"),
-  unit: "active",
   info: JSON.stringify({ NodeId, NodeRole }),
 });
 const daemonOf = (NodeId: string) => ({
@@ -96,22 +84,19 @@ test("installs weft on a new host and joins the host to the cluster", async (t) 
     "worker",
     { rotate: false, ttl: 300 },
   ]);
-  assert.match(scripts.get("install weft") ?? "", /^umask 077; exec 9>.*\n *flock/);
-  assert.match(stderr, /^east: inspecting.*copying.*checking.*installing weft 2\.0\.0.*starting.*joining/s);
+  assert.equal(scripts.get("install weft"), `--provision --from /staging/${deb}`);
+  assert.match(stderr, /^east: inspecting.*copying.*installing weft.*joining/s);
   assert.match(stdout, /^east is node \w+ \(\w+\), a manager at 192\.0\.2\.1\.\n$/);
   assert.deepEqual(changes, [
     ["join", { Token: sampleToken, Manager: "192.0.2.1:2377", AdvertiseAddr: "eth1" }],
   ]);
   assert.ok(![...scripts.values(), stdout, stderr].join().includes(sampleToken));
-  assert.doesNotMatch(scripts.get("check dependencies") ?? "", /etcd/);
 });
 
 test("node add --init advertises the host's SSH address only with --wireguard", async (t) => {
   const advertised = async (options: string) => {
-    const { changes, scripts } = await add(t, `${deb} --init ${options}`, {
-      answers: { "check dependencies": "etcd-server" },
-    });
-    assert.match(scripts.get("install etcd-server") ?? "", /disable --now etcd/);
+    const { changes, scripts } = await add(t, `${deb} --init ${options}`);
+    assert.match(scripts.get("install weft") ?? "", options === "" ? /--manager$/ : /--manager --wireguard$/);
     assert.equal(Object(changes[0]?.[1]).Wireguard, options === "" ? undefined : true);
     return Object(changes[0]?.[1]).AdvertiseAddr;
   };
@@ -120,22 +105,22 @@ test("node add --init advertises the host's SSH address only with --wireguard", 
   assert.equal(await advertised("--wireguard --advertise-addr eth1"), "eth1");
 });
 
-for (const [options, found, isCopied, isInstalled] of [
-  [deb, installed("1.9.0"), true, true],
-  [deb, installed("2.0.0"), false, false],
-  [deb, { ...installed("2.0.0"), deb: "unpacked" }, true, true],
-  [deb, installed("3.0.0"), false, false],
-  ["weft.deb", installed("3.0.0"), true, false],
-  [`${deb} --reinstall`, installed("3.0.0"), true, true],
-  ["", installed(weftVersion), false, false],
+for (const [options, version, isCopied, flags] of [
+  [deb, "1.9.0", true, ` --from /staging/${deb}`],
+  [deb, "2.0.0", false, ""],
+  [deb, "3.0.0", false, ""],
+  ["weft.deb", "3.0.0", true, " --from /staging/weft.deb"],
+  [`${deb} --reinstall`, "3.0.0", true, ` --from /staging/${deb} --reinstall`],
+  ["--package https://example.org/v2", "1.9.0", false, " --from https://example.org/v2"],
+  ["", weftVersion, false, ""],
 ] as const)
-  test(`node add with ${options || "no package"} ${isInstalled ? "replaces" : "keeps"} installed version ${found.version} (deb: ${found.deb})`, async (t) => {
-    const { status, stderr, scripts } = await add(t, options, { found });
+  test(`node add with ${options || "no package"} ${isCopied ? "uploads" : "uploads nothing"} to a host with ${version}`, async (t) => {
+    const { status, stderr, scripts } = await add(t, options, { found: installed(version) });
     assert.deepEqual(
-      [status, scripts.has("upload"), scripts.has("install weft")],
-      [0, isCopied, isInstalled],
+      [status, scripts.has("upload"), scripts.get("install weft")],
+      [0, isCopied, `--provision${flags}`],
     );
-    assert.equal(stderr.includes("is already installed"), !isInstalled);
+    assert.equal(stderr.includes("is already installed"), flags === "");
   });
 
 const problem: Finding = {
@@ -152,43 +137,37 @@ const problem: Finding = {
 for (const [options, fixture, message] of [
   ["--wireguard", {}, /--wireguard requires --init/],
   [deb, { manager: { nodes: noCluster } }, /no cluster to join\. Use --init/],
-  [deb, { answers: { "check for systemd": "" } }, /is not running Linux with systemd/],
-  [deb, { found: { program: "/opt/weft" } }, /not installed from a package \(\/opt\/weft\)/],
-  [deb, { found: { info: "{}", unit: "inactive" } }, /a weft daemon that is not managed by systemd/],
   [deb, { found: { ...member("other"), ...installed("1.0.0") } }, /belongs to another cluster/],
   [deb, { found: installed("2.0.0"), daemon: daemonOf("other") }, /belongs to another cluster/],
   ["--init", { found: member("x", "worker") }, /is already a worker/],
   [
     "",
     { found: installed("0.0.1") },
-    /cannot copy weft to east because .*\. Use --package weft_VERSION_amd64.deb/,
+    /cannot copy weft to east because .*\. Use --package with a \.deb package for amd64/,
   ],
-  [deb, { found: { machine: "aarch64" } }, /is built for amd64, but east is arm64/],
-  [
-    deb,
-    { found: { apt: "" } },
-    /apt is not available on east\. Use --package weft-VERSION-linux-amd64.tar.xz/,
-  ],
-  ["weft.tar.xz", { found: installed("1.0.0") }, /can only be replaced by another \.deb/],
-  [deb, { found: { free: "300000" } }, /not enough disk space on east/],
-  [
-    deb,
-    { finding: problem },
-    /installation aborted because weft doctor found problems on east: cgroups: read-only \(mount them\)/,
-  ],
+  [deb, { found: { architecture: "arm64" } }, /cannot install \S+amd64.deb on east\. .* for arm64/],
+  [deb, { found: { formats: "rpm tar.gz" } }, /with a \.rpm or \.tar\.gz package/],
+  [deb, { found: { spare_mb: "-1" } }, /not enough disk space on east/],
 ] as const satisfies readonly (readonly [string, Fixture, RegExp])[])
   test(`doesn't install weft or join the cluster after the error: ${message.source}`, async (t) => {
     const { status, stderr, scripts, changes } = await add(t, options, fixture);
     assert.match(stderr, message);
-    assert.deepEqual([status > 0, scripts.has("install weft"), changes], [true, false, []]);
+    assert.deepEqual([status > 0, scripts.has("upload"), changes], [true, false, []]);
   });
 
-test("--ignore-problems installs weft despite failed preflight checks", async (t) => {
-  const { status, stderr } = await add(t, `${deb} --ignore-problems`, {
-    finding: problem,
+test("doesn't join the cluster if the installer fails", async (t) => {
+  const { status, changes } = await add(t, deb, { installer: new WeftError("HOST_SETUP", "no") });
+  assert.deepEqual([status, changes], [1, []]);
+});
+
+test("passes --ignore-problems to the installer, and prints its warnings and doctor's", async (t) => {
+  const { status, stderr, scripts } = await add(t, `${deb} --ignore-problems`, {
+    installer: "Cannot install skopeo",
     daemon: { doctor: async () => [problem] },
   });
   assert.equal(status, 0);
+  assert.match(scripts.get("install weft") ?? "", /--ignore-problems$/);
+  assert.match(stderr, /^weft: warning: east: Cannot install skopeo/m);
   assert.match(stderr, /^weft: warning: east: cgroups: read-only/m);
 });
 
@@ -218,28 +197,10 @@ test("advertises a new manager's SSH address in a WireGuard cluster", async (t) 
     WireguardSubnet: "198.19.0.0/16",
   });
   const manager = { nodes: async () => [{ ...sampleNode, Wireguard }], inspect };
-  const finding = {
-    ...ok,
-    Code: "kernel-feature",
-    Reason: "kernel-feature/test",
-    Args: {},
-    Subject: "WireGuard",
-    Check: "kernel: WireGuard",
-    Level: "note",
-  } as const;
-  for (const [options, fixture, isInstalled] of [
-    [deb, { finding, manager }, false],
-    [`${deb} --init --wireguard`, { finding }, false],
-    [deb, { finding }, true],
-  ] as const)
-    assert.equal((await add(t, options, fixture)).scripts.has("install weft"), isInstalled);
+  assert.match((await add(t, deb, { manager })).scripts.get("install weft") ?? "", /--wireguard$/);
   const advertised = async (options: string) =>
     Object((await add(t, options, { manager })).changes[0]?.[1]).AdvertiseAddr;
   assert.deepEqual([await advertised(deb), await advertised(`${deb} --manager`)], [undefined, "203.0.113.7"]);
-});
-
-test("extracts archives as root, ignoring the stored file ownership", async (t) => {
-  assert.match((await add(t, "weft.tar.xz")).scripts.get("unpack weft.tar.xz") ?? "", /tar --no-same-owner/);
 });
 
 test("retries while the manager has no quorum", async (t) => {
