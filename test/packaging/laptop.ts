@@ -65,7 +65,7 @@ export async function withLaptop(
         const address = `192.0.2.${names.indexOf(name) + 1}`;
         plugIn(netns.laptop, netns[name], address);
         const packageRoot = isInstalled ? path.join(dir, "root") : undefined;
-        const host = await bootSystemdHost(netns[name], path.join(dir, name), publicKey, packageRoot);
+        const host = await bootSystemdHost(netns[name], path.join(dir, name), { publicKey, packageRoot });
         booted.push(host);
         const append = (file: string, text: string) =>
           writeFileSync(path.join(dir, file), text, { flag: "a" });

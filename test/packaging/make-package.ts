@@ -6,10 +6,17 @@ import { repositoryDir } from "../support/fixture-file.ts";
  * Builds the Debian package for this machine in `dir`. Returns the architecture, which is also the name of
  * the subdirectory that holds the package's files.
  */
-export function makePackage(dir: string): string {
+export function makePackage(dir: string, formats: readonly string[] = ["deb"]): string {
   const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
   const node = canFetchNode() ? [] : ["--node", process.execPath];
-  const options = ["--fast", "--format", "deb", "--output", dir, ...node, architecture];
+  const options = [
+    "--fast",
+    ...formats.map((one) => `--format=${one}`),
+    "--output",
+    dir,
+    ...node,
+    architecture,
+  ];
   execFileSync(process.execPath, ["packaging/build.mjs", ...options], {
     cwd: repositoryDir(),
     stdio: "pipe",

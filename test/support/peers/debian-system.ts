@@ -10,19 +10,22 @@ const installed = ["systemd", "dbus", "openssh-server", "sudo", "xz-utils", "bus
 const installable = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-resolved"];
 
 /**
- * Returns the rootfs of a fresh Debian 12 with systemd and sshd but no weft or Node. It is built once with
+ * Returns the rootfs of a fresh Debian with systemd and sshd but no weft or Node. It is built once with
  * debootstrap and cached, so mount an overlay instead of modifying it. Throws if the packages can't be
  * fetched.
  */
-export function debianSystem(): string {
-  return cachedDir(path.join(cacheDir(), ["system", ...installed, ...installable].join("+")), (root) => {
-    const options = ["--variant=minbase", `--include=${installed.join(",")}`];
-    // Run in a mount namespace, because debootstrap mounts /proc and /sys.
-    const script = `set -e
-      ${findProgram("debootstrap")} ${options.join(" ")} bookworm "$0" '${mirror()}'
+export function debianSystem(suite: "bookworm" | "trixie" = "bookworm"): string {
+  return cachedDir(
+    path.join(cacheDir(), [`${suite}-system`, ...installed, ...installable].join("+")),
+    (root) => {
+      const options = ["--variant=minbase", `--include=${installed.join(",")}`];
+      // Run in a mount namespace, because debootstrap mounts /proc and /sys.
+      const script = `set -e
+      ${findProgram("debootstrap")} ${options.join(" ")} ${suite} "$0" '${mirror()}'
       chroot "$0" sh -ec '${localArchive}'`;
-    execFileSync("unshare", ["--mount", "sh", "-c", script, root], { stdio: ["ignore", "ignore", "pipe"] });
-  });
+      execFileSync("unshare", ["--mount", "sh", "-c", script, root], { stdio: ["ignore", "ignore", "pipe"] });
+    },
+  );
 }
 
 /**

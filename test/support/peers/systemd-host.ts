@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { until } from "../../e2e/until.ts";
 import type { TestNetns } from "../netns-fixture.ts";
@@ -11,6 +11,8 @@ import { debianSystem, debianSystemWithDeps } from "./debian-system.ts";
 export interface SystemdHost {
   /** Runs a shell command as root, bypassing SSH, and returns its output. Throws if it fails. */
   run(command: string): string;
+  /** Shuts down cleanly, and boots the same disk in a fresh network namespace. */
+  reboot(netns: TestNetns): Promise<void>;
   /** Kills every process on the host. */
   close(): Promise<void>;
 }
@@ -26,32 +28,59 @@ const maskedUnits = [
   "timers.target",
 ];
 
-/**
- * Boots a Debian host in `netns`. File changes go to a tmpfs mounted at `dir`, which must not exist yet.
- * `publicKey` grants SSH access as root, `admin` (with sudo) and `guest` (without sudo). To preinstall weft
- * and its dependencies, set `packageRoot` to an unpacked weft package.
- */
+interface HostOptions {
+  /** Grants SSH access as root, `admin` (with sudo) and `guest` (without sudo). */
+  readonly publicKey?: string;
+  /** An unpacked weft package to preinstall on Debian 12, along with its dependencies. */
+  readonly packageRoot?: string | undefined;
+  readonly suite?: "bookworm" | "trixie";
+}
+
+/** Boots a Debian host in `netns`. File changes go to a tmpfs mounted at `dir`, which must not exist yet. */
 export async function bootSystemdHost(
   netns: TestNetns,
   dir: string,
-  publicKey: string,
-  packageRoot?: string,
+  { publicKey = "", packageRoot, suite }: HostOptions,
 ): Promise<SystemdHost> {
-  const cgroup = `weft-test-${process.pid}-${netns.name}`;
-  const [, hierarchy = ""] = /^\S+ (\S+) cgroup2 /m.exec(readFileSync("/proc/self/mounts", "utf8")) ?? [];
   const env = {
     PATH: "/usr/sbin:/usr/bin:/sbin:/bin",
-    SYSTEM: packageRoot === undefined ? debianSystem() : debianSystemWithDeps(),
+    SYSTEM: packageRoot === undefined ? debianSystem(suite) : debianSystemWithDeps(),
     LAYER: packageRoot === undefined ? "" : `${packageRoot}:`,
+    DISK: dir,
     KEY: publicKey,
     NAME: netns.name,
   };
-  mkdirSync(path.join(hierarchy, cgroup));
   mkdirSync(dir);
+  const disk = netns.start("unshare", ["--mount", "sh", "-ec", holdDisk], {
+    env,
+    stdio: ["pipe", "ignore", "inherit"],
+  });
+  const released = once(disk, "exit");
+  await until("the disk is mounted", () => existsSync(`/proc/${disk.pid}/root${dir}/ready`));
+  const mounts = `/proc/${disk.pid}/ns/mnt`;
+  let system = await startSystemd(netns, mounts, env);
+  return {
+    run: (command) => system.run(command),
+    async reboot(next) {
+      await system.powerOff();
+      system = await startSystemd(next, mounts, env);
+    },
+    async close() {
+      await system.close();
+      disk.stdin?.end();
+      await released;
+    },
+  };
+}
+
+/** Runs systemd in a copy of the mount namespace at the path `mounts`. */
+async function startSystemd(netns: TestNetns, mounts: string, env: NodeJS.ProcessEnv) {
+  const cgroup = `weft-test-${process.pid}-${netns.name}`;
+  const [, hierarchy = ""] = /^\S+ (\S+) cgroup2 /m.exec(readFileSync("/proc/self/mounts", "utf8")) ?? [];
+  mkdirSync(path.join(hierarchy, cgroup));
   const enter = `echo $$ > ${hierarchy}/${cgroup}/cgroup.procs
-    exec unshare --mount --uts --ipc --cgroup --pid --fork --kill-child sh -ec "$0"`;
+    exec nsenter --mount=${mounts} unshare --mount --uts --ipc --cgroup --pid --fork --kill-child sh -ec "$0"`;
   const child = netns.start("sh", ["-ec", enter, boot], {
-    cwd: dir,
     env,
     stdio: ["ignore", "ignore", "inherit"],
   });
@@ -80,19 +109,29 @@ export async function bootSystemdHost(
     if (status !== 0) throw new Error(`${netns.name}: ${command}: ${stdout}${stderr}`);
     return stdout;
   };
-  return { run, close };
+  const powerOff = async () => {
+    shell("systemctl poweroff"); // may be killed before it exits
+    await exited;
+    await close();
+  };
+  return { run, powerOff, close };
 }
 
 /**
- * Boot script. /var/lib is kept off overlayfs, because weft stores its own overlay layers there. Mounting
- * /sys read-only stops systemd from starting udev.
+ * Mounts the host's disk and keeps it until stdin closes. /var/lib is kept off overlayfs, because weft stores
+ * its own overlay layers there.
  */
-const boot = `
-  mount -t tmpfs -o size=2g none "$PWD" && cd "$PWD"
+const holdDisk = `
+  mount -t tmpfs -o size=2g none "$DISK" && cd "$DISK"
   mkdir changes work root
   mount -t overlay -o "lowerdir=$LAYER$SYSTEM,upperdir=$PWD/changes,workdir=$PWD/work" none root
   cp -a "$SYSTEM/var/lib" lib && mount --bind lib root/var/lib
-  cd root
+  touch ready && exec cat`;
+
+/** Boot script. Mounting /sys read-only stops systemd from starting udev. */
+const boot = `
+  start() { exec env -i container=weft-test /lib/systemd/systemd; }
+  cd "$DISK/root"
   mount -t proc none proc
   mount -t sysfs -o ro none sys
   mount -t cgroup2 none sys/fs/cgroup
@@ -100,6 +139,10 @@ const boot = `
   for device in null zero full random urandom tty; do cp -a /dev/$device dev; done
   mkdir dev/pts && mount -t devpts -o newinstance,ptmxmode=666,gid=5 none dev/pts && ln -s pts/ptmx dev/ptmx
   pivot_root . mnt && umount --lazy /mnt
+  if [ -d /home/admin ]; then # not the first boot
+    cat /proc/sys/kernel/random/uuid > /dev/boot_id && mount --bind /dev/boot_id /proc/sys/kernel/random/boot_id
+    start
+  fi
   echo "$NAME" > /etc/hostname && echo "127.0.0.1 localhost $NAME" > /etc/hosts && { [ -L /etc/resolv.conf ] || : > /etc/resolv.conf; }
   : > /etc/machine-id && rm -f /var/lib/dbus/machine-id /etc/ssh/ssh_host_*
   ssh-keygen -q -t ed25519 -N "" -f /etc/ssh/ssh_host_ed25519_key
@@ -107,4 +150,4 @@ const boot = `
   echo "admin ALL=(ALL) NOPASSWD: ALL" > /etc/sudoers.d/admin
   for home in /root /home/admin /home/guest; do mkdir -p $home/.ssh && echo "$KEY" > $home/.ssh/authorized_keys; done
   for unit in ${maskedUnits.join(" ")}; do ln -s /dev/null /etc/systemd/system/$unit; done
-  exec env -i container=weft-test /lib/systemd/systemd`;
+  start`;
