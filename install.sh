@@ -469,7 +469,10 @@ uninstall() {
   if has_systemd; then systemctl --quiet disable --now weft-docker.socket; fi
   # Containers outlive a normal stop, and nothing could manage them once weft is gone.
   if is_running; then local_weft down --shutdown; fi
-  if has_systemd; then systemctl --quiet disable --now weft.service && systemctl stop 'weft-shutdown*'; fi
+  if has_systemd; then
+    systemctl --quiet disable --now weft.service
+    systemctl stop 'weft-shutdown*'
+  fi
   rm -f /run/docker/plugins/weft.sock # Docker would wait for a plugin that never responds
   # Unlike apt and dnf, these never remove other packages along with weft.
   case $installed_format in
