@@ -30,19 +30,7 @@ const skipped = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|ipr
 export function debianArchives(...packages: readonly string[]): string {
   return cachedDir(path.join(cacheDir(), ["archives", ...packages].join("+")), (empty) => {
     const { work, options } = aptFor("bookworm", empty);
-    const plan = run(
-      work,
-      "apt-get",
-      ...options,
-      "install",
-      "--simulate",
-      "--no-install-recommends",
-      ...packages,
-    );
-    const names = Array.from(plan.matchAll(/^Inst (\S+)/gm), ([, name = ""]) => name).filter(
-      (name) => packages.includes(name) || !skipped.test(name),
-    );
-    run(work, "apt-get", ...options, "download", "-q", ...names);
+    run(work, "apt-get", ...options, "download", "-q", ...withDependencies(work, options, packages));
     for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
       run(
         work,
@@ -56,8 +44,44 @@ export function debianArchives(...packages: readonly string[]): string {
   });
 }
 
+/**
+ * Unpacks packages for any architecture and their dependencies into `root`. Runs no maintainer scripts, so
+ * it needs no emulator. Throws if the download fails.
+ */
+export function unpackDebianRoot(
+  root: string,
+  suite: string,
+  architecture: string,
+  packages: readonly string[],
+): void {
+  const { work, options } = aptFor(suite, root, architecture);
+  run(work, "apt-get", ...options, "download", "-q", ...withDependencies(work, options, packages));
+  for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
+    run(work, "dpkg-deb", "--extract", file, root);
+  rmSync(work, { recursive: true });
+}
+
+function withDependencies(
+  work: string,
+  options: readonly string[],
+  packages: readonly string[],
+): readonly string[] {
+  const plan = run(
+    work,
+    "apt-get",
+    ...options,
+    "install",
+    "--simulate",
+    "--no-install-recommends",
+    ...packages,
+  );
+  return Array.from(plan.matchAll(/^Inst (\S+)/gm), ([, name = ""]) => name).filter(
+    (name) => packages.includes(name) || !skipped.test(name),
+  );
+}
+
 /** Sets up a private apt state for a release under `parent`, with no packages marked as installed. */
-function aptFor(suite: string, parent: string) {
+function aptFor(suite: string, parent: string, architecture?: string) {
   const work = path.join(parent, "apt");
   for (const dir of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, dir), { recursive: true });
   writeFileSync(path.join(work, "status"), "");
@@ -69,6 +93,7 @@ function aptFor(suite: string, parent: string) {
     "Dir::State::Status": `${work}/status`,
     "Dir::Cache": work,
     "APT::Sandbox::User": "root", // the _apt user can't write to root's cache
+    ...(architecture && { "APT::Architecture": architecture, "APT::Architectures": architecture }),
   }).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
   run(work, "apt-get", ...options, "update", "-q");
   return { work, options };
