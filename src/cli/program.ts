@@ -8,7 +8,7 @@ import { completionCommand } from "./commands/completion.ts";
 import { contextCommand } from "./commands/context.ts";
 import { daemonCommand } from "./commands/daemon.ts";
 import { doctorCommand } from "./commands/doctor.ts";
-import { downCommand, purgeCommand } from "./commands/down.ts";
+import { downCommand, purgeCommand, shutdownCommand } from "./commands/down.ts";
 import { driftCommand } from "./commands/drift.ts";
 import { engineCommand } from "./commands/engine.ts";
 import { eventsCommand } from "./commands/events.ts";
@@ -192,6 +192,7 @@ const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
         serveConnections(socket, environment.stdin, environment.stdout),
       ),
   __purge: purgeCommand,
+  __shutdown: shutdownCommand,
 };
 
 /** Runs a command line, prints any error, and returns the exit code. */

@@ -8,9 +8,14 @@ import {
   shortId,
   WeftError,
 } from "../core/index.ts";
-import { readRecord } from "../core/store/index.ts";
+import { readRecord, type StoreEntry } from "../core/store/index.ts";
 import { type AppRecords, findIgnoringCase } from "../network/cnm/index.ts";
 import { ContainerRecord, isOpen } from "./container-record.ts";
+
+/** Parses a stored container record. Throws STORE if it is corrupt. */
+export function parseContainer({ key, value }: StoreEntry): ContainerRecord {
+  return readRecord(ContainerRecord, `of container ${key}`, value);
+}
 
 /**
  * Container records, cached in memory, persisted in the store and indexed by name. Reads return committed
@@ -29,8 +34,7 @@ export class ContainerRegistry {
   constructor(store: AppRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
     this.#store = store;
     this.#adviceFor = adviceFor;
-    for (const { key, value } of store.range()) {
-      const record = readRecord(ContainerRecord, `of container ${key}`, value);
+    for (const record of Array.from(store.range(), parseContainer)) {
       this.#records.set(record.id, record);
       this.#names.set(record.name, record.id);
     }

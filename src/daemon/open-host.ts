@@ -1,7 +1,4 @@
-import { realpathSync } from "node:fs";
 import { join } from "node:path";
-import { type ContainerRegistry, stopContainers } from "../containers/index.ts";
-import { Launcher } from "../containers/runtime/index.ts";
 import { type Dirs, isWeftError, type Jobs, weftVersion } from "../core/index.ts";
 import { NodeProber, ruleSets } from "../diagnostics/index.ts";
 import {
@@ -16,6 +13,7 @@ import { PolicyFollower } from "../policy/index.ts";
 import { DiscoverySocket } from "../services/docker-api/index.ts";
 import { type DaemonConfig, defaultConfig, predefinedNetworks, readConfig } from "./config.ts";
 import { closeSignal, type HostDeps, withHostDeps } from "./host-deps.ts";
+import { stopAllContainers } from "./host-shutdown.ts";
 import { saveDriverPaths, savedDriverPaths } from "./load-drivers.ts";
 import { openLog, rotateDaemonLog } from "./log.ts";
 import { openNetworking } from "./open-networking.ts";
@@ -50,7 +48,7 @@ async function open(deps: HostDeps, { isShuttingDown }: HostOptions) {
   const networking = await openNetworking(deps, config["weft-drivers"], { onLeak, isFinal: false });
   const { controller, node, registry, closing } = networking;
   // Runs after the cluster is notified of the shutdown, but while container DNS still works.
-  undo.push(() => (isShuttingDown() ? stopAllContainers(root, registry) : undefined));
+  undo.push(() => (isShuttingDown() ? stopAllContainers(root, registry.all()) : undefined));
   const clusterJobs = () => jobs.group(closeSignal(deps), "cluster");
   const follower = new PolicyFollower(node.records, controller.policies, clusterJobs());
   const warnings = await createPredefined(controller, config, jobs.group(closing));
@@ -120,10 +118,4 @@ async function createPredefined(controller: Controller, config: DaemonConfig, jo
     void job.retry({ delayMs: 1000 }, create);
     return [`weft is running without the default bridge network for now: ${error.message}`];
   }
-}
-
-/** Stops containers at host shutdown. Uses a new launcher, so restart policies don't trigger. */
-async function stopAllContainers(root: string, registry: ContainerRegistry): Promise<void> {
-  const launcher = new Launcher({ root: realpathSync(root) });
-  await stopContainers(registry.all(), launcher).finally(() => launcher.close());
 }

@@ -8,7 +8,13 @@ import { markLocalOnly } from "../contexts/local-only.ts";
 import { spawnWeft, waitForExit } from "../daemon-process/spawn-weft.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
-import { addDirOptions, type DirOptions, dirsOf, socketOf } from "../options/daemon-options.ts";
+import {
+  addDaemonOptions,
+  addDirOptions,
+  type DirOptions,
+  dirsOf,
+  socketOf,
+} from "../options/daemon-options.ts";
 
 interface DownOptions extends DirOptions {
   readonly purge?: boolean;
@@ -171,4 +177,12 @@ export function purgeCommand(command: Command, context: CliContext): void {
         );
       if (leftovers.size > 0) throw new ExitError(1, "purge incomplete. Clean up the items above manually");
     });
+}
+
+/** `weft __shutdown`, which weft-shutdown.service runs with the daemon's options. */
+export function shutdownCommand(command: Command, context: CliContext): void {
+  addDaemonOptions(command).action(async (options: DirOptions) => {
+    const { stopWithoutDaemon } = await import("../../daemon/index.ts");
+    await stopWithoutDaemon(dirsOf(options, context).root);
+  });
 }

@@ -47,7 +47,7 @@ export type {
   RemoteRecord,
   SandboxRecord,
 } from "./records/records.ts";
-export { checkRecords, hasRecords, restoreRecords } from "./records/root-dir.ts";
+export { checkRecords, hasRecords, readAppRecords, restoreRecords } from "./records/root-dir.ts";
 export type { HostDrift } from "./recovery/drift.ts";
 export type { RepairCounters } from "./recovery/self-repair.ts";
 export { awaitsEngineNames, needsEngineNames } from "./resolver/engine-names.ts";

@@ -10,6 +10,9 @@ import {
 import type { Operations } from "../operations.ts";
 import type { LazyStore } from "./lazy-store.ts";
 
+/** The key prefix of the record collection `name`. */
+export const appPrefix = (name: string) => `own/${name}/`;
+
 /**
  * Application data stored under a key prefix in the controller's store. It is backed up and purged along with
  * the controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
@@ -27,7 +30,7 @@ export class AppRecords implements StoreReader {
         `invalid record collection name ${JSON.stringify(name)}: must be 1 to 63 lowercase letters, digits and hyphens`,
       );
     }
-    this.#records = new DirStore(store, `own/${name}/`);
+    this.#records = new DirStore(store, appPrefix(name));
     this.#operations = operations;
   }
 

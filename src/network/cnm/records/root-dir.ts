@@ -1,7 +1,15 @@
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Id, shortId, WeftError } from "../../../core/index.ts";
-import { type CheckedStore, checkStore, hasDatabase, restoreStore } from "../../../core/store/index.ts";
+import {
+  type CheckedStore,
+  checkStore,
+  DirStore,
+  hasDatabase,
+  LmdbStore,
+  restoreStore,
+  type StoreEntry,
+} from "../../../core/store/index.ts";
 import {
   closeFd,
   isKernelError,
@@ -11,6 +19,7 @@ import {
   netnsLockHolder,
   writeLock,
 } from "../../../linux/kernel/index.ts";
+import { appPrefix } from "./app-records.ts";
 import { schema } from "./schema.ts";
 
 /** The layout of a controller's root directory. */
@@ -143,5 +152,17 @@ export async function restoreRecords(backup: string, root: string): Promise<Chec
     return await restoreStore(backup, { path: paths.store, schema });
   } finally {
     closeFd(lock);
+  }
+}
+
+/** Reads an application's records without opening a controller. Throws CONTROLLER_RUNNING or STORE. */
+export async function readAppRecords(root: string, name: string): Promise<readonly StoreEntry[]> {
+  const paths = new RootPaths(root);
+  const lock = lockRoot(paths);
+  const store = await LmdbStore.open({ path: paths.store, schema }).finally(() => closeFd(lock));
+  try {
+    return [...new DirStore(store, appPrefix(name)).range("")];
+  } finally {
+    await store.close();
   }
 }

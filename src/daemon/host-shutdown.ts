@@ -1,0 +1,20 @@
+import { realpathSync } from "node:fs";
+import { type ContainerRecord, parseContainer, stopContainers } from "../containers/index.ts";
+import { Launcher } from "../containers/runtime/index.ts";
+import { hasRecords, readAppRecords } from "../network/cnm/index.ts";
+
+/** Stops containers at host shutdown. Uses a new launcher, so restart policies don't trigger. */
+export async function stopAllContainers(root: string, records: Iterable<ContainerRecord>): Promise<void> {
+  const launcher = new Launcher({ root: realpathSync(root) });
+  await stopContainers(records, launcher).finally(() => launcher.close());
+}
+
+/**
+ * Stops the containers that a daemon left running. Needs only the store, so it works even if a bad config or
+ * a network error keeps the daemon from starting. Throws CONTROLLER_RUNNING or STORE.
+ */
+export async function stopWithoutDaemon(root: string): Promise<void> {
+  if (!hasRecords(root)) return;
+  const entries = await readAppRecords(root, "containers");
+  await stopAllContainers(root, entries.map(parseContainer));
+}
