@@ -337,7 +337,7 @@ export const errorCatalog = {
   ),
   DAEMON_UNREACHABLE: entry(
     "Unavailable",
-    "No daemon is listening on the socket. Start it with `weft up` or through systemd.",
+    "No daemon is listening on the socket. Start it with `weft up` or through systemd, or select a remote host with `weft context use`.",
   ),
   DAEMON_FORBIDDEN: entry(
     "Forbidden",

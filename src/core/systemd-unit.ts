@@ -7,6 +7,10 @@ const unitDirs = ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/
 /** The command that starts the daemon and enables it at boot. */
 export const enableUnitCommand = "systemctl enable --now weft";
 
+/** Replaces {@link howToStart} on macOS and Windows, where weft is only a client. */
+export const remoteHostAdvice =
+  "To manage a remote host, run `weft context create NAME --host ssh://USER@HOST`, then `weft context use NAME`";
+
 /** Whether the host runs systemd and has a unit for the daemon at `socket`. Tests stub `exists`. */
 export function hasSystemdUnit(socket: string, exists: (path: string) => boolean = existsSync): boolean {
   return (

@@ -8,6 +8,7 @@ import {
   howToStart,
   isWeftError,
   messageOf,
+  remoteHostAdvice,
   WeftError,
 } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
@@ -182,8 +183,13 @@ function daemonFailure(daemon: DaemonAddress, cause: unknown): Failure {
   const message =
     code === "EAGAIN"
       ? `${subject} has too many pending connections. Try again later`
-      : `cannot reach ${subject}. If it is not running, ${howToStart(path)}`;
+      : `cannot reach ${subject}. ${missingDaemonAdvice(path)}`;
   return { subject, unreachable: new WeftError("DAEMON_UNREACHABLE", message, init) };
+}
+
+function missingDaemonAdvice(socket: string): string {
+  if (process.platform === "linux") return `If it is not running, ${howToStart(socket)}`;
+  return `The daemon requires Linux. ${remoteHostAdvice}`;
 }
 
 /** Builds a `createConnection` callback that honors `signal`, which Node ignores until connected. */

@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { remoteHostAdvice } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { sshLine } from "../ssh/ssh-address.ts";
@@ -29,10 +30,7 @@ export function markLocalOnly(command: Command, { daemon }: CliContext): Command
 /** Throws ExitError on non-Linux systems, where weft is client-only. */
 export function requireLinux(command: Command): void {
   if (process.platform !== "linux")
-    throw new ExitError(
-      1,
-      `${commandPath(command)} requires Linux. On this platform, weft can only manage remote hosts`,
-    );
+    throw new ExitError(1, `${commandPath(command)} requires Linux. ${remoteHostAdvice}`);
 }
 
 function programOf(command: Command): Command {

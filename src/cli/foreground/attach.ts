@@ -80,7 +80,8 @@ export async function runInForeground(
 
 /** Throws ROOT_REQUIRED with `message` unless running as root. */
 export function requireRoot({ isRoot }: CliEnvironment, message: string): void {
-  if (!isRoot()) throw new WeftError("ROOT_REQUIRED", message);
+  // Other platforms have no local daemon, so sudo would not help. The connection error has the right advice.
+  if (process.platform === "linux" && !isRoot()) throw new WeftError("ROOT_REQUIRED", message);
 }
 
 /** Throws ExitError with Docker's message if `-it` was given and standard input is not a terminal. */
