@@ -49,7 +49,7 @@ const needsOwnProcess = [
   /(?<!\.)\bmock\./, // unlike t.mock, this is not restored after the test
   /\bprocess\.(on|once|emit|umask|stdin|pid|getActiveResourcesInfo)\b/,
   /\bprocess\.env\.\w+ = /,
-  /worker_threads|node:v8|openFdCount/,
+  /worker_threads|node:v8|openFdCount|defineProperty\(process/,
 ];
 /** Timeouts for VM runs. The VM's CPUs are emulated, so tests are much slower than on the host. */
 const limitMinutes = { chosen: 45, all: 360 };

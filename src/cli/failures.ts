@@ -32,5 +32,5 @@ export function errorLine(error: unknown): string {
 
 /** Returns the shell-style exit code for a process killed by `signal`. */
 export function signalExitCode(signal: NodeJS.Signals): number {
-  return 128 + os.constants.signals[signal];
+  return 128 + (signal === "SIGPIPE" ? 13 : os.constants.signals[signal]); // Windows doesn't define SIGPIPE
 }

@@ -1,4 +1,4 @@
-import { join } from "node:path";
+import { posix } from "node:path";
 
 /** A daemon's state and runtime directories, as absolute paths. */
 export interface Dirs {
@@ -12,14 +12,14 @@ export const defaultDirs: Dirs = { root: "/var/lib/weft", run: "/run/weft" };
 
 export const defaultLabDir = "/var/lib/weft-lab";
 
-/** Returns the path of the daemon's API socket. */
+/** Returns the path of the daemon's API socket. It is a Linux path, even in a client on Windows. */
 export function socketPath(run: string): string {
-  return join(run, "weft.sock");
+  return posix.join(run, "weft.sock");
 }
 
 /** Returns the path of the read-only Docker API socket, used by Traefik and Prometheus. */
 export function discoverySocketPath(run: string): string {
-  return join(run, "discovery/docker.sock");
+  return posix.join(run, "discovery/docker.sock");
 }
 
 /** Whether a host path is the standard location of the Docker socket. */

@@ -134,7 +134,7 @@ function withAbsolutePaths(
     };
   };
   const volume = (node: ComposeNode) => {
-    if (node.form === "text") return bindSource(node, /^[.~/][^:]*(?=:)/);
+    if (node.form === "text") return bindSource(node, /^(?:[.~/]|\w:\\)[^:]*(?=:)/); // includes C:\dir
     const isBind = textOf(memberOf(node, "type")) === "bind";
     return isBind ? changeAt(node, ["source"], (source) => bindSource(source, /^.+/)) : node;
   };

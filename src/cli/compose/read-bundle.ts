@@ -1,5 +1,5 @@
 import { lstatSync, readdirSync, readFileSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { join, posix } from "node:path";
 import type { FileBundle } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 
@@ -33,12 +33,13 @@ function readTree(root: string): BundleResult {
     bytes += entryBytes + Path.length + (stats.isFile() ? stats.size : 0);
     if (bytes > maxBytes) return { kind: "unsuitable", reason: `it is larger than ${maxBytes / 1024} KiB` };
 
+    // Windows reports no execute bits, even for directories. Use the mode that `docker build` uses there.
+    const Mode = process.platform === "win32" ? 0o755 : stats.mode & 0o777;
     // Keep the owner only where it affects access, so that it doesn't matter who runs the deploy.
-    const Mode = stats.mode & 0o777;
     const isPublic = ((Mode >> 6) & 0o5) === (Mode & 0o5);
     const [Uid, Gid] = isPublic ? [0, 0] : [stats.uid, stats.gid];
     entries.push({ Path, Mode, Uid, Gid, ...(stats.isFile() && { Data: readFileSync(file, "base64") }) });
-    if (stats.isDirectory()) for (const name of readdirSync(file).sort()) queue.push(join(Path, name));
+    if (stats.isDirectory()) for (const name of readdirSync(file).sort()) queue.push(posix.join(Path, name));
   }
   // An empty directory is only useful if something on the host fills it later.
   if (entries.every(({ Data }) => Data === undefined))

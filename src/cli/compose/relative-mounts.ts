@@ -4,12 +4,12 @@
 
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { basename, join, resolve } from "node:path";
+import { basename, join } from "node:path";
 import { bundleLabel, type FileBundle, type SecretCreate, type ServiceSpecInput } from "../../api/index.ts";
 import type { MountInput } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
-import { parseProjectPath } from "./project-path.ts";
+import { localPathOf, parseProjectPath } from "./project-path.ts";
 import { type BundleResult, readBundle } from "./read-bundle.ts";
 import { serviceName } from "./service-name.ts";
 
@@ -43,12 +43,17 @@ export function resolveRelativeMounts(
             );
       } else if (isRemote)
         rejectRemote(service, Source, local.path, mount.ReadOnly ? bundle?.reason : undefined);
-      else if (isPlaced(service)) Mounts.push({ ...mount, Source: resolve(Source) });
+      else if (isPlaced(service)) Mounts.push({ ...mount, Source: localPathOf(Source) });
       else {
-        if (mount.ReadOnly && !existsSync(Source) && mount.CreateSource === undefined)
+        if (mount.ReadOnly && !existsSync(localPathOf(Source)) && mount.CreateSource === undefined)
           service?.get("volumes")?.warn(`./${local.path} does not exist and will be created as a directory`);
         const Project = { Volume: `${stack}.project`, Dir: local.dir };
-        Mounts.push({ ...mount, Source: resolve(Source), CreateSource: mount.CreateSource ?? true, Project });
+        Mounts.push({
+          ...mount,
+          Source: localPathOf(Source),
+          CreateSource: mount.CreateSource ?? true,
+          Project,
+        });
       }
     }
     return {
@@ -76,7 +81,7 @@ function bundlesOf(mounts: readonly MountInput[]): ReadonlyMap<string, BundleRes
     const isShared = written.some((path) => contains(path, Source) || contains(Source, path));
     results.set(
       Source,
-      isShared ? { kind: "unsuitable", reason: "a service writes to it" } : readBundle(resolve(Source)),
+      isShared ? { kind: "unsuitable", reason: "a service writes to it" } : readBundle(localPathOf(Source)),
     );
   }
   return results;

@@ -1,4 +1,4 @@
-import { resolve } from "node:path";
+import { posix } from "node:path";
 import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
 import { selectorPrefix } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
@@ -108,7 +108,7 @@ function mergedSecrets(
   removed: readonly string[] | undefined,
 ) {
   return merged(kind, previous, added, removed, ({ Name, Target }) => [
-    resolve(kind === "secret" ? "/run/secrets" : "/", Target || Name),
+    posix.resolve(kind === "secret" ? "/run/secrets" : "/", Target || Name),
     Name,
   ]);
 }
