@@ -112,3 +112,5 @@ export const bridgedMark = 0x10000000;
 export const allowedMark = 0x20000000;
 /** The fwmark that WireGuard sets on its encrypted packets. */
 export const wireguardMark = 0x40000000;
+/** Packet mark bit for packets from a bridge that failed the reverse path check. */
+export const spoofedMark = 0x800000;

@@ -2,7 +2,7 @@
 
 import { sandboxMark } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { isSpoofed } from "./filter.ts";
+import { isMarkedSpoofed } from "./filter.ts";
 
 const { accept, ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
 
@@ -74,7 +74,7 @@ export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> =
       [match(masked(meta("mark"), sandboxMark), "!=", 0), drop],
       [match(meta("iifname"), "in", set("uplinks")), ret],
       ...vmBridges.map((name) => [match(meta("iifname"), "==", name), ret]),
-      [isSpoofed, drop],
+      [isMarkedSpoofed, drop],
       [match(payload("ip saddr"), "in", set("hosts4")), ret],
       [match(payload("ip6 saddr"), "in", set("hosts6")), ret],
       // Allow traffic on a bridge that has this node's address, so that new nodes on it can join.

@@ -1,4 +1,4 @@
-import { acceptMark, linkGroup, sandboxMark, tunnelMark } from "../../../linux/kernel/index.ts";
+import { acceptMark, linkGroup, sandboxMark, spoofedMark, tunnelMark } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
 
 const {
@@ -51,8 +51,13 @@ export const fromUnderlay = [
 ] as const;
 /** Matches tunnel packets between cluster hosts, and the inner packets from remote sandboxes. */
 const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
-/** Reverse path check: matches if the source address isn't routed via the ingress interface. */
+/**
+ * Reverse path check: matches if the source address isn't routed via the ingress interface. Older kernels
+ * allow it only at the prerouting hook, so later hooks use {@link markIfSpoofed} and {@link isMarkedSpoofed}.
+ */
 export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
+export const markIfSpoofed = [isSpoofed, setMeta("mark", withBits(meta("mark"), spoofedMark))] as const;
+export const isMarkedSpoofed = match(masked(meta("mark"), spoofedMark), "!=", 0);
 /**
  * Matches frames sent to the reserved MACs that bridges never forward (IEEE 802.1Q §8.6.3). Linux delivers
  * them to the host on the bridge port itself, bypassing every rule that matches on the bridge.
@@ -87,7 +92,7 @@ const forward: nftables.ChainDefinition = {
     [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
     // Safe because the `raw` chain leaves spoofed packets untracked, so they never match a connection.
     [isEstablished, accept],
-    [fromOurs, isSpoofed, jump("spoofed")],
+    [fromOurs, isMarkedSpoofed, jump("spoofed")],
     [isRelated, goTo("related")],
     [fromInternal, drop],
     // NAT skips invalid packets, so they would leak out with the sandbox's source address.
@@ -134,8 +139,8 @@ const input: nftables.ChainDefinition = {
     [...fromUnderlay, accept],
     [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
     // Allow the unspecified source address for DHCP and duplicate address detection (RFC 4862 §5.4.2).
-    [match(payload("ip saddr"), "!=", "0.0.0.0"), isSpoofed, drop],
-    [match(payload("ip6 saddr"), "!=", "::"), isSpoofed, drop],
+    [match(payload("ip saddr"), "!=", "0.0.0.0"), isMarkedSpoofed, drop],
+    [match(payload("ip6 saddr"), "!=", "::"), isMarkedSpoofed, drop],
     [isRelated, goTo("related")],
     // Even an ICMP error that matches no connection would lower the host's path MTU, including to other
     // nodes.
@@ -204,10 +209,17 @@ const outsiders: nftables.ChainDefinition = {
   ]),
 };
 
+/** Marks spoofed packets for `input` and `forward`. Runs after mangle rules, which may overwrite the mark. */
+const reversePath: nftables.ChainDefinition = {
+  hook: { type: "filter", hook: "prerouting", priority: priorities.filter, policy: "accept" },
+  rules: rules("inet", [[match(ct("state"), "lacks", "established"), fromOurs, ...markIfSpoofed]]),
+};
+
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
   outsiders,
+  "reverse-path": reversePath,
   related,
   input,
   forward,

@@ -12,7 +12,7 @@ import {
 } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
 import { clusterPortSets, controlChains, etcdChains, fromBridgeToControl, toEtcd } from "./cluster-ports.ts";
-import { beforeIp, bypassesBridge, isSpoofed, isUntracked, notrack } from "./filter.ts";
+import { beforeIp, bypassesBridge, isSpoofed, isUntracked, markIfSpoofed, notrack } from "./filter.ts";
 
 const {
   accept,
@@ -220,6 +220,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     // Must run before the host table's `raw` chain, which accepts untracked packets.
     raw: filterChain("prerouting", priorities.raw - 1, [
       [toTunnel, jump("arriving")],
+      [...fromBridgeToControl, ...markIfSpoofed],
       // Don't track bridged frames: with br_netfilter, they could match an old connection and get NATed.
       [
         match(meta("iifname"), "in", set("overlays")),
