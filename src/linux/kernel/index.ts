@@ -13,7 +13,7 @@ export * from "./kernel-error.ts";
 export * from "./marks.ts";
 export * from "./memory/memory-kernel.ts";
 export { chainForAcceptRule } from "./native/accept-rules.ts";
-export { holdTable } from "./native/held-table.ts";
+export { HeldTables } from "./native/held-table.ts";
 export { ipvlanFlagOf, vxlanSettings } from "./native/link-specs.ts";
 export { LinuxKernel } from "./native/linux-kernel.ts";
 export { type AddressGuard, type HeldAddress, noGuard } from "./neighbors/address-guard.ts";

@@ -133,7 +133,6 @@ export function markTable(
   return {
     family,
     table,
-    flags: ["owner"],
     sets: {},
     chains: { [markChain]: { rules: marking }, ...Object.fromEntries(chains) },
   };

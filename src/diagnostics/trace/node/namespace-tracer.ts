@@ -1,5 +1,11 @@
 import { maxMessageLength } from "../../../cluster/index.ts";
-import { inNetnsAt, isKernelError, isOwnTable, traceTablePrefix } from "../../../linux/kernel/index.ts";
+import {
+  HeldTables,
+  inNetnsAt,
+  isKernelError,
+  isOwnTable,
+  traceTablePrefix,
+} from "../../../linux/kernel/index.ts";
 import {
   MulticastSocket,
   NETLINK_NETFILTER,
@@ -15,12 +21,10 @@ import { traceEventsOf } from "./trace-events.ts";
 /** Caps the events read, because a container with NET_ADMIN can enable tracing for all its packets. */
 const maxEvents = 20_000;
 
-/**
- * Marks probes in one network namespace and collects the kernel's trace events. The tables are owned by the
- * netlink socket, so the kernel deletes them even if this process is killed.
- */
+/** Marks probes in one network namespace and collects the kernel's trace events. */
 export class NamespaceTracer {
   readonly #socket: NetlinkSocket;
+  readonly #tables: HeldTables;
   readonly #events: MulticastSocket;
   readonly #table: string;
   /** Marks, keyed by table family and rule handle. */
@@ -32,6 +36,7 @@ export class NamespaceTracer {
   constructor(netns: string, round: ProbeRound, host?: { readonly tunnels: TunnelPorts | undefined }) {
     this.#table = traceTablePrefix + round.id.slice(0, 12);
     this.#socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER));
+    this.#tables = new HeldTables(this.#socket);
     try {
       const add = (family: nftables.TableFamily, devices?: readonly string[]) =>
         this.#addTable(
@@ -47,7 +52,7 @@ export class NamespaceTracer {
         MulticastSocket.open(NETLINK_NETFILTER, [nftables.NFNLGRP_NFTRACE]),
       );
     } catch (error) {
-      this.#socket.close();
+      this.#tables.close().catch(() => {}); // keep the original error
       throw error;
     }
   }
@@ -74,16 +79,13 @@ export class NamespaceTracer {
   /** Deletes the tables. Never rejects. */
   async close(): Promise<void> {
     this.#events.close();
-    await this.#socket.closeAsync().catch(() => {}); // the descriptor is closed anyway
+    await this.#tables.close().catch(() => {}); // the socket is closed anyway, and marks don't affect traffic
   }
 
   #addTable(family: nftables.TableFamily, marks: readonly Mark[], devices?: readonly string[]): void {
     const name = { family, table: this.#table };
     try {
-      nftables.commit(
-        this.#socket,
-        nftables.createTable(markTable(name, marks, devices), { exclusive: true }),
-      );
+      this.#tables.add(markTable(name, marks, devices));
     } catch (error) {
       // The kernel may not support this family, or a link may be gone. Continue with a less detailed trace.
       if (family !== "inet" && isKernelError(error, "EOPNOTSUPP", "EAFNOSUPPORT", "ENOENT")) return;

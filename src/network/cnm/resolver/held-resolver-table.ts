@@ -1,5 +1,6 @@
 import type { Id } from "../../../core/index.ts";
-import { holdTable, type Identity, type NftTableObject } from "../../../linux/kernel/index.ts";
+import { HeldTables, type Identity, inNetnsAt, type NftTableObject } from "../../../linux/kernel/index.ts";
+import { NETLINK_NETFILTER, NetlinkSocket } from "../../../linux/kernel/netlink/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
 
 const type = "dns-redirect";
@@ -19,17 +20,24 @@ export function heldResolverTable(
 }
 
 export function resolverTableHandler(): HeldHandler {
-  const releases = new Map<string, () => Promise<void>>();
+  const held = new Map<string, HeldTables>();
   return {
     type,
     rank: heldRanks.view,
     acquire: async ({ id, spec }) => {
       const { netns, definition } = spec as NftTableObject; // always built by heldResolverTable
-      releases.set(id, holdTable(netns, { ...definition, table: tableName }));
+      const tables = new HeldTables(inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER)));
+      try {
+        tables.add({ ...definition, table: tableName });
+      } catch (error) {
+        await tables.close();
+        throw error;
+      }
+      held.set(id, tables);
     },
     release: async ({ id }) => {
-      await releases.get(id)?.();
-      releases.delete(id);
+      await held.get(id)?.close();
+      held.delete(id);
     },
   };
 }
