@@ -8,6 +8,7 @@
 //  npm run test:vm           files that declare kernel requirements, in a VM with Debian's kernel
 //  npm run test:vm -- dns    matching files, in the VM
 //  npm run test:vm -- --all  all files that touch the kernel, in the VM; accepts path filters too
+//  --debian 11,12,13         run the VM once with the kernel of each Debian release (default: 12)
 //  --limit MINUTES           timeout for the VM
 // NAME.full.test.ts files are slow or need large Debian packages, so `npm test` skips them by default.
 // A file can declare the kernel features it needs (test/support/needs-kernel.ts). If the host is missing one,
@@ -74,6 +75,7 @@ function parseOptions() {
         vm: { type: "boolean", default: false },
         all: { type: "boolean", default: false },
         update: { type: "boolean", default: false },
+        debian: { type: "string", default: "12" },
         limit: { type: "string" },
         help: { type: "boolean", short: "h", default: false },
       },
@@ -101,7 +103,7 @@ async function main() {
   if (options.coverage) return runWithCoverage(host);
   if (isQuickSuite) return runOnHost(inBatches(host), [...quietOptions, ...gcOptions]);
   const inHost = host.length === 0 ? undefined : runOnHost(host, verboseOptions);
-  const inGuest = guest.length === 0 ? undefined : await runInGuests(guest);
+  const inGuest = guest.length === 0 ? undefined : await runOnKernels(guest);
   if (inHost !== undefined && inGuest !== undefined)
     console.log(`${summary("on the host", host, inHost)}; ${summary("in the VM", guest, inGuest)}`);
   return inHost || inGuest || 0;
@@ -216,28 +218,36 @@ function runOnHost(files, nodeOptions, variables = {}) {
   return status;
 }
 
+/** Runs test files on each selected kernel in turn, even after a failure. */
+async function runOnKernels(files) {
+  const kernels = options.debian.split(",").map((release) => debianKernel(console.log, release));
+  const results = [];
+  for (const kernel of kernels) results.push({ kernel, status: await runInGuests(kernel, files) });
+  for (const { kernel, status } of results) console.log(summary(`on Linux ${kernel.version}`, files, status));
+  return results.find(({ status }) => status !== 0)?.status ?? 0;
+}
+
 /**
  * Runs test files in VMs. Cluster daemons would time out on slow emulated CPUs, so each cluster test gets its
  * own VM whose clock advances by instruction count instead of real time.
  */
-async function runInGuests(files) {
+async function runInGuests(kernel, files) {
   const clusters = files.filter(
     ({ source }) =>
       /^test\/(e2e\/)?cluster\//.test(source) ||
       /clusterTests\(|"cluster", "init"/.test(readFileSync(source, "utf8")),
   );
   const others = files.filter((file) => !clusters.includes(file));
-  const statuses = others.length === 0 ? [] : [await runInVm(others, { countsInstructions: false })];
+  const statuses = others.length === 0 ? [] : [await runInVm(kernel, others, { countsInstructions: false })];
   const runClusters = async () => {
     for (let file = clusters.shift(); file !== undefined; file = clusters.shift())
-      statuses.push(await runInVm([file], { countsInstructions: true }));
+      statuses.push(await runInVm(kernel, [file], { countsInstructions: true }));
   };
   await Promise.all(Array.from({ length: concurrency.long }, runClusters));
   return statuses.find((status) => status !== 0) ?? 0;
 }
 
-async function runInVm(files, { countsInstructions }) {
-  const kernel = debianKernel(console.log);
+async function runInVm(kernel, files, { countsInstructions }) {
   const uses = (peer) => usesPeer(process.cwd(), files, peer);
   if (uses("docker-releases.ts")) for (const release of dockerReleases) release.dirs();
   if (uses("debian-system.ts")) debianSystemWithDeps();

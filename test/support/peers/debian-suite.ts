@@ -81,7 +81,7 @@ function withDependencies(
 }
 
 /** Sets up a private apt state for a release under `parent`, with no packages marked as installed. */
-function aptFor(suite: string, parent: string, architecture?: string) {
+export function aptFor(suite: string, parent: string, architecture?: string) {
   const work = path.join(parent, "apt");
   for (const dir of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, dir), { recursive: true });
   writeFileSync(path.join(work, "status"), "");

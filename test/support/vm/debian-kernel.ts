@@ -1,6 +1,7 @@
 import { spawnSync } from "node:child_process";
-import { readdirSync, rmSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, symlinkSync } from "node:fs";
 import path from "node:path";
+import { aptFor } from "../peers/debian-suite.ts";
 import { findProgram } from "../peers/programs.ts";
 import { cacheDir, cachedDir } from "./cached-dir.ts";
 
@@ -14,44 +15,51 @@ export interface DebianKernel {
   readonly image: string;
 }
 
-/** The metapackage that depends on the latest kernel in this Debian release. */
+/** The metapackage that depends on the latest kernel of a Debian release. */
 const metaPackage = "linux-image-amd64";
 
+/** Debian's suites by release number. Their kernels are Linux 5.10, 6.1 and 6.12. */
+const suites = new Map([
+  ["11", "bullseye"],
+  ["12", "bookworm"],
+  ["13", "trixie"],
+]);
+
 /**
- * Returns the cached guest kernel, downloading Debian's latest with apt-get on a cache miss. To upgrade,
- * delete its cache directory. Throws if no kernel can be obtained.
+ * Returns the cached kernel of a Debian release, downloading the latest with apt-get on a cache miss. To
+ * upgrade, delete its cache directory. Throws if no kernel can be obtained.
  */
-export function debianKernel(log: (line: string) => void): DebianKernel {
+export function debianKernel(log: (line: string) => void, release = "12"): DebianKernel {
   if (process.arch !== "x64") throw new Error(`test VMs require amd64, but this machine is ${process.arch}`);
-  const dir = cachedDir(path.join(cacheDir(), metaPackage), (empty) => fetch(empty, log));
-  const [version] = readdirSync(path.join(dir, "lib/modules"));
-  if (version === undefined) throw new Error(`${dir} has no kernel modules: remove it to fetch it again`);
+  const suite = suites.get(release);
+  if (suite === undefined)
+    throw new Error(`unknown Debian release "${release}": must be one of ${[...suites.keys()].join(", ")}`);
+  const dir = cachedDir(path.join(cacheDir(), `${suite}+kernel`), (empty) => {
+    log(`downloading Debian ${release}'s kernel for test VMs`);
+    fetch(suite, empty);
+  });
+  const version = versionIn(dir);
   return { version, dir, image: path.join(dir, "boot", `vmlinuz-${version}`) };
 }
 
-function fetch(dir: string, log: (line: string) => void): void {
-  try {
-    download(dir, log);
-  } catch {
-    // The package lists may be missing or stale.
-    run(dir, "apt-get", "update", "-q");
-    download(dir, log);
-  }
-  const [file] = readdirSync(dir);
-  if (file === undefined) throw new Error(`apt-get download ${metaPackage} produced no file`);
-  run(dir, "dpkg-deb", "--extract", file, dir);
-  rmSync(path.join(dir, file));
-  const [version = ""] = readdirSync(path.join(dir, "lib/modules"));
-  run(dir, "depmod", "-b", dir, version);
-}
-
-function download(dir: string, log: (line: string) => void): void {
-  const described = run(dir, "apt-cache", "show", "--no-all-versions", metaPackage);
+function fetch(suite: string, dir: string): void {
+  const { work, options } = aptFor(suite, dir);
+  const described = run(work, "apt-cache", ...options, "show", "--no-all-versions", metaPackage);
   const [, name] = /^Depends:.*?\b(linux-image-[^\s,]+)/m.exec(described) ?? [];
   if (name === undefined) throw new Error(`apt-cache found no kernel dependency for ${metaPackage}`);
-  log(`downloading Debian's ${name} for test VMs`);
-  // Download as root, because the _apt user cannot write to root's cache directory.
-  run(dir, "apt-get", "-q", "-o", "APT::Sandbox::User=root", "download", name);
+  run(work, "apt-get", ...options, "download", "-q", name);
+  for (const file of readdirSync(work).filter((one) => one.endsWith(".deb")))
+    run(work, "dpkg-deb", "--extract", file, dir);
+  rmSync(work, { recursive: true });
+  // Debian 13 ships its modules in /usr/lib, but depmod and modprobe look in /lib.
+  if (!existsSync(path.join(dir, "lib"))) symlinkSync("usr/lib", path.join(dir, "lib"));
+  run(dir, "depmod", "-b", dir, versionIn(dir));
+}
+
+function versionIn(dir: string): string {
+  const [version] = readdirSync(path.join(dir, "lib/modules"));
+  if (version === undefined) throw new Error(`${dir} has no kernel modules: remove it to fetch it again`);
+  return version;
 }
 
 /** Returns the files of the named kernel modules and their dependencies, in load order. */

@@ -131,7 +131,8 @@ function qemuArgs(image: string, { countsInstructions = false }: GuestCommand): 
     ? ["-accel", "tcg", "-icount", "shift=0"]
     : ["-accel", "tcg,thread=multi", "-smp", String(Math.min(availableParallelism(), 4))];
   return [
-    ...[...processors, "-cpu", "max", "-m", String(memoryMiB)],
+    // Node starts much faster on a simple CPU model than on "max".
+    ...[...processors, "-cpu", "Westmere,+rdrand", "-m", String(memoryMiB)],
     ...["-kernel", image, "-initrd", "/proc/self/fd/3"],
     ...["-append", "console=ttyS1 panic=-1 quiet mitigations=off"],
     ...["-display", "none", "-monitor", "none", "-nic", "none", "-no-reboot"],
