@@ -10,7 +10,7 @@ import { buildModule } from "./build-module.ts";
 
 const { controlFile } = await buildModule("deb");
 
-const standIn = (name: string, fields = "") => `Package: ${name}\nVersion: 1\nArchitecture: all\n${fields}`;
+const standIn = (name: string, fields = "") => `Package: ${name}\nVersion: 2\nArchitecture: all\n${fields}`;
 const weft: string = controlFile({ name: "all" }, [], 0);
 const dockerCe = [
   standIn("docker-ce", "Depends: containerd.io\n"),

@@ -78,7 +78,8 @@ const catalog = {
   },
   "nftables egress": {
     importance: "major",
-    neededFor: "preserving client IPs. The routing mesh works, but tasks on this node see a node's address",
+    neededFor:
+      "preserving client IPs. The routing mesh works, but this node's tasks can't see the IPs of clients that connect through other nodes",
     module: "nf_tables",
     advice:
       "Use Linux 5.16 or later with CONFIG_NETFILTER_EGRESS (on Ubuntu 22.04, install linux-generic-hwe-22.04), and run weft outside of a user namespace",
