@@ -51,6 +51,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/policy/random.full.test.ts",
     "test/e2e/cluster/service-removal.full.test.ts",
     "test/e2e/cluster/services.full.test.ts",
+    "test/e2e/cluster/smoke.full.test.ts",
     "test/e2e/cluster/stack.full.test.ts",
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
