@@ -282,7 +282,7 @@ test("streams a service's task changes until the service is removed", async () =
 
 test("refuses to create a service if the kernel can't load the load balancer", async () => {
   const { fixture, services } = await twoHosts();
-  fixture.host(1).facts.missing.set("nftables services", unavailable("nftables services"));
+  fixture.host(1).facts.missing.set("nftables VIP", unavailable("nftables VIP"));
   await assert.rejects(services.createService(specOf("web")), { code: "FEATURE_MISSING" });
   assert.deepEqual(await services.services({}), []);
 });

@@ -154,7 +154,7 @@ export class ClusterNode {
 
   /** Throws FEATURE_MISSING unless the kernel supports what every node needs: overlays and load balancing. */
   requireKernel(neededBy: string): void {
-    requireFeatures(this.#init.facts, neededBy, "vxlan", "nftables overlay", "nftables services");
+    requireFeatures(this.#init.facts, neededBy, "vxlan", "nftables overlay", "nftables VIP");
   }
 
   /**

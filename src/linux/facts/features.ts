@@ -71,7 +71,7 @@ const catalog = {
     neededFor: "clusters, overlay networks and services",
     ...fromModule("nft_limit", "NF_TABLES_BRIDGE", "NFT_LIMIT"),
   },
-  "nftables services": {
+  "nftables VIP": {
     importance: "major",
     neededFor: "clusters, service VIPs and the routing mesh",
     ...fromModule("nft_numgen", "NFT_NUMGEN", "NFT_HASH", "NF_TABLES_IPV6"),

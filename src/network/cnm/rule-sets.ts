@@ -39,7 +39,7 @@ export const networkRuleSets: RuleSets = {
     ...closedNetworkObjects(link, link),
     ...floodLimitObjects(link),
   ],
-  "nftables services": () => [
+  "nftables VIP": () => [
     ...balancerTables.map((definition) => ({ kind: "nft-table", netns: hostNetns, definition }) as const),
     ...planMeshSourceNat([address]),
   ],

@@ -47,7 +47,7 @@ test("a host without overlay or load balancing support can neither create nor jo
   const cluster = new MemoryCluster("kernel");
   const host = new MemoryHost(cluster, 1);
   await cluster.during(host.start());
-  for (const name of ["vxlan", "nftables overlay", "nftables services"] as const) {
+  for (const name of ["vxlan", "nftables overlay", "nftables VIP"] as const) {
     host.facts.missing.clear();
     host.facts.missing.set(name, unavailable(name));
     const refusal = { code: "FEATURE_MISSING", message: new RegExp(`Get ${name}$`) };

@@ -16,6 +16,7 @@ function taskOn(...networks: readonly string[]): FilledTask {
   // The executor reads only these task fields.
   return {
     name: "web.1",
+    spec: {},
     container,
     ports: [],
     image: { Name: "box", Volumes: [] },
