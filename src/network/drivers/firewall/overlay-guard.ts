@@ -220,13 +220,16 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     // Must run before the host table's `raw` chain, which accepts untracked packets.
     raw: filterChain("prerouting", priorities.raw - 1, [
       [toTunnel, jump("arriving")],
-      [...fromBridgeToControl, ...markIfSpoofed],
       // Don't track bridged frames: with br_netfilter, they could match an old connection and get NATed.
       [
         match(meta("iifname"), "in", set("overlays")),
         match(payload("ether daddr"), "!=", set("macs")),
         notrack,
       ],
+    ]),
+    // Runs after other firewalls' mangle rules, which may overwrite the mark.
+    "reverse-path": filterChain("prerouting", priorities.filter, [
+      [...fromBridgeToControl, ...markIfSpoofed],
     ]),
     input: filterChain("input", priorities.filter - 2, [
       [toTunnel, goTo("receiving")],

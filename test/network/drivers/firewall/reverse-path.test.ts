@@ -24,5 +24,7 @@ test("checks the reverse path only at the prerouting hook, as Linux 5.10 require
       hook !== undefined && looksUpInterface(definition, chain) ? hook.hook : [],
     );
     assert.deepEqual(new Set(hooks), new Set(["prerouting"]), definition.table);
+    const priority = definition.chains["reverse-path"]?.hook?.priority;
+    assert.equal(priority, 0, "the mark must be set after mangle rules");
   }
 });
