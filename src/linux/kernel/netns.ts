@@ -238,9 +238,17 @@ export function requireRoot(): void {
   const hex = /^CapEff:\s*([0-9a-f]+)$/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1] ?? "0";
   const effective = BigInt(`0x${hex}`);
   const missing = Object.entries(requiredCapabilities).filter(([, bit]) => (effective & bit) === 0n);
-  if (missing.length === 0) return;
-  throw new WeftError(
-    "ROOT_REQUIRED",
-    `weft is running as root but without ${missing.map(([name]) => name).join(" and ")}. Grant the missing capabilities to the container or service that runs it`,
-  );
+  if (missing.length > 0)
+    throw new WeftError(
+      "ROOT_REQUIRED",
+      `weft is running as root but without ${missing.map(([name]) => name).join(" and ")}. Grant the missing capabilities to the container or service that runs it`,
+    );
+  try {
+    inNetnsAt(ownNetns, () => {});
+  } catch (cause) {
+    if (!isKernelError(cause, "EPERM")) throw cause;
+    const message =
+      "weft is root only in a user namespace that does not own this network. Run it as the host's root";
+    throw new WeftError("ROOT_REQUIRED", message, { cause });
+  }
 }
