@@ -1,16 +1,17 @@
 import { existsSync } from "node:fs";
 import { z } from "zod";
-import type {
-  Attach,
-  ContainerEndpoint,
-  Detach,
-  Engine,
-  EngineAdd,
-  EngineChanges,
-  EngineName,
-  EngineOperations,
+import {
+  type Attach,
+  type ContainerEndpoint,
+  containerLabel,
+  type Detach,
+  type Engine,
+  type EngineAdd,
+  type EngineChanges,
+  type EngineName,
+  type EngineOperations,
+  isSocketAlive,
 } from "../api/index.ts";
-import { containerLabel } from "../api/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { endpointView, isPodmanNetns } from "../containers/index.ts";
 import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
@@ -182,21 +183,28 @@ export class HostEngines implements EngineOperations {
           `engine ${JSON.stringify(name)} not found. Run weft engine ls to list engines`,
         );
       const before = this.#taskRuntime;
-      const changes =
+      const { Changes, Warnings } =
         record.name === "docker" ? await this.#removeDocker(record) : await this.#removePodman();
       await this.#init.records.transact((transaction) => engineTable.delete(transaction, name));
-      return { Changes: [...changes], Warnings: [...this.#volumeWarnings(before)] };
+      return { Changes, Warnings: [...Warnings, ...this.#volumeWarnings(before)] };
     });
   }
 
-  async #removeDocker(record: EngineRecord): Promise<readonly string[]> {
+  async #removeDocker(record: EngineRecord): Promise<EngineChanges> {
+    // Docker may have been uninstalled, so this must work without it.
+    if (!(await isSocketAlive(record.socket))) {
+      await this.close();
+      const warning =
+        "Docker is not running. If you start it again, remove weft's networks with docker network rm";
+      return { Changes: [], Warnings: [warning] };
+    }
     if (this.#docker === undefined) await this.#start(record);
     const names = (await this.#docker?.removeNetworks()) ?? [];
     await this.close();
-    return names.map((name) => `removed Docker network ${name}`);
+    return { Changes: names.map((name) => `removed Docker network ${name}`), Warnings: [] };
   }
 
-  async #removePodman(): Promise<readonly string[]> {
+  async #removePodman(): Promise<EngineChanges> {
     const { registry, controller, engineDirs } = this.#init;
     const users = [...registry.all()]
       .filter(({ config }) => isPodmanNetns(config.Netns))
@@ -204,10 +212,10 @@ export class HostEngines implements EngineOperations {
     if (users.length > 0)
       throw new WeftError(
         "ENGINE",
-        `weft networks are in use by Podman containers. Stop ${users.join(", ")} first`,
+        `weft networks are in use by Podman containers. Stop ${users.join(", ")} first. To stop service tasks, drain this node or leave the cluster`,
       );
     await controller.setEngineDirs(engineDirs);
-    return removePodmanFiles(this.#root);
+    return { Changes: [...removePodmanFiles(this.#root)], Warnings: [] };
   }
 
   async createAttachment(request: Attach): Promise<ContainerEndpoint> {

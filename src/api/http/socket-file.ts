@@ -32,7 +32,7 @@ export async function claimSocketPath(socketPath: string): Promise<void> {
   if (found === undefined) return;
   if (!found.isSocket())
     throw invalid(`${socketPath} exists and is not a socket. Remove it, or choose another path`);
-  if (await isAlive(socketPath))
+  if (await isSocketAlive(socketPath))
     throw new WeftError("SOCKET_IN_USE", `another daemon is already listening on ${socketPath}`);
 }
 
@@ -86,7 +86,7 @@ export function listening(server: net.Server, listen: () => void): Promise<void>
 }
 
 /** Whether a daemon is listening on the socket. A full backlog counts as alive. */
-function isAlive(socketPath: string): Promise<boolean> {
+export function isSocketAlive(socketPath: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = net.connect(socketPath);
     socket.once("connect", () => {

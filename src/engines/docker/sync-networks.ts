@@ -107,7 +107,7 @@ export async function removeNetworks({
   if (users.size > 0)
     throw new WeftError(
       "ENGINE",
-      `weft networks are in use by Docker containers. Stop ${[...users].join(", ")} first`,
+      `weft networks are in use by Docker containers. Stop ${[...users].join(", ")} first. To stop service tasks, drain this node or leave the cluster`,
     );
   const all = await api.get("/networks", z.array(EngineNetwork));
   const own = all.filter(({ Driver }) => Driver === driverName);

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
 import { type EngineFixture, engineTest } from "../engine-fixture.ts";
 import { dockerTest } from "./docker-fixture.ts";
 
@@ -168,6 +169,12 @@ dockerTest("engine removal is all-or-nothing and keeps the networks in weft", as
   host.engine.members.clear();
   await host.engines.removeEngine("docker");
   assert.deepEqual([namesInDocker(host), host.controller.network("mine").name], [[], "mine"]);
+});
+
+dockerTest("removes an engine that has been uninstalled", async (_docker, { engines }) => {
+  rmSync(engines.dockerSocket);
+  assert.match((await engines.removeEngine("docker")).Warnings.join(), /Docker is not running/);
+  assert.deepEqual(await engines.engines(), []);
 });
 
 for (const isInUse of [false, true])
