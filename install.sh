@@ -43,9 +43,10 @@ main() {
   detect_installation
   case $action in
     install)
+      # Adding an engine changes where tasks and their volumes live, so offer it only if weft has no data yet.
+      previous=$installed$(ls -A /var/lib/weft 2> /dev/null || true)
       set_up_host
-      # Adding an engine changes where tasks and their volumes live, so an upgrade never does it.
-      if [ -z "$installed" ]; then offer_engines; fi
+      if [ -z "$previous" ]; then offer_engines; fi
       local_weft doctor || fail "weft is installed, but weft doctor found problems"
       echo "weft $(version_of local_weft) is ready."
       ;;
@@ -238,7 +239,7 @@ build_clone() {
   fi
   format=${formats%% *}
   if [ "$format" = rpm ] && ! has rpmbuild; then format=tar.gz; fi
-  echo "Building weft"
+  echo "Building weft, which can take a few minutes"
   from=$here/dist/install
   rm -rf "$from"
   (cd "$here" && npm ci --silent --include=dev &&
@@ -370,6 +371,7 @@ install_dependencies() {
   has conmon || add_dependency conmon required
   has skopeo || add_dependency skopeo "pulling images"
   if [ "$native_format" = deb ]; then
+    has update-ca-certificates || add_dependency ca-certificates "pulling images"
     has tini-static || add_dependency tini "--init"
     if $manager && ! has etcd; then
       add_dependency etcd-server required
@@ -491,6 +493,7 @@ disconnect_engines() {
     engines=$(local_weft engine ls --format '{{.Name}}')
     for engine in $engines; do
       local_weft engine rm "$engine" || fail "weft was not removed, because it cannot be disconnected from $engine"
+      echo "If you reinstall weft, run weft engine add $engine so that services find their volumes."
     done
   else
     warn "The daemon is down, so any running weft containers will keep running until the next reboot."

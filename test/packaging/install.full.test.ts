@@ -101,6 +101,7 @@ function installs({ run }: SystemdHost, releases: string): void {
 
   assert.match(run(`${installer} --from ${releases}/old`), /^weft 0\.0\.1 is ready\.$/m);
   assert.equal(run("systemctl is-enabled weft; systemctl is-active weft"), "enabled\nactive\n");
+  run("test -s /etc/ssl/certs/ca-certificates.crt");
   const daemon = run(daemonPid);
   assert.doesNotMatch(run(`${installer} --from ${releases}/old`), /Fetching|Installing/);
   assert.equal(run(daemonPid), daemon);

@@ -77,7 +77,12 @@ for (const [manager, command] of [
 
 test("install.sh installs only missing dependencies, so Docker CE keeps its runc", () => {
   const output = onHost("BINARIES='runc skopeo'; run --from 2.0.0 --manager");
-  assert.deepEqual(output.match(/(?<=^\+ apt-get install .* )[\w-]+$/gm), ["conmon", "tini", "etcd-server"]);
+  assert.deepEqual(output.match(/(?<=^\+ apt-get install .* )[\w-]+$/gm), [
+    "conmon",
+    "ca-certificates",
+    "tini",
+    "etcd-server",
+  ]);
   assert.match(output, /disable --now etcd/);
 });
 
@@ -123,7 +128,7 @@ test("install.sh starts the daemon directly on a host without systemd, which nod
     /\+ weft up\n.*after each boot.*exit 0\nThe host is not running systemd.*exit 1/s,
   ));
 
-test("install.sh adds an engine only with consent, and never during an upgrade", () => {
+test("install.sh adds an engine only with consent, and never over existing data", () => {
   const addsDocker = (commands: string) =>
     onHost(`FINDING='engine/not-added docker'; ${commands}`).includes("+ weft engine add docker");
   const answer = (text: string) =>
@@ -132,6 +137,7 @@ test("install.sh adds an engine only with consent, and never during an upgrade",
   assert.equal(addsDocker("run --from 2.0.0 --yes"), true);
   assert.equal(addsDocker(answer("y")), true);
   assert.equal(addsDocker(answer("n")), false);
+  assert.equal(addsDocker("mkdir -p /var/lib/weft/volumes; run --from 2.0.0 --yes"), false);
   assert.equal(addsDocker("preinstall 1.0.0; run --from 2.0.0 --yes"), false);
 });
 

@@ -7,7 +7,15 @@ import { findProgram } from "./programs.ts";
 /** Packages that a typical cloud image adds to the Debian base system. */
 const installed = ["systemd", "dbus", "openssh-server", "sudo", "xz-utils", "busybox-static"];
 /** Packages available from the image's offline apt repository. */
-const installable = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-resolved"];
+const installable = [
+  "runc",
+  "conmon",
+  "skopeo",
+  "ca-certificates",
+  "tini",
+  "etcd-server",
+  "systemd-resolved",
+];
 
 /**
  * Returns the rootfs of a fresh Debian with systemd and sshd but no weft or Node. It is built once with
