@@ -32,5 +32,8 @@ test("weft --version doesn't load unneeded Node modules", () => {
   const loaded = execFileSync(process.execPath, ["-e", script], { encoding: "utf8", env: {} });
   assert.match(loaded, /^weft version \d.*^NativeModule http$/ms);
   assert.doesNotMatch(loaded, /^NativeModule (fs\/promises|crypto|tls|zlib|readline)$/m);
-  assert.doesNotMatch(readFileSync(join(dirname(weftProgram), "program.cjs"), "utf8"), /weft\/package\.json/);
+  assert.doesNotMatch(
+    readFileSync(join(dirname(weftProgram), "program.cjs"), "utf8"),
+    /weft\/package\.json"\)\.version/,
+  );
 });

@@ -146,6 +146,8 @@ test("reaches a link-local upstream through its interface", async () => {
         /ff00::\/8(?!.*linkdown)/.test(netns.exec("ip", "-6", "route", "show", "table", "local")),
       ),
     );
+    // Resolve the neighbor first, so that a lost solicitation doesn't use up the query's timeout.
+    sandbox.exec("busybox", "ping", "-c", "1", "-W", "30", "fe80::1%eth0");
     await forward({ servers: [server("fe80::1", sandbox, "eth0")] });
     assert.deepEqual(dataOf(await askInside(sandbox, port, query)), ["192.0.2.1"]);
     assert.deepEqual([await nextLine(), await nextLine()], ["udp", "tcp"]);
