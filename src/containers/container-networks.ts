@@ -138,7 +138,8 @@ export class ContainerNetworks {
       if (ports !== undefined) await sandbox?.setPorts(ports);
       await sandbox?.rename(name);
       // Setting the labels unblocks the container's traffic, so discover all its interfaces first.
-      if (labels !== undefined && sandbox?.info().handover === true) await sandbox.followEngine();
+      // Every engine reports labels after the container starts, when its sysctls are in effect.
+      if (labels !== undefined) await sandbox?.followEngine();
       if (labels !== undefined)
         await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), { engineBindings, engineNetworks });
       if (!deepEqual(updated, record)) await this.#registry.put(updated);

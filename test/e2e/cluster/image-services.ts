@@ -62,6 +62,7 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task is running only while its health check passes": healthChecks,
     "applies service options to tasks": options,
     "supports IPv6 host ports, a hostname equal to the service name, and --host entries": hostPortAndNames,
+    "a container that disables IPv6 is reached over IPv4": disabledIpv6,
     "runs a digest-pinned private image with a secret and a volume": privateImage,
     "runs a locally built image that is not in any registry": engineOnlyImage,
     "reports why a task failed to start": failedStarts,
@@ -247,6 +248,37 @@ async function hostPortAndNames({ nodes: [one], outside }: ClusterFixture): Prom
   // The node reports the --host address to the managers a few seconds after the task starts.
   await until("new subnets avoid the --host address", async () => (await nextSubnet()) !== free);
   assert.doesNotMatch((await one.weft("doctor")).stdout, /resolves to service|lost network connectivity/);
+}
+
+async function disabledIpv6(
+  { lab, nodes: [one], outside }: ClusterFixture,
+  { program }: TestEngine,
+): Promise<void> {
+  const run = (args: string) => shell(lab, one, `${program} ${args}`);
+  await one.ok("network", "create", "-d", "overlay", "--ipv6", "dual");
+  const ipv4Only = "--network dual --sysctl net.ipv6.conf.all.disable_ipv6=1 box";
+  await one.ok(
+    ...create,
+    ...onFirstNode,
+    ...`--name four -p 8090:80 ${ipv4Only}`.split(" "),
+    "sh",
+    "-c",
+    server,
+  );
+  await run(`run --detach --name plain ${ipv4Only} sleep 1d`);
+  await run("run --detach --name peer --network dual box sleep 1d");
+  for (const name of ["four", "plain"]) {
+    const lookUp = (type: string) => run(`exec peer nslookup -type=${type} ${name}. || true`);
+    await until(`${name} has an A record`, async () => (await lookUp("a")).includes("Name:"));
+    await until(`${name} has no AAAA record`, async () => !(await lookUp("aaaa")).includes("Name:"));
+  }
+  await run("exec peer timeout 10 wget -qO- http://four/cgi-bin/who");
+  const get = (host: string) =>
+    outside.exec("timeout", "10", "busybox", "wget", "-qO-", `http://${host}:8090/cgi-bin/who`);
+  for (const host of [one.ipv4, `[${one.ipv6}]`])
+    await until(`${host} answers`, () => get(host).then(Boolean, () => false));
+  await run("kill plain peer");
+  await run("rm --force plain peer");
 }
 
 async function healthChecks({ lab, nodes: [one] }: ClusterFixture, engine: TestEngine): Promise<void> {

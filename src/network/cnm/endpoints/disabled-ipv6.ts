@@ -15,9 +15,13 @@ export function disableIpv6Key(link: string): string {
 export function disablesIpv6(
   context: CnmContext,
   { sysctls, externalNetns, handover }: SandboxRecord,
-  { options }: EndpointRecord,
+  { options, join }: EndpointRecord,
 ): boolean {
-  if (handover) return false; // the engine applies the sysctls, and followEngine() observes the result
+  if (handover) {
+    // The engine also applies the endpoint's sysctls, so the interface has the final value once it exists.
+    if (externalNetns === undefined || !join?.ifname) return false;
+    return Number(sysctlIn(context, externalNetns, disableIpv6Key(join.ifname)) ?? 0) !== 0;
+  }
   const key = disableIpv6Key("default");
   const own = interfaceSysctls(options[endpointOption.sysctls] ?? "").findLast(
     ({ keyFor }) => keyFor("default") === key,
@@ -40,8 +44,8 @@ function sysctlIn({ facts }: CnmContext, netnsPath: string, key: string): string
 }
 
 /**
- * Returns an endpoint's updated record if its container has disabled IPv6 since the join. Podman and CNI
- * runtimes apply a container's sysctls only after connecting it.
+ * Returns an endpoint's updated record if its container has disabled IPv6 since the join. Podman, CNI
+ * runtimes and older Docker versions apply a container's sysctls only after connecting it.
  */
 export function ifIpv6DisabledLater(
   context: CnmContext,
@@ -64,7 +68,7 @@ export function withoutIpv6(join: JoinRecord): JoinRecord {
     defaultOnLink: join.answer.defaultOnLink?.filter((family) => family === 4) ?? [],
     advertised: [],
   };
-  return { ...join, answer, isIpv6Disabled: true };
+  return { ...join, ...(join.handover && { handover: { ipv6Route: false } }), answer, isIpv6Disabled: true };
 }
 
 /** Returns the addresses at which an endpoint can be reached. */

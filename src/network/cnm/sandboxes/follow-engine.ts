@@ -9,8 +9,9 @@ import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 
 /**
  * Configures a sandbox that a container engine is still setting up. Adds the resolver and VIPs once the
- * namespace exists, then routes and address announcements once the interfaces exist. Returns true when all
- * interfaces are present. Throws SANDBOX_NOT_FOUND or a kernel error.
+ * namespace exists, then routes and address announcements once the interfaces exist. Withdraws IPv6 once the
+ * container's sysctls disable it. Returns true when all interfaces are present.
+ * Throws SANDBOX_NOT_FOUND or a kernel error.
  */
 export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
   return withAllLocks(context, id, async (previous) => {
@@ -22,7 +23,7 @@ export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
     if (isNew) await waitForPreviousSandboxes(context, { netnsPath });
     const facts = isNew && netnsFacts(context, { netnsPath }, sysctls);
     const found = { ...sandbox, ...facts, gatewayPort: gatewayPortOf(context, sandbox, netnsPath) };
-    const endpoints = previous.map((endpoint) => withInterface(endpoint, links));
+    const endpoints = previous.map((one) => ifIpv6DisabledLater(context, one) ?? withInterface(one, links));
     if (!deepEqual([found, endpoints], [sandbox, previous])) await changeSandbox(context, found, endpoints);
     return endpoints.every(({ join }) => join?.ifname !== "");
   });

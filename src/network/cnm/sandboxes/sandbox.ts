@@ -141,8 +141,9 @@ export class Sandbox {
 
   /**
    * Configures the namespace and interfaces that the container engine has created so far. Only for sandboxes
-   * with the `handover` option. Poll until it returns true, which means that all interfaces are in the
-   * namespace. Throws SANDBOX_NOT_FOUND or a kernel error.
+   * with a `netnsPath`. With `handover`, poll until it returns true, which means that all interfaces are in
+   * the namespace. Call it again after the container starts, in case its sysctls disable IPv6.
+   * Throws SANDBOX_NOT_FOUND or a kernel error.
    */
   followEngine(): Promise<boolean> {
     return this.#context.operations.run(() => followEngine(this.#context, this.id));

@@ -41,6 +41,7 @@ for (const [title, sysctls, options, hasIpv6] of [
   );
 
 for (const [occasion, notice] of Object.entries({
+  "container start": (host: TestHost) => host.controller.sandbox("box").followEngine(),
   "a repair": (host: TestHost) => host.controller.repair(),
   "a restart": (host: TestHost) => host.controller.close().then(() => host.open()),
   "becoming a backend": (host: TestHost) => setWeight(host, "box", 1),

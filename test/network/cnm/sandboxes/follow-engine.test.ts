@@ -163,6 +163,26 @@ for (const [what, ipv6Route, ipv6] of [
       assert.equal((await endpoint.info()).ipv6Address !== undefined, ipv6);
     }));
 
+for (const [occasion, notice] of Object.entries({
+  "container start": (sandbox: Sandbox) => sandbox.followEngine(),
+  "becoming a backend": (sandbox: Sandbox) =>
+    sandbox.endpoints()[0]?.setBackend({ service: newId(systemRandom), weight: 1 }),
+}))
+  test(`withdraws IPv6 on ${occasion} if Docker disabled it after adding the interface`, () =>
+    withEngine(async ({ controller, events }, engine) => {
+      const network = await controller.createNetwork("bridge", "app", { ipv6: true, ipam: { subnets } });
+      const [sandbox, endpoint] = await engine.attach(network, true);
+      engine.createNetns();
+      engine.takeLink(endpoint);
+      engine.box.exec("ip", "link", "set", "eth0", "up");
+      await sandbox.followEngine();
+      engine.box.exec("sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1");
+      await notice(sandbox);
+      assert.equal((await endpoint.info()).ipv6Address, undefined);
+      assert.deepEqual(endpoint.record().join?.handover, { ipv6Route: false });
+      assert.deepEqual([await controller.drift(), events], [[], []]);
+    }));
+
 test("installs load balancer rules in stages as Docker creates a container's namespace and interface", () =>
   withEngine(async (world, engine) => {
     const { controller } = world;
