@@ -46,7 +46,7 @@ main() {
       # Adding an engine changes where tasks and their volumes live, so offer it only if weft has no data yet.
       previous=$installed$(ls -A /var/lib/weft 2> /dev/null || true)
       set_up_host
-      if [ -z "$previous" ]; then offer_engines; fi
+      if [ -z "$previous" ]; then offer_engines; else wait_until_healthy; fi
       local_weft doctor || fail "weft is installed, but weft doctor found problems"
       echo "weft $(version_of local_weft) is ready."
       ;;
@@ -448,6 +448,14 @@ start_daemon() {
     # Only the operator knows which options the daemon was started with.
     fail "weft $version is installed, but the previous daemon is still running. Run weft down && weft up"
   fi
+}
+
+# A restarted daemon needs a moment to reconnect to its cluster, and doctor reports a problem until then.
+wait_until_healthy() {
+  for _ in $(seq 15); do
+    if local_weft doctor > /dev/null 2>&1; then return; fi
+    sleep 2
+  done
 }
 
 offer_engines() {
