@@ -27,7 +27,7 @@ export const TaskReport = z.object({
   IsUnreachable: z.literal(true).optional(),
   /** In state `ready`: the storage kind of each mount, in order. */
   Storage: listOf(StorageKind, maxMounts).optional(),
-  /** In state `running`: ways in which the task falls short of what the user probably expects. */
+  /** In state `running`: warnings to show with the service, such as ignored resource limits. */
   Warnings: listOf(StatusMessage, 16).optional(),
   /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */
   IsUnconfirmed: z.literal(true).optional(),

@@ -24,7 +24,7 @@ export const inspectRpc = nodeMethod({ name: "inspect-volume", body: VolumeRef, 
 
 export const transferRpc = "transfer-volume";
 export const TransferRequest = VolumeRef.extend({
-  /** `check-read` and `check-write` test whether the operation could start. The former returns the size. */
+  /** `check-read` and `check-write` test whether the operation could start. `check-read` returns the size. */
   operation: z.enum(["check-read", "check-write", "read", "digest", "write", "remove"]),
   /** The disk space that `check-write` requires. */
   bytes: z.number().optional(),
