@@ -100,6 +100,7 @@ jobs:
           name: packages
           path: ${{ runner.temp }}/packages
       - run: sudo sh "$RUNNER_TEMP/packages/install.sh" --from "$RUNNER_TEMP/packages" --yes
+      - run: sudo modprobe br_netfilter # for network policies
       - run: sudo weft doctor
       - run: sudo weft run --rm --cap-add IPC_LOCK --cap-add SYS_NICE --ulimit memlock=-1 --rootfs / true
       - name: Check that Docker still works
