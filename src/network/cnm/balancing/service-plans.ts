@@ -11,6 +11,7 @@ import {
 } from "../../load-balancer/index.ts";
 import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
 import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
+import { isUnfiltered } from "../policies/gaps.ts";
 import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
 import { published } from "../resolver/resolver.ts";
 import { isHostAttached, type MeshTargets, meshPlan } from "./mesh.ts";
@@ -72,8 +73,10 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChang
   return [...new Set([...ids, ...siblings])].map((id) => {
     const service = services.get(id);
     if (service === undefined || service.isDraining) return [serviceOwner(id), []];
+    // Tasks trust the ingress node to check mesh clients, so a node that can't must not forward them.
     const parts = published.filter(
-      ({ name, network }) => name === service.name && isHostAttached(context, network),
+      ({ name, network }) =>
+        name === service.name && isHostAttached(context, network) && !isUnfiltered(context, network),
     );
     const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
     const own = backendsOf(service);

@@ -1,6 +1,6 @@
 // Finds cases where policies cannot be enforced or don't behave as their author would expect.
 
-import { addressPart, contains, messageOf, sizeOf, WeftError } from "../../../core/index.ts";
+import { addressPart, contains, type Id, messageOf, sizeOf, WeftError } from "../../../core/index.ts";
 import { isLan } from "../../drivers/index.ts";
 import {
   allowedAddressesLabel,
@@ -42,7 +42,7 @@ const messages = {
     "run modprobe br_netfilter and add the module to /etc/modules-load.d/weft.conf",
   ],
   "kernel-unsupported": (a: { advice: string }) => [
-    "the kernel cannot load the nftables rules for policies",
+    "the kernel cannot load the nftables rules for policies, so this node refuses the network's containers and routing mesh connections",
     `add the missing kernel support. ${a.advice}`,
   ],
   "labels-unknown": (a: { container: string }) => [
@@ -120,6 +120,16 @@ export function driverBlockerOf(context: CnmContext, driver: string): Finding | 
   if (missing !== undefined) return gap("kernel-unsupported", { advice: missing.advice });
   if (hasBridgeNetfilter(context)) return undefined;
   return gap("no-br-netfilter");
+}
+
+/** Whether a network has policies whose rules this host's kernel can't load. */
+export function isUnfiltered(context: CnmContext, id: Id): boolean {
+  const network = context.tables.networks.get(id);
+  return (
+    network !== undefined &&
+    enforced(recordedPolicies(context)(network)).length > 0 &&
+    context.facts.missingFeature("nftables policy") !== undefined
+  );
 }
 
 /** Throws FEATURE_MISSING if a network has policies that this host cannot enforce. */

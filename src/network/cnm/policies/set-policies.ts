@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { deepEqual, type Id, runAll, WeftError } from "../../../core/index.ts";
 import { maxNetworks, type Policy } from "../../policy-rules/index.ts";
+import { applyServices } from "../balancing/sync-backends.ts";
 import type { CnmContext } from "../context.ts";
 import type { NetworkRecord, PolicyRecord } from "../records/records.ts";
 import { reopenAddresses } from "./lookups.ts";
@@ -53,6 +54,9 @@ async function replacePolicies(
       throw error;
     });
     await reopenAddresses(context);
+    // A host that can't enforce a network's policies closes its routing mesh ports instead.
+    if (context.facts.missingFeature("nftables policy") !== undefined)
+      await applyServices(context, [...context.tables.services.all()]);
   } finally {
     await runAll(
       "update policies",

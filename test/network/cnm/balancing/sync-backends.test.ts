@@ -3,6 +3,7 @@ import { mock, test } from "node:test";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
 import { KernelError, meshTableName } from "../../../../src/linux/kernel/index.ts";
 import { overlayOption } from "../../../../src/network/drivers/index.ts";
+import { Policy } from "../../../../src/network/policy-rules/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { type World, withFakeHost } from "../world.ts";
 
@@ -104,4 +105,29 @@ test("an endpoint whose rules the kernel rejects does not become a backend", () 
         : undefined;
     await assert.rejects(endpoint.setBackend(backend), { code: "KERNEL" });
     assert.deepEqual([endpoint.record().join?.backend, meshObjects(world)], [undefined, []]);
+  }));
+
+test("a node that can't load a network's policies forwards no mesh clients until they are removed", () =>
+  withPublishedService(async ({ controller, bare, fakeKernel }, network) => {
+    const address = "10.7.0.107";
+    const endpoint = {
+      id: id(7),
+      network,
+      node: id(2),
+      names: [],
+      addresses: [parseAddress(address)],
+      macAddress: macFromIpv4(parseIpv4(address)),
+      vtep: parseAddress("192.0.2.2"),
+      backend,
+    };
+    await controller.updateRemotes([{ kind: "endpoint", endpoint }]);
+    const forwards = () => fakeKernel.all().some(({ object }) => "set" in object && object.set === "slots");
+    mock.method(bare.facts, "missingFeature", (name: string) =>
+      name === "nftables policy" ? { name } : undefined,
+    );
+    const policy = Policy.parse({ name: "closed", network: "net", select: {}, ingress: [] });
+    await controller.policies.set({ scope: "global", policies: [policy] });
+    assert.equal(forwards(), false);
+    await controller.policies.set({ scope: "global", policies: [] });
+    assert.equal(forwards(), true);
   }));
