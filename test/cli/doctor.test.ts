@@ -30,7 +30,10 @@ test("doctor tells a user without privileges or socket access what it could not 
 });
 
 test("doctor runs every check as root in a user namespace", (t) => {
-  const { findings } = doctor(scratchDir(t), ["--map-root-user"]);
+  // These per-namespace files are unreadable when an ordinary user creates the namespaces.
+  const hideTables = `chmod -f 0 /proc/net/ip*_tables_names
+    exec setpriv --bounding-set=-dac_override,-dac_read_search "$0" "$@"`;
+  const { findings } = doctor(scratchDir(t), ["--map-root-user", "sh", "-c", hideTables]);
   assert.deepEqual(
     findings.filter(({ Code }) => Code === "unchecked"),
     [],

@@ -116,10 +116,11 @@ export class LinuxFacts implements HostFacts {
   }
 
   usesLegacyIptables(): boolean {
-    // /proc/thread-self/net shows the namespace of the calling thread.
+    // /proc/thread-self/net shows the namespace of the calling thread. If that was created together with a user
+    // namespace, these files belong to the host's root and are unreadable.
     return inNetns(this.#fd, () =>
       ["ip_tables_names", "ip6_tables_names"].some(
-        (name) => (readIfExists(`/proc/thread-self/net/${name}`) ?? "").trim() !== "",
+        (name) => (tryRead(`/proc/thread-self/net/${name}`) ?? "").trim() !== "",
       ),
     );
   }
