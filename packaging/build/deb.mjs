@@ -35,7 +35,7 @@ export function controlFile(architecture, libraries, kilobytes) {
     "Installed-Size": kilobytes,
     // Never require a version of runc. Docker CE's containerd.io provides it without one, and conflicts with it.
     Depends: [...libraryDependencies(libraries), "runc | crun (>= 1.4)", "conmon"].join(", "),
-    Recommends: "skopeo, tini",
+    Recommends: "skopeo, ca-certificates, tini",
     Suggests: "etcd-server",
     Section: "net",
     Priority: "optional",
