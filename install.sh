@@ -452,10 +452,9 @@ start_daemon() {
 
 # A restarted daemon needs a moment to reconnect to its cluster, and doctor reports a problem until then.
 wait_until_healthy() {
-  for _ in $(seq 15); do
-    if local_weft doctor > /dev/null 2>&1; then return; fi
-    sleep 2
-  done
+  deadline=$(($(date +%s) + 30)) # doctor itself can take seconds, so don't count attempts
+  echo "Waiting for the daemon to become healthy"
+  until local_weft doctor > /dev/null 2>&1 || [ "$(date +%s)" -ge $deadline ]; do sleep 2; done
 }
 
 offer_engines() {

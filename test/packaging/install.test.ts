@@ -122,6 +122,18 @@ test("install.sh fails if the daemon does not start, is not managed by systemd, 
   );
 });
 
+for (const [title, healthyAt, doctorTakes, result] of [
+  ["does not wait for a healthy daemon", 0, 0, "is ready.\nexit 0\n0"],
+  ["waits for the daemon to reconnect", 6, 0, "is ready.\nexit 0\n6"],
+  ["reports a problem that lasts 30 seconds", 999, 0, "found problems\nexit 1\n30"],
+  ["counts a slow doctor toward the timeout", 999, 10, "found problems\nexit 1\n44"],
+] as const)
+  test(`install.sh ${title} after an upgrade`, () => {
+    const output = onHost(`preinstall 1.0.0; HEALTHY_AT=${healthyAt} DOCTOR_TAKES=${doctorTakes}
+      run --from 2.0.0; date +%s`);
+    assert.ok(output.endsWith(`${result}\n`), output);
+  });
+
 test("install.sh starts the daemon directly on a host without systemd, which node add rejects", () =>
   assert.match(
     onHost("rmdir /run/systemd/system; FAILING='weft info'; run --from 2.0.0; run --inspect"),
