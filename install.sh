@@ -497,6 +497,10 @@ uninstall() {
 disconnect_engines() {
   # weft down --purge removes /run/weft. Starting the daemon after that would recreate its data.
   if is_running || { has_systemd && [ -d /run/weft ] && systemctl start weft.service; }; then
+    # Docker can't delete a network without its plugin, and would wait for the plugin at every start.
+    if has dockerd && local_weft engine ls --format '{{.Name}} {{.Version}}' | grep -qx 'docker unknown'; then
+      fail "Start Docker so that weft can remove its networks, and try again. To skip this, run weft engine rm docker"
+    fi
     engines=$(local_weft engine ls --format '{{.Name}}')
     for engine in $engines; do
       local_weft engine rm "$engine" || fail "weft was not removed, because it cannot be disconnected from $engine"

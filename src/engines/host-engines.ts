@@ -195,7 +195,7 @@ export class HostEngines implements EngineOperations {
     if (!(await isSocketAlive(record.socket))) {
       await this.close();
       const warning =
-        "Docker is not running. If you start it again, remove weft's networks with docker network rm";
+        "Docker is not running, so it still has weft's networks, which slow down its startup. To remove them, start Docker and run weft engine add docker && weft engine rm docker";
       return { Changes: [], Warnings: [warning] };
     }
     if (this.#docker === undefined) await this.#start(record);

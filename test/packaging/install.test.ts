@@ -181,6 +181,8 @@ test("install.sh --uninstall disconnects engines and stops containers before rem
   assert.match(uninstall("", ""), /^Nothing was removed.*\nexit 1\n\/usr/);
   assert.match(uninstall("FAILING='weft engine rm*'"), /^.*\nweft was not removed.*\nexit 1\n\/usr/);
   assert.match(uninstall("FAILING='weft info|systemctl start*'"), /will keep running.*exit 0\n$/s);
+  assert.match(uninstall("BINARIES=dockerd DOCKER=unknown"), /^Start Docker.*\nexit 1\n\/usr/);
+  for (const setup of ["BINARIES=dockerd", "DOCKER=unknown"]) assert.match(uninstall(setup), /exit 0\n$/);
   assert.doesNotMatch(uninstall("FAILING='weft info'; rmdir /run/weft"), /systemctl start/);
   assert.equal(onHost("run --uninstall"), "weft is not installed.\nexit 0\n");
 });
