@@ -25,8 +25,14 @@ test("kernel probes cover every table that the network layer defines, even under
   const dir = join(repositoryDir(), "src/network");
   const defined = readdirSync(dir, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".ts") && file !== "cnm/rule-sets.ts")
-    .flatMap((file) => readFileSync(join(dir, file), "utf8").match(/kind: "nft-table"/g) ?? []);
+    .flatMap(
+      (file) => readFileSync(join(dir, file), "utf8").match(/kind: "nft-table"|tableSection\(/g) ?? [],
+    );
   // One expression in the source creates all of the load balancer's tables.
   const expected = defined.length - 1 + balancerTables.length;
-  assert.equal(tablesIn(networkRuleSets).length, expected, "add the table to src/network/cnm/rule-sets.ts");
+  assert.equal(
+    new Set(tablesIn(networkRuleSets)).size,
+    expected,
+    "add the table to src/network/cnm/rule-sets.ts",
+  );
 });

@@ -107,6 +107,8 @@ suite("drift detection and repair", () => {
         'missing nft-element host inet weft own6 ["BRIDGE","POOL6"]',
         'missing nft-element host inet weft pools4 ["POOL4"]',
         'missing nft-element host inet weft pools6 ["POOL6"]',
+        'missing nft-element host inet weft subnets4 ["POOL4"]',
+        'missing nft-element host inet weft subnets6 ["POOL6"]',
         "missing nft-table host inet weft",
       ]);
       await assertRepaired(fixture);

@@ -5,6 +5,7 @@ import { overlayOption, tunnelPorts } from "../../src/network/drivers/index.ts";
 import { needsKernel } from "../support/needs-kernel.ts";
 import { RawLink, sendFrom, vxlanPort } from "../support/packets/index.ts";
 import { families, labeled, labelsIn } from "./attack.ts";
+import { disableOverlayGuard } from "./disable-guard.ts";
 import { uplink } from "./lan.ts";
 import { sandboxOf, underlayOf } from "./overlay-fixture.ts";
 import { type AttackPath, attackPaths, socketVariants } from "./tunnel-attack-paths.ts";
@@ -71,7 +72,8 @@ for (const underlay of families)
         await untilOthersReached(fixture, ports.encrypted);
         assert.deepEqual(await seenWithoutPolicy(fixture), ["control"]);
         // Control: the same attacks succeed once the firewall tables are removed.
-        deleteTables(fixture, "weft-overlay", "weft-encryption");
+        for (const { host } of fixture.hosts) disableOverlayGuard(host);
+        deleteTables(fixture, "weft-encryption");
         await untilOpen(
           fixture,
           paths.filter(({ isBlockedTwice }) => isBlockedTwice !== true),

@@ -5,6 +5,7 @@ import { conntrack, NETLINK_NETFILTER } from "../../src/linux/kernel/netlink/ind
 import { needsKernel } from "../support/needs-kernel.ts";
 import { families } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-fixture.ts";
+import { disableOverlayGuard } from "./disable-guard.ts";
 import { OverlayAttackers } from "./overlay-attacks.ts";
 import { gatewaysOf, type OverlayHost, reachAll, sandboxOf, withOverlay } from "./overlay-fixture.ts";
 import { linksIn } from "./test-host.ts";
@@ -44,8 +45,8 @@ for (const underlay of families)
         }
         assertUntracked(one);
         assert.deepEqual(await one.host.controller.drift(), []);
-        // Control: every attack succeeds once the overlay firewall table is removed.
-        for (const { host } of hosts) host.netns.exec("nft", "delete", "table", "inet", "weft-overlay");
+        // Control: every attack succeeds once the overlay firewall rules are removed.
+        for (const { host } of hosts) disableOverlayGuard(host);
         await attackers.expectDelivery();
       } finally {
         await attackers.close();
@@ -55,8 +56,8 @@ for (const underlay of families)
         await sandbox.delete();
         await host.controller.idle();
       }
-      // A node with no networks keeps only the overlay firewall table and the links that reserve the tunnel
+      // A node with no networks keeps only the firewall table and the links that reserve the tunnel
       // ports.
-      assert.equal(two.host.netns.exec("nft", "list", "tables"), "table inet weft-overlay\n");
+      assert.equal(two.host.netns.exec("nft", "list", "tables"), "table inet weft\n");
       assert.deepEqual(linksIn(two.host.netns), ["lo", "up2", "weft-udp4789", "weft-udp4790"]);
     }));

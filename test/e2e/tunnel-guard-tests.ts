@@ -18,6 +18,7 @@ import { type families, labeled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-fixture.ts";
 import { withCapture } from "./capture.ts";
 import { checksumAttacks, computeChecksums } from "./checksum-attacks.ts";
+import { disableOverlayGuard } from "./disable-guard.ts";
 import { uplink } from "./lan.ts";
 import {
   neighborAddresses,
@@ -36,7 +37,7 @@ import {
   sendRaw,
   viaSocket,
 } from "./tunnel-attack-paths.ts";
-import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
+import { openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
 import { foreignBridge, type TunnelFixture, withTunnelFixture } from "./tunnel-fixture.ts";
 import { until } from "./until.ts";
 
@@ -178,7 +179,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       for (const { host } of fixture.hosts) setBridgeNetfilter(host, "0"); // or the bridge reassembles separately
       const attacks = firstFragmentPaths(fixture);
       assert.deepEqual(await openPaths(fixture, attacks), []);
-      fixture.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
+      fixture.hosts[0].host.netns.exec("nft", "flush chain inet weft overlay/fragments");
       await untilOpen(fixture, attacks);
     }));
 
@@ -188,8 +189,8 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       computeChecksums(one.host.netns, uplink);
       const attacks = checksumAttacks(fixture);
       assert.deepEqual(await openPaths(fixture, attacks), []);
-      one.host.netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
-      two.host.netns.exec("nft", "flush chain inet weft-overlay receiving");
+      one.host.netns.exec("nft", "flush chain inet weft overlay/forwarded-vxlan");
+      two.host.netns.exec("nft", "flush chain inet weft overlay/receiving");
       await untilOpen(fixture, attacks);
     }));
 
@@ -230,9 +231,9 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
           assert.deepEqual([...(await waitFor("control")).keys()], ["control"]);
         });
       }
-      // Simulate a standalone host, which has no weft-overlay table.
+      // Simulate a standalone host, which has no overlay rules.
       const { netns } = one.host;
-      netns.exec("nft", "delete table inet weft-overlay");
+      disableOverlayGuard(one.host);
       assert.deepEqual(await bridgeBypassMacs(fixture), []);
       netns.exec("nft", "flush chain inet weft raw");
       assert.ok((await bridgeBypassMacs(fixture)).includes("01:80:c2:00:00:0f"));
@@ -250,8 +251,8 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       }
       assert.equal(await reachesViaPortLink(fixture), false);
       assert.deepEqual(await openPorts(fixture, [4788, 4789, 4790, 4791]), [4788, 4791]);
-      // Control: the same attacks succeed once the overlay firewall table is removed.
-      deleteTables(fixture, "weft-overlay");
+      // Control: the same attacks succeed once the overlay firewall rules are removed.
+      for (const { host } of fixture.hosts) disableOverlayGuard(host);
       await untilOpen(
         fixture,
         attacks.filter(({ isBlockedTwice }) => isBlockedTwice !== true),

@@ -31,13 +31,13 @@ test("a sandbox cannot forge a tunnel packet by making checksum offload overwrit
     const attacks = ipv6HeaderAttacks(fixture);
     assert.deepEqual(await openPaths(fixture, attacks), []);
     const { netns } = fixture.hosts[0].host;
-    netns.exec("nft", "flush chain inet weft-overlay nearly-tunnel");
+    netns.exec("nft", "flush chain inet weft overlay/nearly-tunnel");
     assert.deepEqual(
       await openPaths(fixture, attacks.slice(0, 1)),
       [],
       "the dual-stack rule matches any protocol",
     );
-    netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
+    netns.exec("nft", "flush chain inet weft overlay/forwarded-vxlan");
     await untilOpen(fixture, attacks);
     netns.exec("nft", "delete table ip6 card");
   }));

@@ -193,7 +193,7 @@ test("a deny-all policy still allows routing mesh traffic to a service's publish
     kernel
       .all()
       .flatMap(({ object }) =>
-        object.kind === "nft-element" && object.table === "weft-policy" && object.set === set
+        object.kind === "nft-element" && object.set === `policy/${set}`
           ? [[object.element.key].flat().map(String)]
           : [],
       );

@@ -45,7 +45,7 @@ export async function policyFixture() {
         .host(number)
         .kernel.all()
         .flatMap(({ object }) =>
-          object.kind === "nft-element" && object.set === "ingress4" ? object.element.key : [],
+          object.kind === "nft-element" && object.set === "policy/ingress4" ? object.element.key : [],
         ),
     /** Builds the conntrack entry for a TCP connection between two containers. */
     flow(

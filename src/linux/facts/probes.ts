@@ -41,14 +41,17 @@ export function runProbe(probe: Probe): { readonly available: boolean; readonly 
   }
 }
 
-/** Creates the nftables tables among `objects`. */
+/** Creates the nftables tables among `objects`. A section must directly follow its table. */
 export function loadTables(open: OpenSocket, objects: readonly KernelObject[]): true {
-  const tables = new Set(objects.flatMap((object) => (object.kind === "nft-table" ? object.definition : [])));
+  const tables = new Set(objects.filter((object) => object.kind === "nft-table"));
   if (tables.size === 0) return true;
   const socket = open(NETLINK_NETFILTER);
   // Number the tables, since those for the host and for sandboxes can have the same name.
-  for (const [at, definition] of [...tables].entries())
-    nftables.commit(socket, nftables.createTable({ ...definition, table: `${definition.table}-${at}` }));
+  let number = 0;
+  for (const { definition, section } of tables) {
+    if (section === undefined) number++;
+    nftables.commit(socket, nftables.createTable({ ...definition, table: `${definition.table}-${number}` }));
+  }
   return true;
 }
 

@@ -1,6 +1,6 @@
 import { deepEqual } from "../../core/index.ts";
-import { normalValueOf } from "./identities.ts";
-import { boundTableName, exposedTableName, policyTableName, serviceTableName } from "./marks.ts";
+import { isPolicyRule, normalValueOf } from "./identities.ts";
+import { boundTableName, exposedTableName, serviceTableName } from "./marks.ts";
 import type { TableDefinition } from "./netlink/nftables/index.ts";
 import type { KernelObject, LinkObject, LinkSpec } from "./objects.ts";
 
@@ -22,7 +22,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
       return "none";
     // Update elements of these tables in place. Recreating them would briefly make services unreachable in
     // many namespaces, or leave a container without a network policy.
-    return [serviceTableName, boundTableName, exposedTableName, policyTableName].includes(wanted.table)
+    return [serviceTableName, boundTableName, exposedTableName].includes(wanted.table) || isPolicyRule(wanted)
       ? "in-place"
       : "recreate";
   }

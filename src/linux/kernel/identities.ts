@@ -1,5 +1,7 @@
 import { canonicalJson, type IpAddress, isWeftError } from "../../core/index.ts";
+import { policyTableName } from "./marks.ts";
 import { normalData, normalKey, type SetElement } from "./netlink/nftables/index.ts";
+import type { TableSection } from "./objects.ts";
 import {
   type FdbObject,
   floodMac,
@@ -11,6 +13,7 @@ import {
   type NetnsRef,
   type NftElementObject,
 } from "./objects.ts";
+import { sectionOf } from "./table-sections.ts";
 
 declare const identityBrand: unique symbol;
 /** A key that identifies an object regardless of its value, used to pair desired and actual objects. */
@@ -28,8 +31,23 @@ export function netnsIdentityOf(netns: NetnsRef): Identity {
   return identity("netns", netns);
 }
 
-export function tableIdentity(netns: NetnsRef, family: string, table: string): Identity {
-  return identity("nft-table", netns, family, table);
+export function tableIdentity(
+  netns: NetnsRef,
+  family: string,
+  table: string,
+  section?: TableSection,
+): Identity {
+  return identity("nft-table", netns, family, section === undefined ? table : `${table} ${section}`);
+}
+
+/** Returns the identity of the table or section that declares an element's set. */
+export function tableOfSet({
+  netns,
+  family,
+  table,
+  set,
+}: Pick<NftElementObject, "netns" | "family" | "table" | "set">): Identity {
+  return tableIdentity(netns, family, table, sectionOf(set));
 }
 
 /** Returns the identity of an FDB entry on a VXLAN link itself (`self`) or on its bridge (`master`). */
@@ -97,7 +115,7 @@ export function identityOf(object: KernelObject): Identity {
     case "wireguard-route":
       return identity("wireguard-route", object.netns, object.link, object.prefix);
     case "nft-table":
-      return tableIdentity(object.netns, object.definition.family, object.definition.table);
+      return tableIdentity(object.netns, object.definition.family, object.definition.table, object.section);
     case "nft-element":
       return identityOfElement(object);
     case "accept-rule":
@@ -159,9 +177,12 @@ export function parentsOf(object: KernelObject): readonly Identity[] {
       return object.link === undefined ? inNetnses([object.netns]) : onLink(object.netns, object.link);
     case "ipsec-state":
     case "ipsec-policy":
-    case "nft-table":
     case "accept-rule":
       return inNetnses([object.netns]);
+    case "nft-table":
+      return object.section === undefined
+        ? inNetnses([object.netns])
+        : [tableIdentity(object.netns, object.definition.family, object.definition.table)];
     case "nft-element":
       return tableOfElement(object);
   }
@@ -179,14 +200,20 @@ function lowerLinkOf(spec: LinkSpec): Identity[] {
   }
 }
 
-/** Single-entry cache, since hundreds of consecutive elements usually belong to the same table. */
+/** Single-entry cache, since hundreds of consecutive elements usually belong to the same set. */
 let lastTable: { readonly of: NftElementObject; readonly parents: readonly Identity[] } | undefined;
 
 function tableOfElement(object: NftElementObject): readonly Identity[] {
-  const { netns, family, table } = object;
+  const { netns, family, table, set } = object;
   const last = lastTable?.of;
-  if (lastTable === undefined || last?.netns !== netns || last.family !== family || last.table !== table)
-    lastTable = { of: object, parents: [tableIdentity(netns, family, table)] };
+  if (
+    lastTable === undefined ||
+    last?.netns !== netns ||
+    last.family !== family ||
+    last.table !== table ||
+    last.set !== set
+  )
+    lastTable = { of: object, parents: [tableOfSet(object)] };
   return lastTable.parents;
 }
 
@@ -255,4 +282,13 @@ export function isHostRule(object: { readonly kind: string; readonly netns?: Net
   const isRule =
     object.kind === "nft-table" || object.kind === "nft-element" || object.kind === "accept-rule";
   return isRule && object.netns === hostNetns;
+}
+
+/** Whether the object is part of the rules that enforce network policies. */
+export function isPolicyRule(object: KernelObject): boolean {
+  if (object.kind === "nft-table")
+    return object.section === "policy" || object.definition.table === policyTableName;
+  return (
+    object.kind === "nft-element" && (sectionOf(object.set) === "policy" || object.table === policyTableName)
+  );
 }

@@ -22,7 +22,7 @@ export const ipsecReqid = 0x77656674;
 export const tunnelSourcePorts = { from: 768, to: 1023 } as const;
 /** Name of weft's main nftables table, in any namespace. */
 export const tableName = "weft";
-/** Name of the host tables for overlay networks. */
+/** Name of the host's bridge table for overlay networks. */
 export const overlayTableName = "weft-overlay";
 /** Name of the host tables for overlay networks with `enable_icc=false`. */
 export const closedTableName = "weft-closed";
@@ -35,7 +35,7 @@ export const encryptionTableName = "weft-encryption";
 export const wireguardLink = "weft-wg";
 export const wireguardTableName = "weft-wireguard";
 
-/** Name of the host nftables tables for network policy and flow monitoring. */
+/** Name of the host's bridge table for network policies. */
 export const policyTableName = "weft-policy";
 
 /**
@@ -84,6 +84,8 @@ export function isOwnTable(name: string): boolean {
 export const blockingSets: ReadonlySet<string> = new Set([
   "ifs",
   "internal",
+  "overlay/internal",
+
   "guarded",
   "foreign",
   // This set lists exceptions to the "foreign" set, so both must be cleared at the same time.
@@ -112,5 +114,3 @@ export const bridgedMark = 0x10000000;
 export const allowedMark = 0x20000000;
 /** The fwmark that WireGuard sets on its encrypted packets. */
 export const wireguardMark = 0x40000000;
-/** Packet mark bit for packets from a bridge that failed the reverse path check. */
-export const spoofedMark = 0x800000;

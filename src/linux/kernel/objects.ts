@@ -339,8 +339,13 @@ export function isNftFamily(family: string): family is NftFamily {
 export interface NftTableObject {
   readonly kind: "nft-table";
   readonly netns: NetnsRef;
+  /** Set if the definition is only one section of the table. See table-sections.ts. */
+  readonly section?: TableSection;
   readonly definition: TableDefinition & { readonly family: NftFamily };
 }
+
+/** An optional part of the host's main nftables table. */
+export type TableSection = "overlay" | "policy";
 
 /** One element of a set, map or verdict map. */
 export interface NftElementObject {

@@ -1,19 +1,23 @@
 import {
   blockingSets,
   type Effect,
+  hostNetns,
   type Identity,
   isOwnTable,
+  isPolicyRule,
   type KernelObject,
   linkIdentity,
   type ObjectKind,
-  policyTableName,
   removedWith,
   removesContents,
+  tableIdentity,
+  tableName,
 } from "../kernel/index.ts";
 import {
   comparePlanned,
   type HeldHandlers,
   handlerOf,
+  identityOfPlanned,
   type PlannedObject,
   parentsOfPlanned,
 } from "./object.ts";
@@ -76,7 +80,7 @@ export function diff(
       (object) => -ranks.deletion(object),
     ),
     implied,
-    creations: byRank([...creations.values()], ranks.creation),
+    creations: byRank([...creations.values()], creationOrder(creations, ranks)),
   };
 }
 
@@ -257,12 +261,32 @@ const rankOnParent = { vlan: 2.1, macvlan: 2.2, ipvlan: 2.2 } as const;
 const gatewayRouteRank = 7.1;
 
 /** Policy rules are created before any link, so a container is never attached without them. */
-const policyRanks = { table: -2, element: -1 } as const;
+const policyRanks = { mainTable: -3, table: -2, element: -1 } as const;
+/** A table's sections come after the table and before any elements. */
+const sectionRank = 10.5;
+
+const mainTable = tableIdentity(hostNetns, "inet", tableName);
+const policySection = tableIdentity(hostNetns, "inet", tableName, "policy");
+
+/**
+ * Returns the creation order for a change. If the policy section needs the main table to be written first, the
+ * table's other contents move up with it, so that a rebuild remains one transaction.
+ */
+function creationOrder(creations: ReadonlyMap<Identity, ReconcileStep>, ranks: Ranks): Ranks["creation"] {
+  if (!creations.has(mainTable) || !creations.has(policySection)) return ranks.creation;
+  return (object) => {
+    if (identityOfPlanned(object) === mainTable) return policyRanks.mainTable;
+    if (object.kind === "nft-table" && object.section !== undefined) return policyRanks.table;
+    return object.kind === "nft-element" && object.table === tableName
+      ? policyRanks.element
+      : ranks.creation(object);
+  };
+}
 
 /** Returns a kernel object's position in the creation order. Lower ranks are created first. */
 export function rankOfObject(object: KernelObject): number {
-  if (object.kind === "nft-table" && object.definition.table === policyTableName) return policyRanks.table;
-  if (object.kind === "nft-element" && object.table === policyTableName) return policyRanks.element;
+  if (isPolicyRule(object)) return object.kind === "nft-table" ? policyRanks.table : policyRanks.element;
+  if (object.kind === "nft-table" && object.section !== undefined) return sectionRank;
   if (object.kind === "link" && "parent" in object.spec) return rankOnParent[object.spec.type];
   if (object.kind === "route" && object.gateway !== undefined) return gatewayRouteRank;
   const opens =
@@ -276,6 +300,7 @@ export function rankOfObject(object: KernelObject): number {
  * escapes unfiltered or unencrypted. nftables tables and IPsec states are deleted after that.
  */
 const closingRank = 1.5;
+const lastSectionRank = 1.45;
 const lastRank = 1.4;
 
 /**
@@ -283,6 +308,7 @@ const lastRank = 1.4;
  * creation order, except that protective objects outlive links and network policy entries are removed early.
  */
 export function deletionRankOfObject(object: KernelObject): number {
+  if (object.kind === "nft-table" && object.section !== undefined) return lastSectionRank;
   if (object.kind === "nft-table" || object.kind === "ipsec-state") return lastRank;
   const closes =
     object.kind === "ipsec-policy" ||

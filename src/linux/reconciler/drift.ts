@@ -8,7 +8,7 @@ import {
   type KernelQuery,
   type NetnsRef,
   parentsOf,
-  tableIdentity,
+  tableOfSet,
 } from "../kernel/index.ts";
 import { comparePlanned, identityOfPlanned, type PlannedObject } from "./object.ts";
 
@@ -108,7 +108,7 @@ export async function manageableObjects(
 /** Whether the object is an element of a user-defined set in one of weft's nftables tables. */
 function isElementOfForeignSet(desired: Pick<WantedObjects, "get">, object: KernelObject): boolean {
   if (object.kind !== "nft-element") return false;
-  const table = desired.get(tableIdentity(object.netns, object.family, object.table))?.object;
+  const table = desired.get(tableOfSet(object))?.object;
   return table?.kind === "nft-table" && table.definition.sets[object.set] === undefined;
 }
 

@@ -12,7 +12,7 @@ import {
   wireguardGuard,
 } from "../drivers/index.ts";
 import { balancerTables, planMeshReplies, planMeshSourceNat } from "../load-balancer/index.ts";
-import { guardNetwork, policyTable } from "../policy-rules/index.ts";
+import { guardNetwork, policySection } from "../policy-rules/index.ts";
 import { takenPortsTable } from "./published-ports/taken-ports.ts";
 import { resolverNatTable, resolverTable } from "./resolver/resolver-table.ts";
 
@@ -44,7 +44,7 @@ export const networkRuleSets: RuleSets = {
     ...planMeshSourceNat([address]),
   ],
   "nftables egress": () => planMeshReplies(hostNetns, link),
-  "nftables policy": () => [policyTable, ...guardNetwork([])],
+  "nftables policy": () => [hostTable, policySection, ...guardNetwork([])],
   ESP: () => encryptionObjects({ link, port }),
   WireGuard: () => [wireguardGuard(subnet, subnet, address)],
 };

@@ -22,6 +22,6 @@ export { Policy, PolicyPeer, type PolicyTest, peersOf } from "./policy.ts";
 export { parseBlock, parsePorts, portsText } from "./ranges.ts";
 export { type Direction, directions, enforced, isolationOf, memoize, namesOf } from "./rules.ts";
 export { guardNetwork } from "./source-guard.ts";
-export { denialSeconds, denialSets, learnedAddress, policyTable } from "./tables.ts";
+export { denialSeconds, denialSets, learnedAddress, policySection } from "./tables.ts";
 export { planTracking } from "./tracking.ts";
 export { containerZone } from "./zones.ts";

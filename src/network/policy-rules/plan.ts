@@ -10,7 +10,7 @@ import type { Policy } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
 import { directions, isolationOf, memoize } from "./rules.ts";
 import { guardNetwork, guardPort, openPort } from "./source-guard.ts";
-import { element, policyTable } from "./tables.ts";
+import { element, policySection } from "./tables.ts";
 
 /** DNS patterns and the peer group that their resolved addresses are added to. */
 interface NameGrant {
@@ -119,13 +119,11 @@ function networkObjects(
   hasRouter: boolean,
 ): readonly KernelObject[] {
   return [
-    policyTable,
+    policySection,
     ...guardNetwork(subnets),
     ...bridges.map((bridge) => element("bridges", [bridge])),
     ...subnets.map((subnet) => element(`subnets${familyOf(subnet)}`, [subnet])),
-    ...(hasRouter && !isOverlay
-      ? subnets.map((subnet) => element(`routers${familyOf(subnet)}`, [...bridges.slice(0, 1), subnet]))
-      : []),
+    ...(hasRouter && !isOverlay ? bridges.slice(0, 1).map((bridge) => element("routers", [bridge])) : []),
     ...meshed.map(({ address, port }) =>
       element(`meshed${familyOf(address)}`, [address, port.protocol, port.number]),
     ),

@@ -21,7 +21,17 @@ import {
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 import { keyPartOf } from "./ranges.ts";
 
-const { accept, concat, drop, goTo, masked, match, meta, payload, rules, set } = nftables;
+const { accept, concat, drop, goTo, masked, match, meta, payload, payloadBits, rules, set } = nftables;
+
+/**
+ * The target address of a neighbor advertisement (RFC 4861 §4.4). nft 1.0.6 has no name for this field, so it
+ * can only reload a saved rule set if the field and its sets are plain integers.
+ */
+const target = { payload: "network", offsetBits: 384, lengthBits: 128 } as const;
+const targetSet = {
+  key: ["ifname", { integer: 128 }],
+  typeof: { key: [{ meta: "iifname" }, target] },
+} as const;
 
 const sets = {
   /** Bridge ports of containers on networks with policies. */
@@ -40,6 +50,9 @@ const sets = {
   /** Extra addresses allowed by the operator. */
   further4: { key: ["ifname", "ipv4_addr"], interval: true },
   further6: { key: ["ifname", "ipv6_addr"], interval: true },
+  /** The IPv6 addresses from `own6` and `further6`, which a container may advertise. */
+  ownTargets: targetSet,
+  furtherTargets: { ...targetSet, interval: true },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
 const [iifname, oifname] = [meta("iifname"), meta("oifname")];
@@ -89,7 +102,11 @@ const to4 = ifOwn(4, oifname, receiver, payload("ip daddr"));
 const to6 = ifOwn(6, oifname, receiver, payload("ip6 daddr"));
 const hasOwnMac = match(concat(iifname, payload("arp saddr ether")), "in", set("macs"));
 const byArp = ifOwn(4, iifname, sender, payload("arp saddr ip"), hasOwnMac);
-const advertised = ifOwn(6, iifname, sender, payload("icmpv6 taddr"), hasType(icmpv6.advertisement));
+const advertised = ["ownTargets", "furtherTargets"].map((name) => [
+  hasType(icmpv6.advertisement),
+  match(concat(iifname, payloadBits(target.payload, target.offsetBits, target.lengthBits)), "in", set(name)),
+  accept,
+]);
 
 const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> = {
   source: [
@@ -117,7 +134,7 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
     [drop],
   ],
   // Containers may not send router messages and may advertise only their own addresses.
-  discovered: [[hasType(icmpv6.solicitation), accept], advertised.assigned, advertised.extra, [drop]],
+  discovered: [[hasType(icmpv6.solicitation), accept], ...advertised, [drop]],
   // Check the destination too, since a frame with another IP would be evaluated against the wrong container's
   // policies.
   target: [
@@ -144,11 +161,6 @@ function filterChain(
   return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("bridge", clauses) };
 }
 
-const isUnchecked = [
-  match(masked(meta("mark"), allowedMark), "==", 0),
-  match(payload("ether type"), "!=", "arp"),
-] as const;
-
 /**
  * The static anti-spoofing table. Its priorities are chosen relative to br_netfilter, which runs the IP rules
  * at three points: at priority -1, at priority 0, and after the `postrouting` hook.
@@ -164,8 +176,10 @@ const guardTable: NftTableObject = {
       prerouting: filterChain("prerouting", -210, [[match(iifname, "in", set("ports")), goTo("source")]]),
       // Fail closed: drop bridged frames if br_netfilter isn't loaded, since they would bypass policies.
       forward: filterChain("forward", 10, [
-        [...isUnchecked, match(iifname, "in", set("ports")), drop],
-        [...isUnchecked, match(oifname, "in", set("ports")), drop],
+        [match(masked(meta("mark"), allowedMark), "!=", 0), accept],
+        [match(payload("ether type"), "==", "arp"), accept],
+        [match(iifname, "in", set("ports")), drop],
+        [match(oifname, "in", set("ports")), drop],
       ]),
       postrouting: filterChain("postrouting", 0, [[match(oifname, "in", set("ports")), goTo("target")]]),
       ...Object.fromEntries(
@@ -203,6 +217,12 @@ export function guardPort(
     element("macs", [link, mac]),
     ...addresses.map((address) => element(`own${familyOf(address)}`, [link, mac, address])),
     ...extra.map((range) => element(`further${range.family}`, [link, keyPartOf(range)])),
+    ...addresses.flatMap((address) =>
+      familyOf(address) === 6 ? element("ownTargets", [link, address]) : [],
+    ),
+    ...extra.flatMap((range) =>
+      range.family === 6 ? element("furtherTargets", [link, keyPartOf(range)]) : [],
+    ),
   ];
 }
 

@@ -1,21 +1,20 @@
-// The nftables table that enforces policies. See docs/internals/policy.md for a packet walkthrough.
+// The section of the host's nftables table that enforces policies. See docs/internals/policy.md for a packet
+// walkthrough.
 
 import { type Family, familyOf, type IpAddress } from "../../core/index.ts";
 import {
   allowedMark,
   bridgedMark,
-  elementOf,
-  hostNetns,
   type NftElementObject,
   type NftTableObject,
-  policyTableName,
+  sectionElementOf,
+  tableSection,
 } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 import { neighborDiscovery } from "./source-guard.ts";
-import { zoneRules } from "./zones.ts";
+import { trackingRules, zoneRules } from "./zones.ts";
 
 const {
-  accept,
   concat,
   ct,
   drop,
@@ -27,7 +26,6 @@ const {
   match,
   meta,
   payload,
-  priorities,
   rules,
   set,
   setMeta,
@@ -63,8 +61,6 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     /** Other nodes' overlay addresses, and the local task ports that back the routing mesh. */
     nodes: { key: [address] },
     meshed: { key: [address, "inet_proto", "inet_service"] },
-    /** Bridge and subnet of each network where a container has extra addresses. See zones.ts. */
-    routers: { key: ["ifname", address], interval: true },
     /** The subnets of the networks with policies. */
     subnets: { key: [address], interval: true },
     /** Recently denied connections (client, server, protocol, port), each with a counter. */
@@ -89,6 +85,8 @@ function numbered<Members extends object, F extends Family>(family: F, members: 
 const sets = {
   /** The bridges of the networks with policies. */
   bridges: { key: ["ifname"] },
+  /** The bridges on which a container has extra addresses. See zones.ts. */
+  routers: { key: ["ifname"] },
   /** Maps a rule set and port to the peer group allowed on that port. */
   ports: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"] },
   ranges: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"], interval: true },
@@ -106,6 +104,27 @@ const sets = {
 const number = meta("priority");
 const lookUp = (key: nftables.Term, name: string) => setMeta("priority", map(key, name, ["classid"]));
 const port = [ct("protocol"), ct("proto-src", "reply")] as const;
+/**
+ * Must precede {@link port}, or nft can't infer its type when it reloads a saved rule set. ICMP errors are
+ * evaluated with their connection's port. The other protocols are listed so that their denials are recorded.
+ * The numbers are IPv4 and IPv6 encapsulation, OSPF and VRRP.
+ */
+const hasPort = match(meta("l4proto"), "==", [
+  "tcp",
+  "udp",
+  "sctp",
+  "icmp",
+  "icmpv6",
+  "igmp",
+  "gre",
+  "esp",
+  "ah",
+  4,
+  41,
+  89,
+  112,
+]);
+const markAllowed = setMeta("mark", withBits(meta("mark"), allowedMark));
 
 /**
  * Returns expressions for a connection's client and post-NAT server. They work for packets in either
@@ -149,13 +168,14 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   // all use that node's address, and the node has already checked the real client.
   const allowMesh = [
     match(client, "in", set(`nodes${family}`)),
+    hasPort,
     match(concat(server, ...port), "in", set(`meshed${family}`)),
     ret,
   ];
   return {
     [name]: [
-      [lookUp(concat(number, ...port), "ports"), goTo(`${name}-port`)],
-      [lookUp(concat(number, ...port), "ranges"), goTo(`${name}-port`)],
+      [hasPort, lookUp(concat(number, ...port), "ports"), goTo(`${name}-port`)],
+      [hasPort, lookUp(concat(number, ...port), "ranges"), goTo(`${name}-port`)],
       [goTo(`${name}-peer`)],
     ],
     [`${name}-port`]: [...isMember, [lookUp(own, name), goTo(`${name}-peer`)], [drop]],
@@ -176,7 +196,7 @@ function familyChains(family: Family): Chains {
   const of = (name: string) => `${name}${family}`;
   const record = insert("add", of("refused"), concat(client, server, ...port), { kind: "counter" });
   const recordFor = (key: nftables.Term, quota: string, lost: string) => [
-    [insert("update", of(quota), key, denialLimit), record, drop],
+    [hasPort, insert("update", of(quota), key, denialLimit), record, drop],
     [insert("update", of(lost), key, { kind: "counter" })],
     [drop],
   ];
@@ -199,7 +219,7 @@ function familyChains(family: Family): Chains {
     [of("unusual")]: [
       [match(ct("state"), "has", "related"), goTo(of("related"))],
       // Routing would have decremented the hop limit by now, so matching packets cannot leave their bridge.
-      ...(family === 6 ? neighborDiscovery.map((kind) => [...kind, goTo("allow")]) : []),
+      ...(family === 6 ? neighborDiscovery.map((kind) => [...kind, ret]) : []),
       [lookUp(source, of("egress")), drop],
       [lookUp(destination, of("ingress")), drop],
     ],
@@ -214,7 +234,7 @@ function familyChains(family: Family): Chains {
     ...directionChains(family, "ingress"),
     [of("proxy")]: [...memberRules(family, source), [goTo(of("refuse"))]],
     [of("refuse")]: [
-      [match(concat(client, server, ...port), "in", set(of("refused"))), record, drop],
+      [hasPort, match(concat(client, server, ...port), "in", set(of("refused"))), record, drop],
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
       ...recordFor(client, "quota", "lost"),
     ],
@@ -240,62 +260,56 @@ function proxiedRules(family: Family): readonly nftables.Clause[][] {
   ];
 }
 
+/** Matches the first packets of a connection that got a zone instead of a reverse path check. */
+const isNewInZone = [match(ct("state"), "lacks", "established"), match(ct("zone"), "!=", 0)] as const;
+const fromOverlay = match(meta("iifname"), "in", set("overlays"));
+
+const forward: Chains[string] = [
+  [...isNewInZone, fromOverlay, jump("zoned")],
+  [fromBridges, goTo("judge")],
+  [match(meta("oifname"), "in", set("bridges")), goTo("judge")],
+];
+
+const input: Chains[string] = [
+  [match(meta("iifname"), "==", "lo"), ret],
+  [...isNewInZone, fromOverlay, jump("check-source")],
+  ...families.flatMap(proxiedRules),
+  [match(meta("iifname"), "!=", set("bridges")), ret],
+  ...families.map((family) => [
+    endsIn(family).isOfFamily,
+    match(ct("state"), "has", "related"),
+    jump(`related${family}`),
+  ]),
+  // Host processes can reach every local container, so allow the replies.
+  [match(ct("direction"), "==", "reply"), ret],
+  [goTo("judge")],
+];
+
 const chains: Chains = {
+  zone: zoneRules,
+  // A frame sent to a bridge port's MAC address gets a zone too, but the host routes it.
+  zoned: [
+    [match(concat(meta("iifname"), meta("oifname")), "!=", set("icc")), jump("check-source")],
+    [match(meta("oifname"), "in", set("overlays")), setMeta("mark", withBits(meta("mark"), bridgedMark))],
+  ],
   judge: families.map((family) => [endsIn(family).isOfFamily, goTo(`judge${family}`)]),
-  allow: [[setMeta("priority", 0), setMeta("mark", withBits(meta("mark"), allowedMark)), accept]],
+  allow: [[setMeta("priority", 0), markAllowed]],
   ...familyChains(4),
   ...familyChains(6),
 };
 
-function filterChain(
-  hook: nftables.ChainHook["hook"],
-  priority: number,
-  clauses: Chains[string],
-): nftables.ChainDefinition {
-  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
-}
+const chain = (clauses: Chains[string]) => ({ rules: rules("inet", clauses) });
 
-/** The static policy table. It runs before weft's other tables and can only restrict traffic. */
-export const policyTable: NftTableObject = {
-  kind: "nft-table",
-  netns: hostNetns,
-  definition: {
-    family: "inet",
-    table: policyTableName,
-    sets,
-    chains: {
-      zone: filterChain("prerouting", priorities.raw - 2, zoneRules),
-      forward: filterChain("forward", priorities.filter - 4, [
-        [
-          match(meta("oifname"), "in", set("overlays")),
-          match(ct("zone"), "!=", 0),
-          setMeta("mark", withBits(meta("mark"), bridgedMark)),
-        ],
-        [fromBridges, goTo("judge")],
-        [match(meta("oifname"), "in", set("bridges")), goTo("judge")],
-      ]),
-      input: filterChain("input", priorities.filter - 4, [
-        [match(meta("iifname"), "==", "lo"), accept],
-        ...families.map((family) => [
-          fromBridges,
-          endsIn(family).isOfFamily,
-          match(ct("state"), "has", "related"),
-          jump(`related${family}`),
-        ]),
-        ...families.flatMap(proxiedRules),
-        // Host processes can reach every local container, so accept the replies.
-        [match(ct("direction"), "==", "reply"), accept],
-        [fromBridges, goTo("judge")],
-      ]),
-      ...Object.fromEntries(
-        Object.entries(chains).map(([name, clauses]) => [name, { rules: rules("inet", clauses) }]),
-      ),
-    },
-  },
-};
+/** The static policy rules. They can only restrict traffic: allowed packets continue in the main table. */
+export const policySection: NftTableObject = tableSection("policy", sets, {
+  "from-bridge": chain(trackingRules),
+  forward: chain(forward),
+  input: chain(input),
+  ...Object.fromEntries(Object.entries(chains).map(([name, clauses]) => [name, chain(clauses)])),
+});
 
-/** Builds an element for one of the sets in {@link policyTable}. */
-export const element = elementOf(policyTableName, sets);
+/** Builds an element for one of the sets in {@link policySection}. */
+export const element = sectionElementOf("policy", sets);
 
 /**
  * Returns the element that adds a resolved address to a group. It applies only to the client that made the

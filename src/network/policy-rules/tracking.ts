@@ -1,6 +1,6 @@
 import { familyOf, type IpAddress, type MacAddress } from "../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../linux/kernel/index.ts";
-import { element, policyTable } from "./tables.ts";
+import { element, policySection } from "./tables.ts";
 
 export interface TrackedBridge {
   readonly name: string;
@@ -17,7 +17,7 @@ export function planTracking(
   nodes: readonly IpAddress[],
 ): readonly KernelObject[] {
   const zones =
-    nodeMac === undefined ? [] : [policyTable, element("overlays", [name]), element("macs", [nodeMac])];
+    nodeMac === undefined ? [] : [policySection, element("overlays", [name]), element("macs", [nodeMac])];
   return [
     ...zones,
     ...nodes.map((address) => element(`nodes${familyOf(address)}`, [address])),

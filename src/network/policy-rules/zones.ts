@@ -4,7 +4,7 @@
 import { nodeMacPrefix } from "../../core/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 
-const { accept, concat, match, meta, payload, payloadBits, set, setZone } = nftables;
+const { accept, concat, fib, goTo, ret, match, meta, payload, payloadBits, set, setZone } = nftables;
 
 /** The conntrack zone for connections between overlay addresses. */
 export const containerZone = 0xffff;
@@ -25,19 +25,39 @@ const betweenContainers = (address: nftables.Term, nodes: string) => [
   accept,
 ];
 
-/** Rules that assign the conntrack zone. This overrides any later `notrack` in weft's other tables. */
+/**
+ * Containers with `weft.allowed-addresses` use source IPs that fail the reverse path check. Track those packets
+ * only between containers of their network, so that they can't reach the host or match other networks'
+ * connections.
+ */
+const trackExtraSources = (address: nftables.Term, own: string) => [
+  match(concat(meta("iifname"), address), "in", set(own)),
+  match(fib("daddr", "type"), "==", "unicast"),
+  accept,
+];
+
+/** Rules for packets from a bridge. Accepting one skips the main table's rules that would untrack it. */
+export const trackingRules: readonly (readonly nftables.Clause[])[] = [
+  [match(meta("iifname"), "in", set("overlays")), goTo("zone")],
+  [match(meta("iifname"), "!=", set("routers")), ret],
+  trackExtraSources(payload("ip daddr"), "own4"),
+  trackExtraSources(payload("ip6 daddr"), "own6"),
+];
+
+/** Rules that assign the conntrack zone of a packet from an overlay bridge. */
 export const zoneRules: readonly (readonly nftables.Clause[])[] = [
-  // Containers with `weft.allowed-addresses` use source IPs that fail the reverse path check. Track those
-  // packets only within their network, so that they can't match other networks' connections.
-  [match(concat(meta("iifname"), payload("ip daddr")), "in", set("routers4")), setZone(0), accept],
-  [match(concat(meta("iifname"), payload("ip6 daddr")), "in", set("routers6")), setZone(0), accept],
-  [match(meta("iifname"), "!=", set("overlays")), accept],
-  [match(payload("ether daddr"), "in", set("macs")), accept],
+  // The usual case: neither MAC address is a node's.
+  [
+    match(payloadBits("link", 0, 32), "!=", nodeMacPrefix),
+    match(payloadBits("link", 48, 32), "!=", nodeMacPrefix),
+    setZone(containerZone),
+    accept,
+  ],
+  [match(payload("ether daddr"), "in", set("macs")), ret],
   // Traffic to or from a node's own IP needs no per-node zone. Also, with br_netfilter, packets that a node
   // sends on behalf of a container keep the container's MAC address.
   ...(["ip saddr", "ip daddr"] as const).map((field) => betweenContainers(payload(field), "nodes4")),
   ...(["ip6 saddr", "ip6 daddr"] as const).map((field) => betweenContainers(payload(field), "nodes6")),
   byNode(48),
   byNode(0),
-  [setZone(containerZone)],
 ];

@@ -225,7 +225,7 @@ export const catalog: readonly Breakage[] = [
   },
   {
     name: "sender is an unknown peer",
-    break: { node2: "nft flush set inet weft-overlay peers4" },
+    break: { node2: "nft flush set inet weft overlay/peers4" },
     trace: "a b:7777",
     cause: "unknown-peer",
     expected: /^node2: node2 rejects tunnel traffic from 198.18.0.1/,

@@ -70,7 +70,9 @@ test("a packet trace names a denying network policy as the cause of the failure"
   const denial = { client: "c", server: "db", reason: "egress denied by out", advice: ["Allow it."] };
   const traceWith = (name: string, chain: string) => {
     const evidence = JSON.parse(JSON.stringify(recordingOf(name)), (key, value) =>
-      key === "rules" ? value.map((rule: object) => ({ ...rule, table: "inet weft-policy", chain })) : value,
+      key === "rules"
+        ? value.map((rule: object) => ({ ...rule, table: "inet weft", chain: `policy/${chain}` }))
+        : value,
     );
     evidence.nodes[0].report.decisions = [{ probe: 0, passed: ["ingress allowed by db, rule 1"], denial }];
     return evaluateTrace(evidence, false);
@@ -81,7 +83,7 @@ test("a packet trace names a denying network policy as the cause of the failure"
     ["policy", "c is not allowed to connect to db: egress denied by out.", "Allow it."],
   );
   assert.match(
-    traceWith("third-party firewall with a drop policy", "target").Advice,
+    traceWith("third-party firewall with a drop policy", "unusual4").Advice,
     /docs.internals.policy.md/,
   );
   assert.equal(traceWith("c 198.18.0.254:7777", "").Hops.filter(({ Step }) => Step === "policy").length, 1);

@@ -59,7 +59,7 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
   const parts = {
     "sender's paths": `\`\`\`\n${paths.join("\n")}\n\`\`\``,
     "path between hosts": await trace(client, web),
-    "overlay rules": await listing(web.host.path, "inet", "weft-overlay"),
+    "overlay rules": await listing(web.host.path, "inet", "weft", "overlay/"),
     "overlay marks": await listing(web.host.path, "bridge", "weft-overlay"),
   };
   const stable = (text: string) =>

@@ -1,21 +1,22 @@
 import { runProgram } from "../../support/peers/programs.ts";
 
-/** Lists an nftables table in the namespace at `netns` as a Markdown code block. */
-export async function listing(netns: string, family: string, table: string): Promise<string> {
+/** Lists the chains and sets of an nftables table whose names start with `prefix`, as a Markdown code block. */
+export async function listing(netns: string, family: string, table: string, prefix = ""): Promise<string> {
   const text = await runProgram(netns, "nft", ["--stateless", "list", "table", family, table]);
-  return `\`\`\`\n${chainsFirst(text)}\n\`\`\``;
+  return `\`\`\`\n${chainsFirst(text, prefix)}\n\`\`\``;
 }
 
 /**
  * Reorders `nft list table` output to put chains first, so that large sets don't bury them. Empty sets come
  * last, one per line.
  */
-function chainsFirst(listing: string): string {
+function chainsFirst(listing: string, prefix: string): string {
   const [head = "", ...rest] = listing.trimEnd().split("\n");
   const blocks = rest
     .slice(0, -1)
     .join("\n")
-    .split(/\n\n(?=\t(?:set|map|chain) )/);
+    .split(/\n\n(?=\t(?:set|map|chain) )/)
+    .filter((block) => block.split(" ")[1]?.startsWith(prefix));
   const isChain = (block: string) => block.startsWith("\tchain ");
   const isFilled = (block: string) => block.includes("elements = {");
   const chains = blocks.filter(isChain);

@@ -25,6 +25,6 @@ export async function rotateKeys({ client }: TestNode): Promise<void> {
 
 /** Returns the sorted IPv4 node addresses that a node's overlay firewall allows. */
 export async function guardedNodes(node: TestNode): Promise<readonly string[]> {
-  const listed = await node.exec("nft", "list", "set", "inet", "weft-overlay", "nodes4");
+  const listed = await node.exec("nft", "list", "set", "inet", "weft", "overlay/nodes4");
   return [...(listed.match(/(\d+\.){3}\d+/g) ?? [])].sort();
 }

@@ -35,8 +35,8 @@ async function withVxlan(node: TestNode, port: number, work: () => Promise<void>
 }
 
 async function assertClean(node: TestNode): Promise<void> {
-  const state = [await node.exec("nft", "list", "tables"), await node.exec("ip", "link")];
-  assert.doesNotMatch(state.join(), /weft-overlay|weft-udp/);
+  const state = [await node.exec("nft", "list", "ruleset"), await node.exec("ip", "link")];
+  assert.doesNotMatch(state.join(), /overlay\/nodes4|weft-overlay|weft-udp/);
 }
 
 function untilGuarding(node: TestNode, nodes: readonly TestNode[]): Promise<void> {
@@ -87,7 +87,7 @@ clusterTest("a node reserves and firewalls its VXLAN ports even without any netw
 
   // nftables handles and link indexes change if an object is recreated.
   const state = async () => [
-    await two.exec("nft", "--handle", "list", "table", "inet", "weft-overlay"),
+    await two.exec("nft", "--handle", "list", "table", "inet", "weft"),
     await two.exec("ip", "link", "show", "type", "vxlan"),
   ];
   const before = await state();

@@ -85,7 +85,7 @@ test("blocks a container's traffic until its labels are available for policy mat
     await assertEnforced();
     await set();
     await web.agent.reach(server.ipv4);
-    assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /policy/);
+    assert.doesNotMatch(host.netns.exec("nft", "list", "ruleset"), /weft-policy|policy\/judge/);
   }));
 
 test("applies policy changes to an open connection without closing it", () =>

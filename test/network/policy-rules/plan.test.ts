@@ -100,7 +100,10 @@ function fixtureOf(all: readonly Policy[], more: Partial<PolicyInput> = {}): Pol
 }
 
 function elementsOf(fixture: PolicyInput): readonly NftElementObject[] {
-  return [...planPolicies(fixture).parts.values()].flat().filter((object) => object.kind === "nft-element");
+  return [...planPolicies(fixture).parts.values()]
+    .flat()
+    .filter((object) => object.kind === "nft-element")
+    .map((object) => ({ ...object, set: object.set.replace("policy/", "") }));
 }
 
 /** Returns a set's keys as sorted strings. */
@@ -253,8 +256,8 @@ test("a container's additional allowed addresses cannot include another containe
   assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.99"]);
   assert.deepEqual(keysOf(fixture, "same4"), ["10.1.0.3 10.1.0.3"]);
   assert.deepEqual(
-    [keysOf(fixture, "routers4"), keysOf({ ...fixture, isOverlay: true }, "routers4")],
-    [["br0 10.1.0.0/24"], []],
+    [keysOf(fixture, "routers"), keysOf({ ...fixture, isOverlay: true }, "routers")],
+    [["br0"], []],
   );
 });
 

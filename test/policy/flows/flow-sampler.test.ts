@@ -56,10 +56,10 @@ test("omits IGMP, MLD and policy-blocked traffic from the connection report", as
 test("reports traffic that was denied since the previous sample", async () => {
   const { fixture, web, sample } = setUp();
   const count = (packets: number) => {
-    fixture.facts.elements.set("refused4", [
+    fixture.facts.elements.set("policy/refused4", [
       { key: ["10.1.0.2", "10.1.0.3", "tcp", 80], packets, expiresInMs: 599_000 },
     ]);
-    fixture.facts.elements.set("lost4", [{ key: ["10.1.0.99"], packets }]);
+    fixture.facts.elements.set("policy/lost4", [{ key: ["10.1.0.99"], packets }]);
   };
   await recordLookup(fixture.context, { sandbox: web.id, name: "a.org", addresses: undefined, lost: 2 });
   fixture.now = 5000;

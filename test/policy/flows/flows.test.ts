@@ -45,10 +45,10 @@ test("a manager reports the whole cluster's flows, while a worker reports only i
   fixture.host(2).facts.flows.set("host", [...shared, flow(5, "db", "api", 80)]);
   fixture
     .host(1)
-    .facts.elements.set("refused4", [
+    .facts.elements.set("policy/refused4", [
       { key: [address("web"), address("db"), "tcp", 5432], packets: 3, expiresInMs: 600_000 },
     ]);
-  fixture.host(1).facts.elements.set("lost4", [{ key: [address("web")], packets: 9 }]);
+  fixture.host(1).facts.elements.set("policy/lost4", [{ key: [address("web")], packets: 9 }]);
   const [denied, audited, allowed] = [
     "host1: web db:5432 denied 3 - ingress denied by db",
     "host1: web 203.0.113.1:443 audited 1 - egress denied by trial",
@@ -99,7 +99,7 @@ test("attributes a denied flow to the container that had the IP at the time", as
     }),
   );
   facts.elements.set(
-    "refused4",
+    "policy/refused4",
     [590_000, 600_000].map((expiresInMs, port) => ({
       key: [address("web"), address("db"), "tcp", port + 1],
       packets: 1,

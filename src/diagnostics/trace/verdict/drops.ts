@@ -3,8 +3,8 @@ import {
   closedTableName,
   encryptionTableName,
   exposedTableName,
-  overlayTableName,
   policyTableName,
+  sectionOf,
   serviceTableName,
   tableName,
 } from "../../../linux/kernel/index.ts";
@@ -39,7 +39,8 @@ export function explainDrop(
   rule: RuleMatch,
 ): TraceFailure {
   if (!isOwnRule(rule)) return firewallDrop(ctx, step.ns, step, rule);
-  if (rule.table.endsWith(` ${policyTableName}`)) return policyDrop(ctx, forward, step, rule);
+  if (sectionOf(rule.chain) === "policy" || rule.table.endsWith(` ${policyTableName}`))
+    return policyDrop(ctx, forward, step, rule);
   const detail = `by weft: ${ruleLine(rule)}`;
   const failure = weftDrop(ctx, forward, step, rule);
   return failure === undefined ? firewallDrop(ctx, step.ns, step, rule) : { ...failure, detail };
@@ -54,7 +55,7 @@ function policyDrop(
   const { ns } = step;
   const { denial } = ns.node.decisions?.find(({ probe }) => probe === ctx.probe) ?? {};
   const detail = `by weft: ${ruleLine(rule)}`;
-  if (denial !== undefined && rule.chain.startsWith("refuse"))
+  if (denial !== undefined && rule.chain.startsWith("policy/refuse"))
     return {
       cause: "policy",
       verdict: `${denial.client} is not allowed to connect to ${denial.server}: ${denial.reason}.`,
@@ -124,6 +125,18 @@ export function firewallDrop(
   );
 }
 
+/** The chains of the main table that drop packets, other than those of its sections and the user. */
+const filterChains = [
+  "raw",
+  "outsiders",
+  "check-source",
+  "related",
+  "input",
+  "forward",
+  "egress",
+  "to-others",
+  "to-docker",
+];
 const balancerTables = [serviceTableName, boundTableName, exposedTableName];
 
 /** Explains a drop in one of weft's tables. Returns undefined if a user added the rule. */
@@ -138,32 +151,29 @@ function weftDrop(
   const table = rule.table.slice(rule.table.indexOf(" ") + 1);
   if (balancerTables.includes(table)) return noTask(step);
   if (table === encryptionTableName) return missingIpsec(ctx, step);
-  if (
-    table === tableName &&
-    !["raw", "outsiders", "related", "input", "forward", "to-others", "to-docker", "spoofed"].includes(chain)
-  )
+  if (table === tableName && sectionOf(chain) === undefined && !filterChains.includes(chain))
     return undefined;
   const forged = spoofedSource(ctx, forward);
   if (forged !== undefined) return forged;
-  if (table === overlayTableName && chain === "receiving")
+  if (chain === "overlay/receiving")
     return {
       cause: "unknown-peer",
       verdict: `${ns.name} rejects tunnel traffic from ${step.source}, which is not a known peer on any of its networks.`,
       advice: `Run \`weft doctor\` on ${ns.name}. Gossip must work between the nodes, and routers must not rewrite tunnel addresses or ports.`,
     };
-  if (table === overlayTableName && chain === "fragments" && linkOf(ns, step.in)?.vni !== undefined)
+  if (chain === "overlay/fragments" && linkOf(ns, step.in)?.vni !== undefined)
     return {
       cause: "tunnel-down",
       verdict: `Tunnel ${step.in} on ${ns.name} is not attached to its bridge.`,
       ...repairAdvice(ns),
     };
-  if (table === overlayTableName && chain === "to-control")
+  if (chain === "overlay/to-control")
     return {
       cause: "isolated",
       verdict: `${ns.name} blocks container access to the cluster's manager, etcd and gossip ports.`,
       advice: "To query the cluster from a container, mount weft's Docker API socket.",
     };
-  if (table === overlayTableName && chain === "input")
+  if (chain === "overlay/input")
     return {
       cause: "isolated",
       verdict: `Containers on an internal overlay network cannot connect to their host, ${ns.name}.`,

@@ -6,7 +6,7 @@ import {
   isHostRule,
   linkIdentity,
   parentsOf,
-  tableIdentity,
+  tableOfSet,
 } from "../identities.ts";
 import type {
   Effect,
@@ -219,7 +219,7 @@ export class MemoryKernel implements Kernel {
     const userElements = this.all().filter(
       ({ object: one }) =>
         one.kind === "nft-element" &&
-        tableIdentity(one.netns, one.family, one.table) === identityOf(object) &&
+        tableOfSet(one) === identityOf(object) &&
         sets[one.set] !== object.definition.sets[one.set],
     );
     this.#remove(identityOf(object));

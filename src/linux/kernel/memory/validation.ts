@@ -6,7 +6,7 @@ import {
   linkIdentity,
   netnsIdentityOf,
   parentsOf,
-  tableIdentity,
+  tableOfSet,
 } from "../identities.ts";
 import type { FoundObject, Operation } from "../kernel.ts";
 import { KernelError } from "../kernel-error.ts";
@@ -198,7 +198,7 @@ function checkRoute(inventory: Inventory, route: RouteObject): ErrnoName | undef
 }
 
 function checkElement(inventory: Inventory, object: NftElementObject): ErrnoName | undefined {
-  const table = inventory.get(tableIdentity(object.netns, object.family, object.table))?.object;
+  const table = inventory.get(tableOfSet(object))?.object;
   if (table?.kind !== "nft-table" || table.definition.sets[object.set] === undefined) return "ENOENT";
   const existing = inventory.get(identityOf(object))?.object;
   return existing !== undefined && !deepEqual(existing, object) ? "EEXIST" : undefined;

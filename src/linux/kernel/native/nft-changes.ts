@@ -1,17 +1,28 @@
 import type { Operation, OpResult } from "../kernel.ts";
 import { isKernelError, type KernelError } from "../kernel-error.ts";
 import {
+  addContents,
   addElements,
+  addTable,
   type Change,
   type CommitErrors,
+  commit,
   createTable,
+  deleteChain,
   deleteElements,
+  deleteSet,
   deleteTable,
+  flushChain,
+  listChains,
+  listSets,
+  listTables,
   rebuildTable,
+  type TableName,
   tryCommit,
 } from "../netlink/nftables/index.ts";
 import type { NetlinkSocket } from "../netlink/socket.ts";
-import type { AcceptRuleObject, NftElementObject, NftTableObject } from "../objects.ts";
+import type { AcceptRuleObject, NftElementObject, NftTableObject, TableSection } from "../objects.ts";
+import { entryChains, sectionOf, tableSections } from "../table-sections.ts";
 import { acceptRuleChanges } from "./accept-rules.ts";
 
 export type NftOperation = Operation & {
@@ -165,8 +176,43 @@ function changesOf(
 function tableChanges(
   socket: NetlinkSocket,
   op: Operation["op"],
-  { definition }: NftTableObject,
+  { definition, section }: NftTableObject,
 ): readonly Change[] {
+  if (section !== undefined)
+    return [
+      ...(op === "create" ? [] : deleteSections(socket, definition, [section])),
+      ...(op === "delete" ? [] : addContents(definition)),
+    ];
   if (op === "create") return createTable(definition, { exclusive: true });
-  return op === "delete" ? deleteTable(definition) : rebuildTable(socket, definition);
+  if (op === "delete") return deleteTable(definition);
+  // The kernel can't wake a dormant table in a transaction that also replaces base chains.
+  const { family, table } = definition;
+  if (
+    listTables(socket).some(
+      (one) => one.family === family && one.table === table && one.flags?.includes("dormant"),
+    )
+  )
+    commit(socket, addTable({ family, table, flags: [] }));
+  // Sections refer to the table's sets and chains, so the reconciler recreates them in the same transaction.
+  const isDeleted = (chain: string) => sectionOf(chain) !== undefined && !(chain in entryChains);
+  return [
+    ...deleteSections(socket, definition, tableSections),
+    ...rebuildTable(socket, definition, isDeleted),
+  ];
+}
+
+/** Returns the changes that delete the sections' sets and chains, leaving their entry chains empty. */
+function deleteSections(
+  socket: NetlinkSocket,
+  table: TableName,
+  sections: readonly TableSection[],
+): readonly Change[] {
+  const isSelected = (name: string) => sections.some((section) => sectionOf(name) === section);
+  const chains = listChains(socket, table).filter(({ chain }) => isSelected(chain));
+  if (chains.length === 0) return []; // the table may be gone too
+  return [
+    ...chains.flatMap((one) => flushChain(one)),
+    ...listSets(socket, table).flatMap((one) => (isSelected(one.set) ? deleteSet(one) : [])),
+    ...chains.flatMap((one) => (one.chain in entryChains ? [] : deleteChain(one))),
+  ];
 }

@@ -28,6 +28,7 @@ import {
   type PortObject,
   type SysctlObject,
 } from "../objects.ts";
+import { splitTable } from "../table-sections.ts";
 import { foreignAcceptRules } from "./accept-rules.ts";
 import { readFile, readSysctl } from "./files.ts";
 import { ipsecObjects } from "./ipsec.ts";
@@ -228,7 +229,8 @@ function tablesOf(session: NetlinkSession, netns: NetnsRef): FoundObject[] {
     if (!isNftFamily(family)) continue;
     const definition = { ...rest, family };
     const { table } = definition;
-    found.push({ object: { kind: "nft-table", netns, definition }, marked: true });
+    for (const object of splitTable({ kind: "nft-table", netns, definition }))
+      found.push({ object, marked: true });
     // In a sandbox, weft only creates sets in the service tables. Skip the elements of other tables, which
     // could be numerous.
     if (netns !== hostNetns && table !== serviceTableName) continue;

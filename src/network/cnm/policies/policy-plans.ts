@@ -5,6 +5,7 @@ import { deepEqual, type Id, isNodeMac } from "../../../core/index.ts";
 import { hostNetns, type KernelObject, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Changes, OwnerId, PlannedObject, Wanted } from "../../../linux/reconciler/index.ts";
 import type { DriverBridging } from "../../drivers/index.ts";
+import { hostTable } from "../../drivers/index.ts";
 import { enforced, memoize, type PolicyPlan, planPolicies, planTracking } from "../../policy-rules/index.ts";
 import { type CnmContext, driverOf, endpointOwner, policyOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
@@ -23,6 +24,9 @@ const accounting: KernelObject = {
   value: "1",
   isTuning: true,
 };
+
+/** The policy rules are a section of this table, so it must outlive them. */
+const parentTable = [hostTable];
 
 const noChanges: Changes = new Map();
 
@@ -125,6 +129,7 @@ function planAll(context: CnmContext, changes: Changes): CachedPlans {
     if (locals.length === 0 && network.meshAddresses === undefined) continue;
     // Rejected rules would roll back the policy record, which is what keeps containers off this network.
     if (locals.length === 0 && context.facts.missingFeature("nftables policy") !== undefined) continue;
+    want(id, "table", parentTable);
     const linked = locals.filter((one) => isLinked(one.id));
     for (const { local } of locals) sandboxes.add(local.sandbox);
     for (const member of locals) memberships.set(member.id, { network, member });

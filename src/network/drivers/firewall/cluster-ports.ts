@@ -2,9 +2,9 @@
 
 import { sandboxMark } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { isMarkedSpoofed } from "./filter.ts";
+import { isSpoofed, isUntracked, notrack } from "./filter.ts";
 
-const { accept, ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
+const { ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
 
 export const clusterPortSets = {
   /** The etcd port. Empty on hosts that don't run etcd. */
@@ -25,30 +25,36 @@ export const toEtcd = [
   match(ct("state"), "has", "new"),
   match(payload("tcp dport"), "in", set("etcd")),
 ] as const;
-const acceptManagers = [
-  [match(payload("ip saddr"), "in", set("managers4")), accept],
-  [match(payload("ip6 saddr"), "in", set("managers6")), accept],
+const allowManagers = [
+  [match(payload("ip saddr"), "in", set("managers4")), ret],
+  [match(payload("ip6 saddr"), "in", set("managers6")), ret],
 ] as const;
 
 /** Lets only managers connect to etcd, because etcd can take half a second to reject a bad certificate. */
 export const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
-  "to-own-etcd": { rules: rules("inet", [...acceptManagers, [drop]]) },
+  "to-own-etcd": { rules: rules("inet", [...allowManagers, [drop]]) },
   // Filter outbound too: local users and containers would reach etcd from a trusted manager address.
   "to-other-etcd": {
     rules: rules("inet", [
-      [match(meta("skuid"), "==", 0), accept],
-      ...acceptManagers,
+      [match(meta("skuid"), "==", 0), ret],
+      ...allowManagers,
       [match(payload("ip daddr"), "in", set("managers4")), drop],
       [match(payload("ip6 daddr"), "in", set("managers6")), drop],
     ]),
   },
 };
 
-/** Matches a packet from any bridge to a control-plane port. */
-export const fromBridgeToControl = [
+/** Matches a packet to a control-plane port. */
+export const toControl = [
   match(payload("th dport"), "in", set("control")),
   match(meta("l4proto"), "==", ["tcp", "udp"]),
-  match(meta("iifkind"), "==", "bridge"),
+] as const;
+/** Flags spoofed packets from any engine's bridge for the `to-control` chain. */
+export const untrackSpoofed = [
+  ...toControl,
+  match(meta("iifname"), "!=", set("uplinks")),
+  isSpoofed,
+  notrack,
 ] as const;
 /** The bridges of libvirt, Proxmox, Multipass, LXC, LXD and Incus. Their guests can be nodes. */
 const vmBridges = ["virbr*", "vmbr*", "mpqemubr*", "lxcbr*", "lxdbr*", "incusbr*"];
@@ -74,7 +80,7 @@ export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> =
       [match(masked(meta("mark"), sandboxMark), "!=", 0), drop],
       [match(meta("iifname"), "in", set("uplinks")), ret],
       ...vmBridges.map((name) => [match(meta("iifname"), "==", name), ret]),
-      [isMarkedSpoofed, drop],
+      [isUntracked, drop],
       [match(payload("ip saddr"), "in", set("hosts4")), ret],
       [match(payload("ip6 saddr"), "in", set("hosts6")), ret],
       // Allow traffic on a bridge that has this node's address, so that new nodes on it can join.

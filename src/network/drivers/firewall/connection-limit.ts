@@ -1,7 +1,7 @@
 import { contains, familyOf, type IpAddress, type Prefix } from "../../../core/index.ts";
 import { elementOf, hostNetns, type KernelObject, limitTableName } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { filterChain } from "./overlay-guard.ts";
+import { filterChain } from "./filter.ts";
 
 const { ct, drop, match, payload, priorities, set } = nftables;
 

@@ -1,4 +1,14 @@
-import { acceptMark, linkGroup, sandboxMark, spoofedMark, tunnelMark } from "../../../linux/kernel/index.ts";
+// The filter chains of the host's main table. Each hook has one base chain. It calls the overlay and policy
+// sections, which are empty when unused, and then lets established and unrelated traffic leave early.
+
+import {
+  acceptMark,
+  bridgedMark,
+  entryChains,
+  linkGroup,
+  sandboxMark,
+  tunnelMark,
+} from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
 
 const {
@@ -53,11 +63,10 @@ export const fromUnderlay = [
 const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
 /**
  * Reverse path check: matches if the source address isn't routed via the ingress interface. Older kernels
- * allow it only at the prerouting hook, so later hooks use {@link markIfSpoofed} and {@link isMarkedSpoofed}.
+ * allow it only at the prerouting hook, so spoofed packets are left untracked there, and dropped later.
  */
 export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
-export const markIfSpoofed = [isSpoofed, setMeta("mark", withBits(meta("mark"), spoofedMark))] as const;
-export const isMarkedSpoofed = match(masked(meta("mark"), spoofedMark), "!=", 0);
+export const fromBridge = match(meta("iifkind"), "==", "bridge");
 /**
  * Matches frames sent to the reserved MACs that bridges never forward (IEEE 802.1Q §8.6.3). Linux delivers
  * them to the host on the bridge port itself, bypassing every rule that matches on the bridge.
@@ -70,58 +79,150 @@ export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
 /** Matches packets that an earlier {@link notrack} rule exempted from conntrack. */
 export const isUntracked = match(ct("state"), "has", "untracked");
 export const isNat = match(ct("status"), "has", "dnat");
-const isEstablished = match(ct("state"), "has", "established");
+export const isEstablished = match(ct("state"), "has", "established");
 const isRelated = match(ct("state"), "has", "related");
 const isInvalid = match(ct("state"), "has", "invalid");
 /** ICMP types used for path MTU discovery (RFC 1191 §4, RFC 4443 §3.2). */
 const tooBigTypes = { icmp: 3, icmpv6: 2 };
 const port = [meta("l4proto"), payload("th dport")] as const;
+const markAccepted = setMeta("mark", withBits(meta("mark"), acceptMark));
+const isUnverified = match(ct("state"), "has", ["invalid", "untracked"]);
+
+/** Returns a base filter chain with an accept policy. */
+export function filterChain(
+  hook: nftables.ChainHook["hook"],
+  priority: number,
+  clauses: readonly (readonly nftables.Clause[])[],
+): nftables.ChainDefinition {
+  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
+}
+
+/** Decides which packets conntrack may see. */
+const raw = filterChain("prerouting", priorities.raw - 1, [
+  // Restrict 127.0.0.0/8 to host processes, even when a bridge routes it for a published port.
+  [match(payload("ip daddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
+  [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
+  [fromBridge, goTo("from-bridge")],
+  [jump("overlay/raw")],
+  [bypassesBridge, drop],
+  [goTo("outsiders")],
+]);
+
+/**
+ * Keeps spoofed packets out of conntrack. Otherwise a sandbox could send itself a packet with another
+ * sandbox's source address, and its traffic to that sandbox would then count as replies. Spoofed packets
+ * aren't dropped here, because they are allowed within a single bridge. The same applies to remote sandboxes.
+ */
+const fromBridgeChain: nftables.ChainDefinition = {
+  rules: rules("inet", [
+    [jump("policy/from-bridge")],
+    [jump("overlay/from-bridge")],
+    [match(fib(["saddr", "iif"], "present"), "==", "exists"), accept],
+    [fromOthers, goTo("outsiders")],
+    [...fromUnderlay, accept],
+    [notrack],
+  ]),
+};
+
+/**
+ * Drops external packets that spoof a sandbox's source address. This must happen before conntrack, which
+ * would treat them as part of the sandbox's connections and send the host's ICMP errors to the sandbox.
+ */
+const outsiders: nftables.ChainDefinition = {
+  rules: rules("inet", [
+    [match(payload("ip saddr"), "in", set("subnets4")), isSpoofed, drop],
+    [match(payload("ip6 saddr"), "in", set("subnets6")), isSpoofed, drop],
+  ]),
+};
+
+/** ICMPv6 neighbor solicitations and advertisements, which can't be routed (RFC 4861 §4.3, §4.4). */
+const isNeighborDiscovery = [
+  match(payload("icmpv6 type"), "==", [135, 136]),
+  match(payload("ip6 hoplimit"), "==", 255),
+] as const;
+
+/**
+ * Checks a packet from one of weft's bridges that isn't known to have passed the reverse path check. Its source
+ * must be in the bridge's own network. Unlike a packet mark, other firewalls can't overwrite this evidence.
+ */
+const checkSourceChain: nftables.ChainDefinition = {
+  rules: rules("inet", [
+    [...fromUnderlay, ret],
+    // Allow DHCP, duplicate address detection (RFC 4862 §5.4.2) and neighbor discovery.
+    [match(payload("ip saddr"), "==", "0.0.0.0"), ret],
+    [match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), ret],
+    [match(fib("saddr", "type"), "==", "local"), drop],
+    [match(iifname, "in", set("uplinked")), ...isNeighborDiscovery, ret],
+    [
+      match(payload("ip saddr"), "in", set("subnets4")),
+      match(concat(iifname, payload("ip saddr")), "in", set("own4")),
+      ret,
+    ],
+    [
+      match(payload("ip6 saddr"), "in", set("subnets6")),
+      match(concat(iifname, payload("ip6 saddr")), "in", set("own6")),
+      ret,
+    ],
+    [drop],
+  ]),
+};
 
 /**
  * Filters forwarded packets before other firewalls do. It marks weft's packets, and weft inserts a rule in
  * the other firewalls' chains that accepts marked packets. A drop here is final.
  */
-const forward: nftables.ChainDefinition = {
-  hook: { type: "filter", hook: "forward", priority: priorities.filter - 1, policy: "accept" },
-  rules: rules("inet", [
-    [jump(userChain)],
-    [fromOthers, toOthers, goTo("not-ours")],
-    [...fromUnderlay, toOthers, jump("neighbors")],
-    [setMeta("mark", withBits(meta("mark"), acceptMark))],
-    [match(concat(iifname, oifname), "in", set("icc")), accept],
-    [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
-    // Safe because the `raw` chain leaves spoofed packets untracked, so they never match a connection.
-    [isEstablished, accept],
-    [fromOurs, isMarkedSpoofed, jump("spoofed")],
-    [isRelated, goTo("related")],
-    [fromInternal, drop],
-    // NAT skips invalid packets, so they would leak out with the sandbox's source address.
-    [fromOurs, isInvalid, drop],
-    // Linux drops inbound packets with a local source address for IPv4, but not for IPv6.
-    [match(fib("saddr", "type"), "==", "local"), drop],
-    [isNat, accept],
-    [match(concat(payload("ip daddr"), ...port), "in", set("open4")), accept],
-    [match(concat(payload("ip6 daddr"), ...port), "in", set("open6")), accept],
-    [match(concat(iifname, payload("ip daddr"), ...port), "in", set("trusted4")), accept],
-    [match(concat(iifname, payload("ip6 daddr"), ...port), "in", set("trusted6")), accept],
-    [match(concat(oifname, meta("nfproto")), "in", set("unprotected")), accept],
-    [
-      match(meta("l4proto"), "==", ["icmp", "icmpv6"]),
-      match(concat(oifname, meta("nfproto")), "in", set("routed")),
-      accept,
-    ],
-    [toOurs, drop],
-    // The remaining packets are new connections from a sandbox to a non-weft link that don't use a published
-    // port.
-    [match(oifname, "==", dockerGatewayBridge), drop],
-    [toOpenDockerBridge, drop],
-    // Clear the accept mark for other software's bridges, which may rely on a default drop policy.
-    [
-      match(meta("oifkind"), "==", "bridge"),
-      match(oifname, "!=", set("uplinks")),
-      setMeta("mark", withBits(meta("mark"), 0, acceptMark)),
-    ],
-  ]),
+const forward = filterChain("forward", priorities.filter - 1, [
+  [jump("overlay/forward")],
+  [jump("policy/forward")],
+  [isEstablished, goTo("forward-established")],
+  // Sandboxes on other hosts cannot use this host as a router.
+  [
+    match(masked(meta("mark"), tunnelMark | bridgedMark), "==", tunnelMark),
+    match(ct("state"), "has", "new"),
+    fromOurs,
+    drop,
+  ],
+  [jump(userChain)],
+  [fromOthers, toOthers, goTo("not-ours")],
+  // Stop LAN machines from using the host as a router.
+  [...fromUnderlay, toOthers, goTo("to-others")],
+  [markAccepted],
+  [match(concat(iifname, oifname), "in", set("icc")), accept],
+  [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
+  [isUnverified, fromOurs, jump("check-source")],
+  [isRelated, goTo("related")],
+  [fromInternal, drop],
+  // NAT skips invalid packets, so they would leak out with the sandbox's source address.
+  [fromOurs, isInvalid, drop],
+  // Linux drops inbound packets with a local source address for IPv4, but not for IPv6.
+  [match(fib("saddr", "type"), "==", "local"), drop],
+  [isNat, accept],
+  [match(concat(payload("ip daddr"), ...port), "in", set("open4")), accept],
+  [match(concat(payload("ip6 daddr"), ...port), "in", set("open6")), accept],
+  [match(concat(iifname, payload("ip daddr"), ...port), "in", set("trusted4")), accept],
+  [match(concat(iifname, payload("ip6 daddr"), ...port), "in", set("trusted6")), accept],
+  [match(concat(oifname, meta("nfproto")), "in", set("unprotected")), accept],
+  [
+    match(meta("l4proto"), "==", ["icmp", "icmpv6"]),
+    match(concat(oifname, meta("nfproto")), "in", set("routed")),
+    accept,
+  ],
+  [toOurs, drop],
+  // The remaining packets are new connections from a sandbox to a non-weft link that don't use a published
+  // port.
+  [match(oifname, "==", dockerGatewayBridge), drop],
+  [toOpenDockerBridge, drop],
+  // Clear the accept mark for other software's bridges, which may rely on a default drop policy.
+  [
+    match(meta("oifkind"), "==", "bridge"),
+    match(oifname, "!=", set("uplinks")),
+    setMeta("mark", withBits(meta("mark"), 0, acceptMark)),
+  ],
+]);
+
+/** The path of most forwarded packets. Spoofed packets are untracked, so they never get here. */
+const forwardEstablished: nftables.ChainDefinition = {
+  rules: rules("inet", [[jump(userChain)], [toOthers, fromOthers, goTo("not-ours")], [markAccepted, accept]]),
 };
 
 /**
@@ -129,39 +230,36 @@ const forward: nftables.ChainDefinition = {
  * destination can't be another network's bridge address. Sandboxes on internal networks can reach only their
  * own bridge, and no published ports. Remote sandboxes may only ping this host and reply to it.
  */
-const input: nftables.ChainDefinition = {
-  hook: { type: "filter", hook: "input", priority: priorities.filter, policy: "accept" },
-  rules: rules("inet", [
-    [fromOthers, accept],
-    [isEstablished, accept],
-    // Accept LAN traffic first, or the next rule would drop VXLAN packets that arrive on a LAN-connected
-    // bridge.
-    [...fromUnderlay, accept],
-    [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
-    // Allow the unspecified source address for DHCP and duplicate address detection (RFC 4862 §5.4.2).
-    [match(payload("ip saddr"), "!=", "0.0.0.0"), isMarkedSpoofed, drop],
-    [match(payload("ip6 saddr"), "!=", "::"), isMarkedSpoofed, drop],
-    [isRelated, goTo("related")],
-    // Even an ICMP error that matches no connection would lower the host's path MTU, including to other
-    // nodes.
-    [match(payload("icmp type"), "==", tooBigTypes.icmp), drop],
-    [match(payload("icmpv6 type"), "==", tooBigTypes.icmpv6), drop],
-    [
-      match(payload("ip daddr"), "in", set("bridges4")),
-      match(fib(["daddr", "iif"], "type"), "!=", "local"),
-      drop,
-    ],
-    [
-      match(payload("ip6 daddr"), "in", set("bridges6")),
-      match(fib(["daddr", "iif"], "type"), "!=", "local"),
-      drop,
-    ],
-    // Every bridge accepts its subnet-router anycast address (RFC 4291 §2.6.1), which the sets above omit.
-    [match(fib(["daddr", "iif"], "type"), "==", "anycast"), drop],
-    [fromInternal, match(fib(["daddr", "iif"], "type"), "==", "unicast"), drop],
-    [fromInternal, match(concat(...port), "in", set("reserved")), drop],
-  ]),
-};
+const input = filterChain("input", priorities.filter - 2, [
+  [jump("overlay/input")],
+  [jump("policy/input")],
+  [isEstablished, accept],
+  [fromOthers, accept],
+  // Accept LAN traffic first, or the next rule would drop VXLAN packets that arrive on a LAN-connected
+  // bridge.
+  [...fromUnderlay, accept],
+  [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
+  [isUnverified, jump("check-source")],
+  [isRelated, goTo("related")],
+  // Even an ICMP error that matches no connection would lower the host's path MTU, including to other
+  // nodes.
+  [match(payload("icmp type"), "==", tooBigTypes.icmp), drop],
+  [match(payload("icmpv6 type"), "==", tooBigTypes.icmpv6), drop],
+  [
+    match(payload("ip daddr"), "in", set("bridges4")),
+    match(fib(["daddr", "iif"], "type"), "!=", "local"),
+    drop,
+  ],
+  [
+    match(payload("ip6 daddr"), "in", set("bridges6")),
+    match(fib(["daddr", "iif"], "type"), "!=", "local"),
+    drop,
+  ],
+  // Every bridge accepts its subnet-router anycast address (RFC 4291 §2.6.1), which the sets above omit.
+  [match(fib(["daddr", "iif"], "type"), "==", "anycast"), drop],
+  [fromInternal, match(fib(["daddr", "iif"], "type"), "==", "unicast"), drop],
+  [fromInternal, match(concat(...port), "in", set("reserved")), drop],
+]);
 
 /** Filters ICMP errors. A sandbox may only send errors about connections on its own network. */
 const related: nftables.ChainDefinition = {
@@ -176,53 +274,28 @@ const related: nftables.ChainDefinition = {
   ]),
 };
 
-/**
- * Restricts 127.0.0.0/8 to host processes, even when a bridge routes it for a published port.
- *
- * Also keeps spoofed packets out of conntrack. Otherwise a sandbox could send itself a packet with another
- * sandbox's source address, and its traffic to that sandbox would then count as replies. Spoofed packets
- * aren't dropped here, because they are allowed within a single bridge. The same applies to remote sandboxes.
- */
-const raw: nftables.ChainDefinition = {
-  hook: { type: "filter", hook: "prerouting", priority: priorities.raw, policy: "accept" },
-  rules: rules("inet", [
-    [match(payload("ip daddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
-    [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
-    // Skip the remaining lookups for tunnel packets and for frames that only cross an overlay bridge.
-    [isUntracked, accept],
-    [bypassesBridge, drop],
-    [fromOthers, goTo("outsiders")],
-    [...fromUnderlay, accept],
-    [isSpoofed, notrack],
-  ]),
-};
+/** The TCP flags of a reset that answers a segment for an unknown connection (RFC 9293 §3.10.7.1). */
+const resetOnly = 0x04;
 
-/**
- * Drops external packets that spoof a sandbox's source address. This must happen before conntrack, which
- * would treat them as part of the sandbox's connections and send the host's ICMP errors to the sandbox.
- */
-const outsiders: nftables.ChainDefinition = {
-  rules: rules("inet", [
-    [match(fib("saddr", "oifname"), "!=", set("ifs")), accept],
-    // Exempt LAN-connected bridges: other machines share their subnets and may send via any link.
-    [match(fib("saddr", "oifname"), "!=", set("uplinked")), drop],
-  ]),
-};
-
-/** Marks spoofed packets for `input` and `forward`. Runs after mangle rules, which may overwrite the mark. */
-const reversePath: nftables.ChainDefinition = {
-  hook: { type: "filter", hook: "prerouting", priority: priorities.filter, policy: "accept" },
-  rules: rules("inet", [[match(ct("state"), "lacks", "established"), fromOurs, ...markIfSpoofed]]),
-};
+/** Filters outgoing packets after DNAT and before SNAT. */
+const egress = filterChain("postrouting", priorities.srcnat - 1, [
+  // NAT skips a segment that is outside the TCP window, so it reaches the host instead of the container. The
+  // container would ignore it, but the host's reset would end the connection.
+  [isInvalid, match(payload("tcp flags"), "==", resetOnly), match(fib("saddr", "type"), "==", "local"), drop],
+  [jump("overlay/egress")],
+]);
 
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
+  "from-bridge": fromBridgeChain,
   outsiders,
-  "reverse-path": reversePath,
-  related,
   input,
   forward,
+  "forward-established": forwardEstablished,
+  egress,
+  "check-source": checkSourceChain,
+  related,
   // If weft enabled forwarding, limit it to weft's networks. Bridges created since then belong to other
   // container engines, so their traffic is allowed too.
   "not-ours": {
@@ -249,9 +322,7 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
       [verdictMap(meta("nfproto"), "foreign")],
     ]),
   },
-  // Stops LAN machines from using the host as a router, but allows their replies to sandboxes.
-  neighbors: { rules: rules("inet", [[isEstablished, ret], [goTo("to-others")]]) },
-  spoofed: { rules: rules("inet", [[...fromUnderlay, ret], [drop]]) },
+  ...entryChains,
 };
 
 /**

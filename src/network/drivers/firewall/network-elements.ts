@@ -1,5 +1,6 @@
 import {
   addressPart,
+  contains,
   type Family,
   familyOf,
   type InterfaceAddress,
@@ -61,7 +62,10 @@ export function networkElements(
   if (hasUplink) elements.push(element("uplinked", [bridge]), element("segment", [bridge, bridge]));
   for (const address of hasUplink ? [] : addresses) {
     const host = addressPart(address);
-    elements.push(element(poolSets[familyOf(host)].bridges, [host]));
+    const names = poolSets[familyOf(host)];
+    elements.push(element(names.bridges, [host]));
+    for (const { pool } of network.pools)
+      if (contains(pool, host)) elements.push(element(names.subnets, [pool]));
   }
   if (network.internal) return elements;
   return [...elements, ...network.pools.flatMap((pool) => egressElements(pool, options, bridge))];
@@ -87,6 +91,6 @@ function egressElements(
 }
 
 const poolSets = {
-  4: { own: "own4", pools: "pools4", bridges: "bridges4", masq: "masq4", snat: "snat4" },
-  6: { own: "own6", pools: "pools6", bridges: "bridges6", masq: "masq6", snat: "snat6" },
+  4: { own: "own4", subnets: "subnets4", pools: "pools4", bridges: "bridges4", masq: "masq4", snat: "snat4" },
+  6: { own: "own6", subnets: "subnets6", pools: "pools6", bridges: "bridges6", masq: "masq6", snat: "snat6" },
 } as const;

@@ -1,18 +1,35 @@
 import { type Family, familyOf, type IpAddress, type MacAddress } from "../../../core/index.ts";
 import {
-  bridgedMark,
-  elementOf,
   hostNetns,
   type KernelObject,
   linkGroup,
   type NftTableObject,
   overlayTableName,
+  sectionElementOf,
+  tableSection,
   tunnelMark,
   tunnelSourcePorts,
 } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { clusterPortSets, controlChains, etcdChains, fromBridgeToControl, toEtcd } from "./cluster-ports.ts";
-import { beforeIp, bypassesBridge, isSpoofed, isUntracked, markIfSpoofed, notrack } from "./filter.ts";
+import {
+  clusterPortSets,
+  controlChains,
+  etcdChains,
+  toControl,
+  toEtcd,
+  untrackSpoofed,
+} from "./cluster-ports.ts";
+import {
+  beforeIp,
+  bypassesBridge,
+  filterChain,
+  fromBridge,
+  isEstablished,
+  isSpoofed,
+  isUntracked,
+  notrack,
+} from "./filter.ts";
+import { hostTable } from "./table.ts";
 
 const {
   accept,
@@ -27,6 +44,7 @@ const {
   payload,
   payloadBits,
   priorities,
+  ret,
   rules,
   set,
   setMeta,
@@ -61,7 +79,7 @@ const sets = {
   internal: { key: ["ifname"] },
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
-const element = elementOf(overlayTableName, sets);
+const element = sectionElementOf("overlay", sets);
 
 /** Matches packets received from a tunnel, or marked by a bridge before entering one. */
 export const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark);
@@ -127,7 +145,7 @@ const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   "from-node": {
     rules: rules("inet", [
       // A container on any bridge, including another engine's, can spoof a node's address.
-      [match(meta("iifkind"), "==", "bridge"), isSpoofed, drop],
+      [fromBridge, isSpoofed, drop],
       // The inner packet inherits the mark. Skipping conntrack stops NAT from redirecting it to a sandbox.
       [addMark, notrack, accept],
     ]),
@@ -136,19 +154,26 @@ const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   // addresses. Tracked packets are dropped because NAT redirected them here.
   receiving: {
     rules: rules("inet", [
-      [isUntracked, ...fromPeerToNode("ip", 4), accept],
+      [isUntracked, ...fromPeerToNode("ip", 4), goTo("received")],
       // An extension header can hide the UDP header from the sending host's rules; see the `forward` chain.
-      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...fromPeerToNode("ip6", 6), accept],
-      [isUntracked, ...isProbe("ip", 4), accept],
-      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), accept],
+      [
+        isUntracked,
+        match(payload("ip6 nexthdr"), "==", "udp"),
+        ...fromPeerToNode("ip6", 6),
+        goTo("received"),
+      ],
+      [isUntracked, ...isProbe("ip", 4), goTo("received")],
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), goTo("received")],
       [drop],
     ]),
   },
+  // A packet from a bridge could still be a container's, so leave it to the main `input` chain.
+  received: { rules: rules("inet", [[fromBridge, ret], [accept]]) },
   // A node may route third-party VXLAN traffic between other nodes.
   "forwarded-vxlan": {
     rules: rules("inet", [
-      [match(payload("ip saddr"), "in", set("nodes4")), accept],
-      [match(payload("ip6 saddr"), "in", set("nodes6")), accept],
+      [match(payload("ip saddr"), "in", set("nodes4")), ret],
+      [match(payload("ip6 saddr"), "in", set("nodes6")), ret],
       [goTo("no-tunnel")],
     ]),
   },
@@ -184,75 +209,62 @@ function nearVxlanChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefini
   };
 }
 
-/** Returns a base filter chain with an accept policy. */
-export function filterChain(
-  hook: nftables.ChainHook["hook"],
-  priority: number,
-  clauses: readonly (readonly nftables.Clause[])[],
-): nftables.ChainDefinition {
-  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
-}
+const chain = (clauses: readonly (readonly nftables.Clause[])[]) => ({ rules: rules("inet", clauses) });
 
 /**
- * VXLAN is unauthenticated, so this table lets only cluster hosts' tunnels send to the tunnel ports. It never
+ * VXLAN is unauthenticated, so this section lets only cluster hosts' tunnels send to the tunnel ports. It never
  * trusts the VNI, because the kernel may segment a packet after filtering and each segment can carry a
  * different one.
  *
  * These rules run on every packet between hosts, so they are kept to a minimum. VXLAN packets skip conntrack,
  * which would cost more than all the rules combined.
  */
-function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
+function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
   const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
-  const chains = {
-    // A reassembled packet takes the ingress interface of its last fragment, so check each fragment.
+  const isTracked = match(ct("state"), "lacks", "untracked");
+  return tableSection("overlay", sets, {
+    // A reassembled packet takes the ingress interface of its last fragment, so check each fragment. This
+    // needs a base chain of its own, because `raw` has to see reassembled packets.
     fragments: filterChain("prerouting", beforeReassembly, [
-      [match(meta("iifkind"), "==", "bridge"), goTo("from-bridge")],
+      [fromBridge, goTo("between-nodes")],
       [bypassesBridge, drop],
       // A tunnel that isn't attached to a bridge would deliver its frames to the host's IP stack.
       [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
     ]),
-    "from-bridge": {
-      rules: rules("inet", [
-        [...betweenNodes("ip", 4), isSpoofed, drop],
-        [...betweenNodes("ip6", 6), isSpoofed, drop],
-      ]),
-    },
-    // Must run before the host table's `raw` chain, which accepts untracked packets.
-    raw: filterChain("prerouting", priorities.raw - 1, [
+    "between-nodes": chain([
+      [...betweenNodes("ip", 4), isSpoofed, drop],
+      [...betweenNodes("ip6", 6), isSpoofed, drop],
+    ]),
+    raw: chain([[toTunnel, goTo("arriving")]]),
+    "from-bridge": chain([
       [toTunnel, jump("arriving")],
       // Don't track bridged frames: with br_netfilter, they could match an old connection and get NATed.
       [
         match(meta("iifname"), "in", set("overlays")),
         match(payload("ether daddr"), "!=", set("macs")),
         notrack,
+        accept,
       ],
+      untrackSpoofed,
     ]),
-    // Runs after other firewalls' mangle rules, which may overwrite the mark.
-    "reverse-path": filterChain("prerouting", priorities.filter, [
-      [...fromBridgeToControl, ...markIfSpoofed],
-    ]),
-    input: filterChain("input", priorities.filter - 2, [
+    input: chain([
       [toTunnel, goTo("receiving")],
-      [...fromBridgeToControl, jump("to-control")],
+      [fromBridge, ...toControl, jump("to-control")],
+      [isEstablished, ret],
       // Containers on an internal overlay may only ping their host and reply to it.
-      [
-        match(meta("iifname"), "in", set("internal")),
-        match(ct("state"), "lacks", "established"),
-        match(meta("l4proto"), "!=", ["icmp", "icmpv6"]),
-        drop,
-      ],
+      [match(meta("iifname"), "in", set("internal")), match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
       [...toEtcd, goTo("to-own-etcd")],
       // Frames sent to a bridge port's MAC are untracked, so they never match `ct state new`.
       [isUntracked, match(payload("tcp dport"), "in", set("etcd")), goTo("to-own-etcd")],
     ]),
-    forward: filterChain("forward", priorities.filter - 2, [
-      [...fromBridgeToControl, jump("forwarded-control")],
-      // Sandboxes on other hosts cannot use this host as a router.
-      [
-        match(masked(meta("mark"), tunnelMark | bridgedMark), "==", tunnelMark),
-        match(ct("state"), "has", "new"),
-        drop,
-      ],
+    forward: chain([
+      // With NET_RAW, a container controls where checksum offload writes (PACKET_VNET_HDR in packet(7)), so
+      // it can overwrite two bytes after filtering. IPv6 has no header checksum to catch this.
+      [match(meta("nfproto"), "==", "ipv6"), isTracked, jump("nearly-tunnel")],
+      // Match on the VXLAN header too, since checksum offload could still rewrite the protocol or port.
+      [...hasVxlanHeader, isTracked, jump("forwarded-vxlan")],
+      [isEstablished, ret],
+      [...toControl, fromBridge, jump("forwarded-control")],
       // A bridge also delivers frames sent to a port's MAC to the host, which would route them without NAT.
       [
         isUntracked,
@@ -260,33 +272,26 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
         match(meta("iifname"), "in", set("overlays")),
         drop,
       ],
-      // With NET_RAW, a container controls where checksum offload writes (PACKET_VNET_HDR in packet(7)), so
-      // it can overwrite two bytes after filtering. IPv6 has no header checksum to catch this.
-      [match(meta("nfproto"), "==", "ipv6"), match(ct("state"), "lacks", "untracked"), jump("nearly-tunnel")],
-      // Match on the VXLAN header too, since checksum offload could still rewrite the protocol or port.
-      [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
     ]),
     output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
-    // DNAT is complete at this point. Only tracked packets can be masqueraded as this host, so untracked
-    // traffic between other nodes is still forwarded.
-    postrouting: filterChain("postrouting", priorities.srcnat - 1, [
-      [toTunnel, match(ct("state"), "lacks", "untracked"), goTo("no-tunnel")],
-      [...isFromHostProcess, toTunnel, goTo("no-tunnel")],
+    egress: chain([
+      [toTunnel, goTo("sending")],
       [...toEtcd, goTo("to-other-etcd")],
+    ]),
+    // Only tracked packets can be masqueraded as this host, so untracked traffic between other nodes is still
+    // forwarded.
+    sending: chain([
+      [isTracked, goTo("no-tunnel")],
+      [...isFromHostProcess, goTo("no-tunnel")],
     ]),
     "nearly-tunnel": nearVxlanChain({ clear, encrypted }),
     ...tunnelChains,
     ...etcdChains,
     ...controlChains,
-  };
-  return {
-    kind: "nft-table",
-    netns: hostNetns,
-    definition: { family: "inet", table: overlayTableName, sets, chains },
-  };
+  });
 }
 
-/** Marks the host's own tunneled traffic so that {@link guardTable} doesn't treat it as forged. */
+/** Marks the host's own tunneled traffic so that {@link guardSection} doesn't treat it as forged. */
 const hostMarkTable: NftTableObject = {
   kind: "nft-table",
   netns: hostNetns,
@@ -343,7 +348,7 @@ export function nodeGuardObjects(ends: TunnelEnds, uplinks: readonly string[]): 
     ...[...hosts].map((one) => element(`hosts${familyOf(one)}`, [one])),
     ...(control?.ports ?? []).map((one) => element("control", [one])),
   ];
-  return [guardTable(tunnelPorts(port)), ...closed, ...nodes, ...managers, ...etcdPort];
+  return [hostTable, guardSection(tunnelPorts(port)), ...closed, ...nodes, ...managers, ...etcdPort];
 }
 
 export interface GuardedNetwork {
@@ -359,7 +364,8 @@ export interface GuardedNetwork {
  */
 export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
   return [
-    guardTable(tunnelPorts(port)),
+    hostTable,
+    guardSection(tunnelPorts(port)),
     hostMarkTable,
     element("overlays", [bridge]),
     element("macs", [mac]),

@@ -15,6 +15,9 @@ const tableSets = {
   segment: { key: ["ifname", "ifname"] },
   /** Bridges of internal networks, which only allow traffic within the network. */
   internal: { key: ["ifname"] },
+  /** Subnets that the host routes to a bridge without a LAN, so that only sandboxes can use them. */
+  subnets4: { key: ["ipv4_addr"], interval: true },
+  subnets6: { key: ["ipv6_addr"], interval: true },
   /** Subnets with external connectivity. */
   pools4: { key: ["ipv4_addr"], interval: true },
   pools6: { key: ["ipv6_addr"], interval: true },

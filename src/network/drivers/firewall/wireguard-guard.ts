@@ -10,8 +10,8 @@ import {
   wireguardTableName,
 } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { notrack } from "./filter.ts";
-import { beforeReassembly, filterChain } from "./overlay-guard.ts";
+import { filterChain, notrack } from "./filter.ts";
+import { beforeReassembly } from "./overlay-guard.ts";
 import { element, hostTable } from "./table.ts";
 
 const { accept, drop, fib, goTo, masked, match, meta, payload, priorities, rules, set, setMeta, withBits } =

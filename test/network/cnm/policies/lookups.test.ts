@@ -23,7 +23,7 @@ test("limits the log of denied DNS lookups by size and age", async () => {
   });
   for (let number = 0; number < 202; number++) await deny(`${number}.org`);
   facts.elements.set(
-    "outerLost4",
+    "policy/outerLost4",
     [2, 3].map((packets) => ({ key: [`10.1.0.${packets}`], packets })),
   );
   assert.deepEqual(

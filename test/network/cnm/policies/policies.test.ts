@@ -234,7 +234,7 @@ policyTest(
     await create("box");
     await set({ ...closed, mode: "audit" });
     assert.deepEqual(
-      world.fakeKernel.all().filter(({ object }) => /weft-policy/.test(identityOf(object))),
+      world.fakeKernel.all().filter(({ object }) => /policy/.test(identityOf(object))),
       [],
     );
     await set({ ...closed, egress: [{ ports: ["53/udp"] }, { to: [{ dns: "a.org" }] }] });

@@ -45,10 +45,10 @@ for (const [family, prefix, length] of [
           "eth0",
           ...(family === 6 ? ["nodad"] : []),
         );
-      const [guard] = nodeGuardObjects({ port: 4789, own: parseAddress(own), all: [] }, []);
-      assert.equal(guard?.kind, "nft-table");
-      nftables.commit(host.netlink(NETLINK_NETFILTER), nftables.createTable(guard.definition));
-      host.exec("nft", `add element inet weft-overlay nodes${family} { ${own}, ${node} }`);
+      for (const object of nodeGuardObjects({ port: 4789, own: parseAddress(own), all: [] }, []))
+        if (object.kind === "nft-table")
+          nftables.commit(host.netlink(NETLINK_NETFILTER), nftables.createTable(object.definition));
+      host.exec("nft", `add element inet weft overlay/nodes${family} { ${own}, ${node} }`);
 
       const fd = host.run(() => sys.socket(family === 4 ? sys.AF_INET : sys.AF_INET6, sys.SOCK_DGRAM, 0));
       sys.bind(fd, socketAddress(parseAddress(own), 4789), own);

@@ -95,9 +95,9 @@ function line(object: KernelObject): string {
     case "neighbor":
       return `${object.address} is ${object.mac} on ${object.link}`;
     case "nft-table":
-      return `table ${object.definition.family} ${object.definition.table}`;
+      return `table ${object.definition.family} ${object.section ?? object.definition.table}`;
     case "nft-element":
-      return `${object.set} ${String(object.element.key)}`;
+      return `${object.set.replace("overlay/", "")} ${String(object.element.key)}`;
     default:
       return object.kind;
   }
@@ -117,12 +117,14 @@ const plain = [
   "icc br-net,br-net",
   "own4 br-net,10.88.0.0/24",
   "bridges4 10.88.0.253",
+  "subnets4 10.88.0.0/24",
   "pools4 10.88.0.0/24",
   "masq4 10.88.0.0/24",
   "vxlan 70000 from 192.0.2.1 port 4789 vx-net mtu 1450",
   "tunnel vx-net in br-net",
   "up vx-net",
-  "table inet weft-overlay",
+  "table inet weft",
+  "table inet overlay",
   "table bridge weft-overlay",
   "overlays br-net",
   "macs 02:57:00:00:00:01",
@@ -253,7 +255,8 @@ test("firewalls and reserves the VXLAN port even on a node with no networks", ()
   };
   // The duplicate address simulates the stale record of a node that was replaced.
   assert.deepEqual(plan("guard", "192.0.2.1", "192.0.2.2", "192.0.2.2"), [
-    "table inet weft-overlay",
+    "table inet weft",
+    "table inet overlay",
     "hosts4 192.0.2.1",
     "hosts4 192.0.2.2",
     "nodes4 192.0.2.1",

@@ -8,7 +8,10 @@ import {
   type FieldValue,
 } from "./datatypes.ts";
 
-/** An integer field. `integer` is its width in bits, up to 48. Defaults to network byte order. */
+/**
+ * An integer field. `integer` is its width in bits: up to 48, or 128 for values written as IPv6 addresses.
+ * Defaults to network byte order.
+ */
 export interface IntegerField {
   readonly integer: number;
   readonly order?: "host";
@@ -31,6 +34,7 @@ const maxIntegerBytes = 6;
 export function fieldDatatype(type: FieldType): Datatype {
   if (typeof type === "string") return datatypes[type];
   if ("raw" in type) return { id: rawId, size: type.raw, order: "network", codec: rawCodec(type.raw) };
+  if (type.integer === 128) return { ...datatypes.ipv6_addr, id: integerId };
   const size = Math.ceil(type.integer / 8);
   if (size < 1 || size > maxIntegerBytes)
     throw new RangeError(`an integer field cannot have ${type.integer} bits`);

@@ -24,7 +24,7 @@ export {
 } from "./commit.ts";
 export type { Verdict } from "./data.ts";
 export { type FieldValue, protocolNumberOf } from "./datatypes.ts";
-export { listAllChains, listElements, listRules, listSets, listTables } from "./dump.ts";
+export { listAllChains, listChains, listElements, listRules, listSets, listTables } from "./dump.ts";
 export {
   addElements,
   deleteElements,
@@ -50,6 +50,7 @@ export * from "./rules/index.ts";
 export { addSet, deleteSet, type SetType } from "./set.ts";
 export { addTable, deleteTable } from "./table.ts";
 export {
+  addContents,
   type ChainDefinition,
   createTable,
   readTables,

@@ -42,11 +42,19 @@ export interface TableDefinition extends TableName {
  * {@link rebuildTable} to replace a table.
  */
 export function createTable(definition: TableDefinition, options?: CreateOptions): readonly Change[] {
+  const { family, table, flags, comment } = definition;
+  return [
+    ...addTable({ family, table, ...compact({ flags, comment }) }, options),
+    ...addContents(definition),
+  ];
+}
+
+/** Builds the changes that add a definition's sets, chains and rules to an existing table. */
+export function addContents(definition: TableDefinition): readonly Change[] {
   const { family, table, chains } = definition;
   const name = { family, table };
   const entries = Object.entries(chains);
   return [
-    ...addTable({ ...name, ...compact({ flags: definition.flags, comment: definition.comment }) }, options),
     ...Object.entries(definition.sets).flatMap(([set, type]) => addSet({ ...name, set }, type)),
     ...entries.flatMap(([chain, { hook, comment }]) =>
       addChain({ ...name, chain, ...compact({ hook, comment }) }),
@@ -149,12 +157,18 @@ const EAGAIN = 11;
  * sets and regular chains not in the definition, since those rules may use them. Unknown base chains are
  * deleted. The table's flags are updated, but its comment is not, because the kernel can't change it.
  *
+ * `isDeleted` names the chains that the same transaction has already deleted.
+ *
  * Throws KernelError. The commit fails with ENOENT if the table doesn't exist.
  */
-export function rebuildTable(socket: NetlinkSocket, definition: TableDefinition): readonly Change[] {
+export function rebuildTable(
+  socket: NetlinkSocket,
+  definition: TableDefinition,
+  isDeleted: (chain: string) => boolean = () => false,
+): readonly Change[] {
   const { family, table } = definition;
   const name = { family, table };
-  const chains = listChains(socket, name);
+  const chains = listChains(socket, name).filter(({ chain }) => !isDeleted(chain));
   if (!chains.some(({ chain }) => definition.chains[chain]?.kept))
     return [...deleteTable(name), ...createTable(definition)];
   const sets = listSets(socket, name);

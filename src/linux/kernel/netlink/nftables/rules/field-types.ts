@@ -67,7 +67,6 @@ export const headerFields = {
   "arp saddr ip": field("network", 14, 4, "ipv4_addr", arp),
   "icmp type": field("transport", 0, 1, "icmp_type", icmp),
   "icmpv6 type": field("transport", 0, 1, "icmpv6_type", icmpv6),
-  "icmpv6 taddr": field("transport", 8, 16, "ipv6_addr", icmpv6),
 } as const satisfies Readonly<Record<string, HeaderFieldSpec>>;
 
 /** A header field name in nft syntax. */
