@@ -31,5 +31,11 @@ export { canPing, findPathMtu, internetChecksum, type ProbePath } from "./path-m
 export { openPseudoTerminal, setTerminalSize } from "./pseudo-terminal.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";
-export { entryChains, sectionElementOf, sectionOf, tableSection } from "./table-sections.ts";
+export {
+  entryChains,
+  invalidatesVerdicts,
+  sectionElementOf,
+  sectionOf,
+  tableSection,
+} from "./table-sections.ts";
 export { hasOwnUserNamespace, mappedIds, openOwnerOfNetns, runsInUserNamespace } from "./user-namespace.ts";

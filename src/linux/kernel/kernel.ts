@@ -1,6 +1,7 @@
 import type { Family, IpAddress, MacAddress, ProtocolNumber } from "../../core/index.ts";
 import type { KernelError } from "./kernel-error.ts";
 import type { Flow, UntrackedFlow } from "./netlink/conntrack/index.ts";
+import type { RuleDefinition } from "./netlink/nftables/index.ts";
 import type { KernelObject, NetnsRef, NftElementObject } from "./objects.ts";
 
 /** A single change to the host's kernel state. */
@@ -18,7 +19,12 @@ export type OpResult = KernelError | "skipped" | undefined;
  * A follow-up action for a change, such as announcing an address. Effects must be idempotent, because they
  * run again if a crash interrupts the change. A failed effect is reported but does not roll back the change.
  */
-export type Effect = AnnounceEffect | DeleteFlowsEffect | ReplaceFlowsEffect | RenewElementsEffect;
+export type Effect =
+  | AnnounceEffect
+  | DeleteFlowsEffect
+  | ReplaceFlowsEffect
+  | RenewElementsEffect
+  | CacheVerdictsEffect;
 
 /**
  * Announces that addresses have a new owner, so that neighbors update the MAC address in their caches. Sends
@@ -67,6 +73,15 @@ export interface RenewElementsEffect {
   readonly effect: "renew-elements";
   readonly deleted: readonly NftElementObject[];
   readonly renewed: readonly NftElementObject[];
+}
+
+/** Turns on the policy verdict cache, after clearing `mark` from every connection that still has it. */
+export interface CacheVerdictsEffect {
+  readonly effect: "cache-verdicts";
+  /** The conntrack mark that the rules read and write. */
+  readonly mark: number;
+  readonly read: RuleDefinition;
+  readonly write: RuleDefinition;
 }
 
 /** An effect's result: undefined on success. */

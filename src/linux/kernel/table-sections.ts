@@ -5,7 +5,13 @@
 
 import { tableName } from "./marks.ts";
 import type { ChainDefinition, RuleStep, SetType, TableDefinition } from "./netlink/nftables/index.ts";
-import { elementOf, hostNetns, type NftTableObject, type TableSection } from "./objects.ts";
+import {
+  elementOf,
+  hostNetns,
+  type KernelObject,
+  type NftTableObject,
+  type TableSection,
+} from "./objects.ts";
 
 export const tableSections: readonly TableSection[] = ["overlay", "policy"];
 
@@ -80,4 +86,16 @@ export function splitTable(whole: NftTableObject): readonly NftTableObject[] {
     return isInUse ? { ...whole, section, definition } : [];
   });
   return [{ ...whole, definition: main }, ...sections];
+}
+
+/**
+ * The chains of the policy section that read and write cached verdicts. They aren't part of any plan. See
+ * network/policy-rules/verdict-cache.ts.
+ */
+export const verdictCacheChains = { read: "policy/cache-read", write: "policy/cache-write" } as const;
+
+/** Whether creating, changing or deleting an object turns off the verdict cache. */
+export function invalidatesVerdicts(object: KernelObject): boolean {
+  if (object.kind === "nft-table") return object.section === "policy";
+  return object.kind === "nft-element" && sectionOf(object.set) === "policy";
 }

@@ -3,6 +3,7 @@ import {
   type Effect,
   hostNetns,
   type Identity,
+  invalidatesVerdicts,
   isHostRule,
   type Kernel,
   type KernelQuery,
@@ -227,7 +228,7 @@ export class Reconciler {
       const wantedOf = (one: Identity) => this.#desired.get(one);
       const drifts = await driftOf({ get: wantedOf, identities: () => identities }, found);
       const { deletions, creations } = diff(identities, wantedOf, this.#cache, this.#ranks);
-      const { failures, effects } = await this.#executor.run([...deletions, ...creations], "continue");
+      const { failures, effects } = await this.#execute([...deletions, ...creations], "continue");
       await this.#removals.runEffects(effects);
       const left = new Set([...failures.map(({ step }) => step.identity), ...this.#unrepaired()]);
       return { repaired: drifts.filter(({ identity }) => !left.has(identity)), failures };
@@ -344,13 +345,20 @@ export class Reconciler {
     // Computed once, because canDefer() reads the journal and the code below removes entries from it.
     const background = new Set(deletions.filter(canDefer));
     const now = deletions.filter((step) => !background.has(step));
-    const result = await this.#executor.run([...now, ...creations], onFailure);
+    const result = await this.#execute([...now, ...creations], onFailure);
     const failed = new Set(result.failures.map(({ step }) => step));
     const stopped = onFailure === "stop" && failed.size > 0;
     // If the run stopped on a failure, `#rollBack` clears the journal entries instead.
     if (!stopped)
       await this.#previousValues.forget(identitiesOfSteps(now.filter((step) => !failed.has(step))));
     return { ...result, background: [...background] };
+  }
+
+  async #execute(steps: readonly ReconcileStep[], onFailure: OnFailure): Promise<RunResult> {
+    const result = await this.#executor.run(steps, onFailure);
+    if (steps.some(({ object }) => object.kind !== "held" && invalidatesVerdicts(object)))
+      this.events.emit({ event: "verdicts-invalidated" });
+    return result;
   }
 
   /** Rolls back a failed change and waits for its objects to be removed. Returns any errors. */

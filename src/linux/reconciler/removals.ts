@@ -16,8 +16,9 @@ import { runEffects } from "./executor.ts";
 import { allIdentitiesOf, type PlannedObject } from "./object.ts";
 import type { StateCache } from "./state-cache.ts";
 
-/** Reports a failure that the reconciler doesn't return to a caller. */
+/** Reports a failure or side effect that the reconciler doesn't return to a caller. */
 export type ReconcilerEvent =
+  | { readonly event: "verdicts-invalidated" }
   | { readonly event: "tuning-skipped"; readonly what: string; readonly error: unknown }
   | { readonly event: "effect-failed"; readonly effect: Effect; readonly error: unknown }
   | { readonly event: "removal-failed"; readonly errors: readonly unknown[] };

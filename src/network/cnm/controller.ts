@@ -32,6 +32,7 @@ import type { Verb } from "./operations.ts";
 import { driverPlans, removeDriverPlans } from "./plans.ts";
 import { recordLookup } from "./policies/lookups.ts";
 import { Policies } from "./policies/policies.ts";
+import { maintainVerdictCache } from "./policies/verdict-cache.ts";
 import { AppRecords } from "./records/app-records.ts";
 import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/records.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
@@ -126,6 +127,7 @@ export class Controller {
       const context = controller.#context;
       await context.locks.run(hostLock, () => restore(context, controller.#allocator));
       controller.#repair.start();
+      controller.#unsubscribers.push(maintainVerdictCache(context));
       return controller;
     } catch (error) {
       await controller.close().catch(() => {}); // keep the original error

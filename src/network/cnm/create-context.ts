@@ -43,7 +43,8 @@ export function createContext(
     if (event.event === "effect-failed")
       events.emit({ event: "effect-failed", what: event.effect.effect, error: event.error });
     else if (event.event === "tuning-skipped") events.emit(event);
-    else for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
+    else if (event.event === "removal-failed")
+      for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
   });
   const context: CnmContext = {
     store: new LazyStore(deps.store, deps.clock, (error) =>

@@ -24,4 +24,5 @@ export { type Direction, directions, enforced, isolationOf, memoize, namesOf } f
 export { guardNetwork } from "./source-guard.ts";
 export { denialSeconds, denialSets, learnedAddress, policySection } from "./tables.ts";
 export { planTracking } from "./tracking.ts";
+export { cacheVerdicts } from "./verdict-cache.ts";
 export { containerZone } from "./zones.ts";

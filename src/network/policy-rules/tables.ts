@@ -23,6 +23,7 @@ const {
   insert,
   jump,
   map,
+  masked,
   match,
   meta,
   payload,
@@ -161,7 +162,14 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   const isMember = [
     ...memberRules(family, peer),
     ...(direction === "egress"
-      ? [[match(learned, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learned), ret]]
+      ? [
+          [
+            match(learned, "in", set(`learnt${family}`)),
+            insert("update", `learnt${family}`, learned),
+            markAllowed,
+            ret,
+          ],
+        ]
       : []),
   ];
   // Allow routing mesh traffic from other nodes. Connections from a node's proxy, processes and containers
@@ -265,6 +273,7 @@ const isNewInZone = [match(ct("state"), "lacks", "established"), match(ct("zone"
 const fromOverlay = match(meta("iifname"), "in", set("overlays"));
 
 const forward: Chains[string] = [
+  [jump("cache-read")],
   [...isNewInZone, fromOverlay, jump("zoned")],
   [fromBridges, goTo("judge")],
   [match(meta("oifname"), "in", set("bridges")), goTo("judge")],
@@ -293,7 +302,11 @@ const chains: Chains = {
     [match(meta("oifname"), "in", set("overlays")), setMeta("mark", withBits(meta("mark"), bridgedMark))],
   ],
   judge: families.map((family) => [endsIn(family).isOfFamily, goTo(`judge${family}`)]),
-  allow: [[setMeta("priority", 0), markAllowed]],
+  allow: [
+    // A packet that is already marked was allowed by a DNS rule. Don't cache that, since each packet renews it.
+    [match(masked(meta("mark"), allowedMark), "==", 0), jump("cache-write")],
+    [setMeta("priority", 0), markAllowed],
+  ],
   ...familyChains(4),
   ...familyChains(6),
 };
@@ -305,6 +318,9 @@ export const policySection: NftTableObject = tableSection("policy", sets, {
   "from-bridge": chain(trackingRules),
   forward: chain(forward),
   input: chain(input),
+  // Filled in by verdict-cache.ts.
+  "cache-read": { rules: [], kept: true },
+  "cache-write": { rules: [], kept: true },
   ...Object.fromEntries(Object.entries(chains).map(([name, clauses]) => [name, chain(clauses)])),
 });
 

@@ -113,6 +113,12 @@ test("applies policy changes to an open connection without closing it", () =>
     await set(db);
     serverEnd.write("one");
     assert.equal(await next(), "one");
+    await until("the verdict cache is on", () =>
+      host.netns.exec("nft", "list chain inet weft policy/cache-read").includes("mark"),
+    );
+    serverEnd.write("cached");
+    assert.equal(await next(), "cached");
+    assert.match(host.netns.exec("conntrack", "-L", "-p", "tcp", "--state", "ESTABLISHED"), /mark=[1-9]/);
     await set({ ...db, ingress: [] });
     serverEnd.write("two");
     const isDenied = () =>

@@ -22,6 +22,7 @@ import { addElements, commit, deleteElements } from "../netlink/nftables/index.t
 import { hostNetns, type NftElementObject } from "../objects.ts";
 import * as sys from "../syscalls.ts";
 import type { NetlinkSession } from "./session.ts";
+import { enableVerdictCache } from "./verdict-cache.ts";
 
 /**
  * Runs the effects, continuing past failures, and returns each one's error (undefined on success). Flow
@@ -55,7 +56,7 @@ export async function runEffects(
   return effects.map((effect) => failures.get(effect));
 }
 
-function runOne(session: NetlinkSession, effect: Exclude<Effect, DeleteFlowsEffect>): void {
+async function runOne(session: NetlinkSession, effect: Exclude<Effect, DeleteFlowsEffect>): Promise<void> {
   switch (effect.effect) {
     case "announce":
       announce(session, effect);
@@ -63,6 +64,9 @@ function runOne(session: NetlinkSession, effect: Exclude<Effect, DeleteFlowsEffe
     case "replace-flows":
       deleteFlows(session.netfilter(hostNetns), effect.deleted);
       addFlows(session.netfilter(hostNetns), effect.added);
+      break;
+    case "cache-verdicts":
+      await enableVerdictCache(session.netfilter(hostNetns), effect);
       break;
     case "renew-elements":
       renewElements(session, effect);

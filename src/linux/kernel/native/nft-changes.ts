@@ -22,8 +22,9 @@ import {
 } from "../netlink/nftables/index.ts";
 import type { NetlinkSocket } from "../netlink/socket.ts";
 import type { AcceptRuleObject, NftElementObject, NftTableObject, TableSection } from "../objects.ts";
-import { entryChains, sectionOf, tableSections } from "../table-sections.ts";
+import { entryChains, invalidatesVerdicts, sectionOf, tableSections } from "../table-sections.ts";
 import { acceptRuleChanges } from "./accept-rules.ts";
+import { disableVerdictCache } from "./verdict-cache.ts";
 
 export type NftOperation = Operation & {
   readonly object: NftTableObject | NftElementObject | AcceptRuleObject;
@@ -166,6 +167,8 @@ function changesOf(
       // Elements can't be modified, so an update is a delete and an add in the same transaction.
       const [deleted, added] = [elementsWithout("create"), elementsWithout("delete")];
       return [
+        // Doing this in the same transaction is what makes revocation immediate.
+        ...(invalidatesVerdicts(object) ? disableVerdictCache() : []),
         ...(deleted.length === 0 ? [] : deleteElements(object, object.type, deleted)),
         ...(added.length === 0 ? [] : addElements(object, object.type, added)),
       ];

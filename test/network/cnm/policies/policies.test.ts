@@ -241,3 +241,21 @@ policyTest(
     assert.equal(world.held.all.filter(({ type }) => type === "dns-rules").length, 1);
   },
 );
+
+policyTest(
+  "turns the verdict cache back on once per burst of changes, with a new mark",
+  async ({ world, set, create }, seen) => {
+    const marks = async () => {
+      await world.settle();
+      return seen.effects.splice(0).flatMap((one) => (one.effect === "cache-verdicts" ? one.mark : []));
+    };
+    await create("a");
+    assert.deepEqual(await marks(), []);
+    await set(closed);
+    await create("b");
+    assert.deepEqual(await marks(), [0x100000]);
+    assert.deepEqual(await marks(), []);
+    await create("c");
+    assert.deepEqual(await marks(), [0x200000]);
+  },
+);

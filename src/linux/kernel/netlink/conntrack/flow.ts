@@ -119,6 +119,7 @@ export const flowAttributes = attributes({
   received: nested(10, counters),
   id: attribute(12, u32be),
   zone: attribute(18, u16be),
+  markMask: attribute(21, u32be),
   filter: nested(25, filter),
 });
 

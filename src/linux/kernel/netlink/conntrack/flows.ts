@@ -1,4 +1,4 @@
-import { familyOf } from "../../../../core/index.ts";
+import { familyOf, inSlices } from "../../../../core/index.ts";
 import { isKernelError } from "../../kernel-error.ts";
 import { attribute, attributes } from "../attributes.ts";
 import {
@@ -122,6 +122,29 @@ export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): numb
     }
   }
   return deleted;
+}
+
+/** Resets the conntrack mark of every flow whose mark is exactly `mark`. Rejects with KernelError. */
+export async function clearMark(socket: NetlinkSocket, mark: number): Promise<void> {
+  const body = withNfgenmsg(familyNumber(undefined), 0, flowAttributes, { mark, markMask: 0xffff_ffff });
+  const flows = await socket.dumpAsync({ ...flowDump({}), body }, decodeFlow);
+  for await (const batch of inSlices(flows, batchSize))
+    for (const outcome of socket.request(batch.map(unmarkFlow)))
+      if (outcome !== undefined && !isKernelError(outcome, "ENOENT")) throw outcome;
+}
+
+function unmarkFlow({ original, zone }: Flow): NetlinkRequest {
+  return {
+    type: messageType(IPCTNL_MSG_CT_NEW),
+    flags: 0,
+    call: "IPCTNL_MSG_CT_NEW",
+    object: `flow from ${original.source} to ${original.destination}`,
+    body: withNfgenmsg(familyNumber(familyOf(original.source)), 0, flowAttributes, {
+      original: tupleToWire(original),
+      zone,
+      mark: 0,
+    }),
+  };
 }
 
 /** An established TCP connection that conntrack isn't tracking. `zone` applies to both directions. */

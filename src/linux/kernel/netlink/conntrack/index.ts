@@ -9,6 +9,7 @@ export { decodeFlow, type Flow, TCP_CONNTRACK_ESTABLISHED } from "./flow.ts";
 export { type FlowFilter, type FlowHints, matchesFlow } from "./flow-filter.ts";
 export {
   addFlows,
+  clearMark,
   countFlows,
   deleteFlow,
   deleteFlows,

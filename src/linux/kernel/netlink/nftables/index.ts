@@ -43,6 +43,7 @@ export {
   deleteRule,
   flushChain,
   type Rule,
+  type RuleDefinition,
   type RuleStep,
 } from "./rule.ts";
 export { ruleText } from "./rule-text.ts";

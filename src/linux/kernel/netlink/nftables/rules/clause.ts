@@ -33,7 +33,7 @@ export interface NatLiteral {
 export type Clause =
   | { readonly clause: "match"; readonly left: Term; readonly op: MatchOperator; readonly right: Operand }
   | { readonly clause: "set-meta"; readonly key: MetaKey; readonly value: FieldValue | Term }
-  | { readonly clause: "set-zone"; readonly value: number | Term }
+  | { readonly clause: "set-ct"; readonly key: "zone" | "mark"; readonly value: number | Term }
   | ({ readonly clause: "insert"; readonly key: Term } & Pick<Dynset, "set" | "op" | "inner">)
   | NatClause
   | { readonly clause: "masquerade"; readonly flags: readonly NatFlag[] }
@@ -75,7 +75,12 @@ export function setMeta(key: MetaKey, value: FieldValue | Term): Clause {
 
 /** Sets the packet's conntrack zone. Must run before conntrack, and overrides any later `notrack`. */
 export function setZone(value: number | Term): Clause {
-  return { clause: "set-zone", value };
+  return { clause: "set-ct", key: "zone", value };
+}
+
+/** Sets the mark of the packet's conntrack entry. */
+export function setConnectionMark(value: number): Clause {
+  return { clause: "set-ct", key: "mark", value };
 }
 
 /** Inserts a key into a dynamic set, like nft's `add|update @set { key inner }`. See {@link Dynset}. */

@@ -43,8 +43,11 @@ function compile(clause: Clause, known: KnownProtocols): readonly RuleStep[] {
         ...loadValue(clause.value, metaTypes[clause.key], known),
         { kind: "meta-set", key: clause.key, from: 0 },
       ];
-    case "set-zone":
-      return [...loadValue(clause.value, ctTypes.zone, known), { kind: "ct-set", key: "zone", from: 0 }];
+    case "set-ct":
+      return [
+        ...loadValue(clause.value, ctTypes[clause.key], known),
+        { kind: "ct-set", key: clause.key, from: 0 },
+      ];
     case "insert": {
       const { clause: _, key, ...rest } = clause;
       return [...known.require(key), ...load(key), { kind: "dynset", from: 0, ...rest }];

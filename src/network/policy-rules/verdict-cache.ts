@@ -1,0 +1,35 @@
+// Once policies have allowed an established connection, its conntrack mark is set to the current generation,
+// and its later packets skip the policy rules. Three things keep a stale verdict from being used:
+//
+// - The transaction that changes a policy set also deletes the two cache rules.
+// - Before a generation is reused, it is cleared from the connections that have been idle since its last use.
+// - The generation is a constant in the rules. A packet sees only one version of the rules, so it can't be
+//   evaluated with the old sets and then get the new generation.
+
+import { allowedMark, type CacheVerdictsEffect } from "../../linux/kernel/index.ts";
+import { nftables } from "../../linux/kernel/netlink/index.ts";
+
+const { ct, goTo, masked, match, meta, rule, setConnectionMark, setMeta, withBits } = nftables;
+
+/** Generations 1 to 15 use conntrack mark bits 20 to 23. weft's packet marks don't, in case a rule copies them. */
+const generations = 15;
+const shift = 20;
+
+/** Returns the effect that turns on the cache for the `nth` time, counting from 0. */
+export function cacheVerdicts(nth: number): CacheVerdictsEffect {
+  const mark = ((nth % generations) + 1) << shift;
+  const isEstablished = match(ct("state"), "has", "established");
+  // Other software may compare its own marks exactly, so don't add bits to them.
+  const hasNoForeignMark = match(masked(ct("mark"), ~(generations << shift)), "==", 0);
+  return {
+    effect: "cache-verdicts",
+    mark,
+    read: rule("inet", [
+      match(ct("mark"), "==", mark),
+      isEstablished,
+      setMeta("mark", withBits(meta("mark"), allowedMark)),
+      goTo("forward-established"),
+    ]),
+    write: rule("inet", [isEstablished, hasNoForeignMark, setConnectionMark(mark)]),
+  };
+}
