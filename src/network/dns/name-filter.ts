@@ -1,10 +1,10 @@
 import { addressFromBytes, type Id, type IpAddress, matchesName } from "../../core/index.ts";
-import { answerRecords } from "./answer-records.ts";
+import { type AnswerRecord, answerRecords } from "./answer-records.ts";
 import type { UpstreamServer } from "./forward/upstream-server.ts";
 import { rcode, recordType } from "./protocol.ts";
-import { copyQuery } from "./query.ts";
+import { copyQuery, type Query } from "./query.ts";
 import type { Forward, ForwardRequest, Reply } from "./responder.ts";
-import { encodeErrorReply } from "./response.ts";
+import { encodeErrorReply, optBytes, writeOpt } from "./response.ts";
 
 /**
  * The external names a sandbox may resolve. Enforced here because the resolver forwards from the host
@@ -40,8 +40,8 @@ export interface NameFilterInit {
 /** Per-sandbox rate limit for reporting lookups to the main thread, to keep from overloading it. */
 const reportLimit = { max: 500, periodMs: 5000 } as const;
 /**
- * `addresses` limits how many addresses from one answer are allowed. `waiting` limits how many queries are
- * queued while a sandbox's labels are still unknown.
+ * `addresses` limits how many addresses from one answer are allowed and returned. `waiting` limits how many
+ * queries are queued while a sandbox's labels are still unknown.
  */
 const limits = { addresses: 64, waiting: 32 } as const;
 /** Caps TTLs so that clients don't cache an address for longer than the firewall allows it. */
@@ -94,7 +94,8 @@ export class NameFilter {
     const addresses = takeAddresses(reply);
     const opened = addresses.length === 0 ? Promise.resolve() : this.#report(name, addresses);
     if (!isListed) return reply;
-    return opened === undefined ? encodeErrorReply(query, rcode.SERVFAIL) : opened.then(() => reply);
+    if (opened === undefined) return encodeErrorReply(query, rcode.SERVFAIL);
+    return opened.then(() => withoutExcessAddresses(query, reply));
   }
 
   /** Reports a lookup. Returns undefined if the sandbox is over its rate limit. */
@@ -118,12 +119,30 @@ export class NameFilter {
 /** Returns the addresses in a response and clamps their TTLs in place. */
 function takeAddresses(reply: Uint8Array): readonly IpAddress[] {
   const view = new DataView(reply.buffer, reply.byteOffset, reply.length);
-  const lengths: Partial<Record<number, number>> = { [recordType.A]: 4, [recordType.AAAA]: 16 };
-  const records = answerRecords(reply).filter(({ type, data }) => lengths[type] === data.length);
+  const records = answerRecords(reply).filter(isAddress);
   for (const { ttlOffset } of records)
     view.setUint32(ttlOffset, Math.min(view.getUint32(ttlOffset), maxTtlSeconds));
   return records
     .slice(0, limits.addresses)
     .map(({ data }) => addressFromBytes(data))
     .sort();
+}
+
+/** Cuts a response off after the last address that {@link takeAddresses} returns, if there are more. */
+function withoutExcessAddresses(query: Query, reply: Uint8Array): Uint8Array {
+  const records = answerRecords(reply);
+  const [last, excess] = records.filter(isAddress).slice(limits.addresses - 1);
+  if (last === undefined || excess === undefined) return reply;
+  const end = last.data.byteOffset - reply.byteOffset + last.data.length;
+  const additionals = query.edns === undefined ? 0 : 1;
+  const message = Buffer.concat([reply.subarray(0, end), Buffer.alloc(additionals * optBytes)]);
+  message.writeUInt16BE(records.indexOf(last) + 1, 6); // ANCOUNT
+  message.writeUInt16BE(0, 8); // NSCOUNT
+  message.writeUInt16BE(additionals, 10); // ARCOUNT
+  writeOpt(message, end, query, rcode.NOERROR);
+  return message;
+}
+
+function isAddress({ type, data }: AnswerRecord): boolean {
+  return (type === recordType.A && data.length === 4) || (type === recordType.AAAA && data.length === 16);
 }

@@ -5,6 +5,8 @@ import { decode, encode } from "dns-packet";
 import type { Id } from "../../../src/core/index.ts";
 import { NameFilter, type NameLookup, type NameRules } from "../../../src/network/dns/name-filter.ts";
 import { parseQuery } from "../../../src/network/dns/query.ts";
+import { aRecords, responseTo, toQuery } from "./forward/upstream-samples.ts";
+import { dataOf, decodeResponse, opt, queryFor } from "./samples.ts";
 
 const patterns = ["*.example.org", "exact.test"];
 
@@ -107,4 +109,21 @@ test("rate-limits lookup reports separately for denied and allowed names", async
   assert.equal((await ask("late.example.org"))?.rcode, 2);
   time.now += 5000;
   assert.equal((await ask("late.example.org"))?.rcode, 0);
+});
+
+test("returns exactly the addresses that it opens", async () => {
+  for (const count of [64, 65, 80])
+    for (const edns of [{}, opt(1232)]) {
+      const { filter, lookups } = filterWith("refuse");
+      const query = queryFor("exact.test", "A", edns);
+      const all = Array.from({ length: count }, (_, at) => `203.0.113.${at}`);
+      const alias = { type: "CNAME", name: "exact.test", data: "cdn.test" } as const;
+      const upstream = () => responseTo(query, { answers: [alias, ...aRecords("cdn.test", 60, ...all)] });
+      const reply = decodeResponse(
+        await filter.answer({ query: toQuery(query), transport: "tcp" }, upstream),
+      );
+      assert.deepEqual(dataOf(reply), [...(lookups[0]?.addresses ?? []), "cdn.test"]);
+      assert.equal(reply.answers?.length, 65);
+      if (count > 64) assert.equal(reply.additionals?.length, edns.additionals?.length ?? 0);
+    }
 });
