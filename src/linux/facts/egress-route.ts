@@ -3,7 +3,7 @@ import { isOwnLink } from "../kernel/index.ts";
 import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 import { type HostLink, readHostLink } from "./host-link.ts";
 
-const { getLink, listAddresses, listLinks, routeTo } = rtnetlink;
+const { getLink, listAddresses, listLinks, routeMtuTo, routeTo } = rtnetlink;
 
 /** The host's route to the Internet. */
 export interface EgressRoute {
@@ -12,6 +12,8 @@ export interface EgressRoute {
   readonly gateway?: IpAddress | undefined;
   /** Source address of outgoing packets. */
   readonly source?: IpAddress | undefined;
+  /** The route's own MTU in bytes, as set by some DHCP clients and by router advertisements. */
+  readonly mtu?: number | undefined;
 }
 
 /** Public addresses (a.root-servers.net) for looking up the default route. No packets are sent. */
@@ -23,7 +25,13 @@ export function readEgressRoute(socket: NetlinkSocket, family: Family): EgressRo
   const name = route?.link === undefined ? undefined : getLink(socket, route.link)?.name;
   const link = name === undefined ? undefined : readHostLink(socket, name);
   if (link === undefined) return undefined;
-  return { link, gateway: route?.gateway ?? route?.via, source: route?.preferredSource };
+  const mtu = routeMtuTo(socket, probeTargets[family]);
+  return { link, gateway: route?.gateway ?? route?.via, source: route?.preferredSource, mtu };
+}
+
+/** Returns the MTU of a route to the Internet. Ignores routes over weft's links, whose MTU depends on this. */
+export function egressMtuOf(route: EgressRoute | undefined): number | undefined {
+  return route === undefined || route.link.ours ? undefined : Math.min(route.link.mtu, route.mtu ?? Infinity);
 }
 
 /** Returns the outgoing interface for an address, or undefined if unroutable. Throws KernelError. */

@@ -92,7 +92,7 @@ export type HostChange =
   | { readonly change: "links"; readonly links: readonly string[] }
   /**
    * Names of non-weft links that were added, removed, or changed in a way that affects their subinterfaces.
-   * Also includes bridges that gained or lost a default route.
+   * Also includes links that gained or lost a default route.
    */
   | { readonly change: "other links"; readonly links: readonly string[] }
   /**

@@ -3,6 +3,7 @@
 // May import: linux/kernel, core.
 
 export type { EgressRoute } from "./egress-route.ts";
+export { egressMtuOf } from "./egress-route.ts";
 export * from "./features.ts";
 export type { ForeignChain } from "./foreign-chains.ts";
 export type { HostAddress } from "./host-addresses.ts";
@@ -11,7 +12,7 @@ export type { HostLink, HostVlan, WireLink, Wireless } from "./host-link.ts";
 export { type ForeignRules, type HostChange, HostWatch } from "./host-watch.ts";
 export { LinuxFacts } from "./linux-facts.ts";
 export { type Platform, platforms, readPlatform } from "./platform.ts";
-export { type NameServer, parseResolvConf, type ResolvConf } from "./resolv-conf.ts";
+export { type NameServer, ndotsOf, parseResolvConf, type ResolvConf } from "./resolv-conf.ts";
 export { type HostRoute, type HostSubnet, isSpecific, localTable, mainTable } from "./route-tracker.ts";
 export type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
 export { selectedAddresses } from "./selected-addresses.ts";

@@ -27,6 +27,12 @@ export function parseResolvConf(text: string): ResolvConf {
   return last.parsed;
 }
 
+/** Returns the value of the `ndots` option, or undefined if it isn't set. */
+export function ndotsOf(options: readonly string[]): number | undefined {
+  const option = options.findLast((one) => /^ndots:[0-9]+$/.test(one));
+  return option === undefined ? undefined : Number(option.slice("ndots:".length));
+}
+
 function parse(text: string): ResolvConf {
   const nameservers: NameServer[] = [];
   let search: readonly string[] = [];

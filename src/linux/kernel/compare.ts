@@ -51,7 +51,8 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
 }
 
 function compareLinks(wanted: LinkObject, found: LinkObject): Difference {
-  if (wanted.handedOver === true) return "none";
+  if (wanted.handedOver === true)
+    return wanted.movedPeer === undefined || sameIfWanted(wanted.mtu, found.mtu) ? "none" : "in-place";
   // Links that weft adopted or moved into a container match by name alone. The original name of a moved link
   // is compared only when known, because the kernel doesn't report it.
   if (wanted.spec.type === "moved" && found.spec.type === "moved")

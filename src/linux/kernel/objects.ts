@@ -123,9 +123,11 @@ export interface LinkObject {
   readonly alias?: string | undefined;
   /**
    * True if the link (or its veth peer) is handed to a container engine, which moves it into a container,
-   * renames it, and returns it on teardown. weft doesn't mark or modify that interface.
+   * renames it, and returns it on teardown. weft doesn't mark that interface.
    */
   readonly handedOver?: true | undefined;
+  /** Where the engine moved a handed-over veth peer. Only used to update its MTU. */
+  readonly movedPeer?: { readonly netns: NetnsRef; readonly name: string } | undefined;
 }
 
 /** A sysctl setting, such as `net/ipv4/ip_forward`. */

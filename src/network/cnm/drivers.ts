@@ -1,5 +1,5 @@
 import { type Family, lengthOf } from "../../core/index.ts";
-import { type HostFacts, isForwarding } from "../../linux/facts/index.ts";
+import { egressMtuOf, type HostFacts, isForwarding } from "../../linux/facts/index.ts";
 import { hostNetns, identityOf, type SysctlObject } from "../../linux/kernel/index.ts";
 import type { Journal } from "../../linux/reconciler/index.ts";
 import {
@@ -61,6 +61,7 @@ function bridgeFacts(facts: HostFacts, journal: Journal, parents: ParentFacts): 
           link === name && lengthOf(destination) === 0 ? gateways : [],
         ),
     smallLinks: () => facts.smallLinks(),
+    egressMtu: (family) => egressMtuOf(facts.egressRoute(family)),
     ipv6Available: () => parents.ipv6Available(),
     parents,
     linksWithAdvertisedRoute: () => facts.linksWithAdvertisedRoute(),

@@ -359,7 +359,7 @@ test("watching for host network changes does not block process exit", () => {
   assert.deepEqual([result.status, result.stdout], [0, "watched\n"], result.stderr);
 });
 
-test("reports default route changes on a third-party bridge", () =>
+test("reports default route changes on third-party links", () =>
   onHost([], async ({ host, reported }) => {
     host.exec(
       "sh",
@@ -371,7 +371,8 @@ test("reports default route changes on a third-party bridge", () =>
       ["route add 10.1.0.0/16 dev lan", []],
       ["route add default via 10.1.0.1", ["other lan"]],
       ["route del default", ["other lan"]],
-      ["route add default dev up0", []],
+      ["route add default dev up0", ["other up0"]],
+      ["route add 128.0.0.0/1 dev up0", ["other up0"]],
     ] as const) {
       host.exec("ip", ...command.split(" "));
       assert.deepEqual(namesIn(await reported()), expected, command);

@@ -30,6 +30,7 @@ export class StaticRouteDriver extends NativeDriver {
       uplinkBridges: () => facts.uplinkBridges(),
       underlayPorts: (bridge) => facts.underlayPorts(bridge),
       smallLinks: () => facts.smallLinks(),
+      egressMtu: () => undefined,
       routersOn: () => [],
       hostSubnets: () => facts.hostSubnets(),
       linksWithAdvertisedRoute: () => facts.linksWithAdvertisedRoute(),

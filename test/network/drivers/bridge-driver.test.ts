@@ -471,6 +471,7 @@ const throwingFacts: BridgeFacts = {
   uplinkBridges: fail,
   underlayPorts: fail,
   smallLinks: fail,
+  egressMtu: fail,
   routersOn: fail,
   hostSubnets: fail,
   linksWithAdvertisedRoute: fail,
@@ -777,3 +778,21 @@ test("rejects a subnet that overlaps another driver's network", async () => {
   await assert.rejects(driver.createNetwork(request({ pools: [v4] }), [foreign]), { code: "POOL_OVERLAP" });
   await driver.createNetwork(request({ pools: [v4] }), [{ ...foreign, pools: [] }]);
 });
+
+const dualStack = { ipv6: true, pools: [v4, v6] };
+const smallForIpv6: Partial<BridgeFacts> = { egressMtu: (family) => (family === 6 ? 1300 : 1400) };
+const uplinkCases: readonly (readonly [string, Overrides, Partial<BridgeFacts>, number | undefined])[] = [
+  ["uses the uplink of its own IP family", {}, smallForIpv6, 1400],
+  ["uses the smaller uplink if dual-stack", dualStack, smallForIpv6, 1300],
+  ["stays large enough for IPv6", dualStack, { egressMtu: () => 1200 }, 1280],
+  ["ignores jumbo frames", {}, { egressMtu: () => 9000 }, undefined],
+  ["prefers the MTU option", { options: { [bridgeOption.mtu]: "1500" } }, smallForIpv6, 1500],
+  ["ignores the uplink if internal", { internal: true }, smallForIpv6, undefined],
+];
+for (const [what, more, hostFacts, mtu] of uplinkCases)
+  test(`a bridge's MTU ${what}`, async () => {
+    const network = await create(more, hostFacts);
+    const bridge = new BridgeDriver(throwingFacts).planNetwork(network)[0]?.object;
+    assert.equal(bridge?.kind === "link" && bridge.mtu, mtu);
+    assert.equal(new BridgeDriver(facts).refreshState(network), undefined, "kept without a default route");
+  });

@@ -11,6 +11,7 @@ export const plainHost: BridgeFacts = {
   uplinkBridges: () => [],
   underlayPorts: () => [],
   smallLinks: () => [],
+  egressMtu: () => undefined,
   routersOn: () => [],
   hostSubnets: () => [],
   linksWithAdvertisedRoute: () => [],

@@ -219,12 +219,12 @@ function changeableKind(spec: LinkSpec): { readonly kind?: LinkKind } {
 
 function linkSettings(
   session: NetlinkSession,
-  { netns, name, mtu, mac, alias, spec }: LinkObject,
+  { netns, name, mtu, mac, alias, spec, movedPeer }: LinkObject,
   previous: KernelObject,
 ): NetlinkRequest {
   if (spec.type === "veth" && mtu !== undefined) {
     // The peer needs a socket in its own namespace, so update it now, outside the batch.
-    const { peer } = spec;
+    const peer = movedPeer ?? spec.peer;
     session.route(peer.netns).execute(changeLink(session.index(peer.netns, peer.name), { mtu }));
   }
   return changeLink(session.index(netns, name), {

@@ -21,6 +21,7 @@ export function handoverPlan(
   planAt: (netns: NetnsRef, ifname: string) => readonly Wanted[],
 ): readonly Wanted[] {
   const name = handedOverLink(endpoint);
+  const ifname = endpoint.join?.ifname ?? "";
   const onHost = planAt(hostNetns, name).flatMap((wanted): Wanted[] => {
     const { object } = wanted;
     if (object.kind !== "link") return "link" in object && object.link === name ? [] : [wanted];
@@ -28,9 +29,9 @@ export function handoverPlan(
     if (spec.type === "moved") return []; // a plugin's link is already on the host
     // Hand over only this endpoint's link, not shared links such as an overlay's bridge.
     const isOwn = (spec.type === "veth" ? spec.peer.name : object.name) === name;
-    return [isOwn ? { ...wanted, object: { ...object, handedOver: true } } : wanted];
+    const movedPeer = spec.type === "veth" && ifname !== "" ? { netns, name: ifname } : undefined;
+    return [isOwn ? { ...wanted, object: { ...object, handedOver: true, movedPeer } } : wanted];
   });
-  const ifname = endpoint.join?.ifname ?? "";
   if (ifname === "") return onHost;
   const effects = planAt(netns, ifname).flatMap(({ effects = [] }) => effects);
   return [...onHost, { object: { kind: "link", netns, name: ifname, spec: { type: "adopted" } }, effects }];

@@ -31,7 +31,7 @@ export interface DefaultBridge {
   readonly "default-gateway-v6"?: string;
   /** Enables IPv6. Default: false. */
   readonly ipv6?: boolean;
-  /** MTU in bytes. Default: the kernel default. */
+  /** MTU in bytes. Default: the uplink's MTU, up to 1500. */
   readonly mtu?: number;
   /** The host address to bind published ports to. Default: all addresses. */
   readonly ip?: string;

@@ -102,7 +102,8 @@ async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: 
   return true;
 }
 
-function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
+/** Returns the networks whose host facts are out of date, with the current facts. */
+export function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
   return [...context.tables.networks.all()].flatMap((network) => withChangedFacts(context, network) ?? []);
 }
 

@@ -1,12 +1,12 @@
-import { type ErrorCode, isWeftError } from "../../../core/index.ts";
-import type { HostChange } from "../../../linux/facts/index.ts";
+import { deepEqual, type ErrorCode, isWeftError } from "../../../core/index.ts";
+import { egressMtuOf, type HostChange } from "../../../linux/facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Drift, SyncResult } from "../../../linux/reconciler/index.ts";
 import type { CnmContext, ControllerEvent } from "../context.ts";
 import { reopenAddresses } from "../policies/lookups.ts";
 import { reclaimLostPorts } from "../published-ports/port-recovery.ts";
 import { takenPortsOf } from "../published-ports/taken-ports.ts";
-import { stageChangedFacts } from "./changed-facts.ts";
+import { changedNetworks, stageChangedFacts } from "./changed-facts.ts";
 import { describeDrifts, describeObject } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
 import { applyFirewallChange, detectFirewalls, haveUplinksChanged, needsUplinks } from "./other-firewalls.ts";
@@ -59,6 +59,8 @@ export class SelfRepair {
   readonly #ports: RepairLoop;
   /** The process that last modified nftables rules. Cleared once reported. */
   #lastProcess: string | undefined;
+  /** The uplinks' MTUs at the last check. */
+  #egressMtus: readonly (number | undefined)[] = [];
   #repairs = 0;
   #repairedObjects = 0;
 
@@ -108,7 +110,7 @@ export class SelfRepair {
         this.#links.schedule();
         break;
       case "other links":
-        if (needsUplinks(this.#context)) this.#uplinks.schedule();
+        this.#uplinks.schedule();
         if (change.links.some((name) => this.#isWanted(linkIdentity(hostNetns, name))))
           this.#links.schedule();
         break;
@@ -151,11 +153,15 @@ export class SelfRepair {
   }
 
   /**
-   * Repairs the rules if the host's uplinks have changed. Other link changes are ignored, because container
-   * engines add a link for every container.
+   * Repairs the rules if the host's uplinks have changed, and the links if their MTU has. Other link changes
+   * are ignored, because container engines add a link for every container.
    */
   async #checkUplinks(): Promise<boolean> {
-    if (haveUplinksChanged(this.#context)) this.#rules.schedule();
+    if (needsUplinks(this.#context) && haveUplinksChanged(this.#context)) this.#rules.schedule();
+    const mtus = ([4, 6] as const).map((family) => egressMtuOf(this.#context.facts.egressRoute(family)));
+    if (!deepEqual(mtus, this.#egressMtus) && changedNetworks(this.#context).length > 0)
+      this.#links.schedule();
+    this.#egressMtus = mtus;
     return false;
   }
 

@@ -6,6 +6,7 @@ import {
   type Family,
   familyOf,
   isLinkLocal,
+  minMtu,
   networkOf,
   overlaps,
   type PrefixRange,
@@ -140,8 +141,9 @@ export class BridgeDriver extends NativeDriver {
       guardedBridges: this.#guardedBridges(others),
     };
     if (state.underlayPorts?.length === 0) this.checkHostSubnets(network, bridge);
+    const sized = this.#withEgressMtu(network, state);
     // Look up only the links this network refers to, since a host can have thousands.
-    return withSmallLinks(state, options, (link) => belowIpv6Mtu(this.#facts.parents.link(link)?.mtu));
+    return withSmallLinks(sized, options, (link) => belowIpv6Mtu(this.#facts.parents.link(link)?.mtu));
   }
 
   /** Throws INVALID_OPTION if the parent's MTU has become too small. */
@@ -166,12 +168,13 @@ export class BridgeDriver extends NativeDriver {
     const parent = state.parent && refreshParent(state.parent, { use: "bridge port" }, this.#facts.parents);
     const underlayPorts = withParent(foreignPorts(state.bridge, this.#facts), parent);
     const updated = withSmallLinks(
-      { ...state, underlayPorts, ...(parent === undefined ? {} : { parent }) },
+      this.#withEgressMtu(network, { ...state, underlayPorts, ...(parent === undefined ? {} : { parent }) }),
       parseBridgeOptions(network),
       (link) => this.#facts.smallLinks().includes(link),
     );
     const same =
       parent === state.parent &&
+      updated.egressMtu === state.egressMtu &&
       deepEqual(underlayPorts, state.underlayPorts ?? []) &&
       deepEqual(updated.smallLinks ?? [], state.smallLinks ?? []);
     return same ? undefined : updated;
@@ -221,6 +224,21 @@ export class BridgeDriver extends NativeDriver {
         `cannot create network ${network.name} (${conflict}): it overlaps with ${subnet} on host interface ${link}, which would become unreachable. ${advice}`,
       );
     }
+  }
+
+  /**
+   * Sizes a network for the host's uplink, because many paths drop oversized packets without an ICMP error.
+   * Keeps the previous MTU while there is no default route, as during a DHCP renewal.
+   */
+  #withEgressMtu(network: Omit<DriverNetwork, "answer">, state: BridgeState): BridgeState {
+    if (network.internal || state.adopted || parseBridgeOptions(network).mtu !== undefined) return state;
+    const isOnLan = (state.underlayPorts ?? []).length > 0;
+    const mtus = isOnLan
+      ? [defaultMtu]
+      : network.pools.flatMap(({ family }) => this.#facts.egressMtu(family) ?? []);
+    if (mtus.length === 0) return state;
+    const egressMtu = Math.max(Math.min(defaultMtu, ...mtus), network.ipv6 ? minMtu.ipv6 : minMtu.ipv4);
+    return egressMtu === (state.egressMtu ?? defaultMtu) ? state : { ...state, egressMtu };
   }
 
   /**

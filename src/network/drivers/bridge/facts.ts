@@ -40,6 +40,8 @@ export interface BridgeFacts {
    * forwarding is enabled.
    */
   linksWithAdvertisedRoute(): readonly string[];
+  /** Returns the MTU of the host's route to the Internet, or undefined if there is no route. */
+  egressMtu(family: Family): number | undefined;
   ipv6Available(): boolean;
   readonly parents: ParentFacts;
 }
@@ -81,6 +83,8 @@ export const BridgeState = recordOf({
   underlayPorts: arrayOf(z.string()).optional(),
   /** The host interface that weft attaches to the bridge, if the `parent` option is set. */
   parent: ParentState.optional(),
+  /** The MTU derived from the host's uplink. Unset if it has always been the kernel default. */
+  egressMtu: z.number().optional(),
 });
 export type BridgeState = z.infer<typeof BridgeState>;
 

@@ -41,18 +41,18 @@ export function planBridgeNetwork(
   return [...objects.map((object) => ({ object })), ...planUnderlayPorts(state)];
 }
 
-/** Returns the configured MTU, capped at the parent's. Undefined means the kernel default. */
+/** Returns the configured or uplink MTU, capped at the parent's. Undefined means the kernel default. */
 export function mtuOf(
   { mtu }: Pick<BridgeOptions, "mtu">,
-  { parent }: Pick<BridgeState, "parent">,
+  { parent, egressMtu }: Pick<BridgeState, "parent" | "egressMtu">,
 ): number | undefined {
-  return parent === undefined ? mtu : Math.min(mtu ?? parent.mtu, parent.mtu);
+  return parent === undefined ? (mtu ?? egressMtu) : Math.min(mtu ?? parent.mtu, parent.mtu);
 }
 
 /** Returns the MTU to set on the bridge, or undefined to leave it unchanged. */
 export function bridgeMtu(
   options: Pick<BridgeOptions, "mtu">,
-  state: Pick<BridgeState, "adopted" | "parent">,
+  state: Pick<BridgeState, "adopted" | "parent" | "egressMtu">,
 ): number | undefined {
   return state.adopted ? undefined : mtuOf(options, state);
 }

@@ -73,7 +73,7 @@ test("ignores changes to links that weft does not use", () =>
       world.hand.addUplink("other");
       const before = world.clock.sleeps.length;
       await reportLinkChange(world, "other", "eth1");
-      assert.equal(world.clock.sleeps.length, before, "the controller must not react");
+      assert.equal(world.clock.sleeps.length, before + 1, "only the uplink check is scheduled, no repair");
     },
     { selfRepair: true },
   ));

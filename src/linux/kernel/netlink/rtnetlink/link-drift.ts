@@ -27,7 +27,7 @@ import { decodeRoute } from "./route.ts";
  *   name, MTU, MAC address or group. Normal setup events and links in `deletionGroup` are ignored.
  * - A link outside the group is created or deleted, goes up or down, or changes its name, MTU or bridge,
  *   since it may be the parent of a link in the group.
- * - A bridge outside the group gains or loses a default route, which determines whether it is an uplink.
+ * - A link outside the group gains or loses a default route, which determines whether it is an uplink.
  * - One of our neighbor or VXLAN FDB entries on a link in the group is deleted. The kernel's routine neighbor
  *   churn is ignored.
  * - Forwarding is disabled, globally or on a link.
@@ -120,7 +120,8 @@ export class LinkDriftFilter {
   #isRouteDrift(message: NetlinkMessage): boolean {
     const route = decodeRoute(message);
     if (route?.link === undefined) return false;
-    if (this.#foreign.get(route.link)?.kind === "bridge") return lengthOf(route.destination) === 0;
+    // VPN clients override the default route with two /1 routes.
+    if (this.#foreign.has(route.link)) return lengthOf(route.destination) <= 1;
     return (
       message.type === RTM_DELROUTE && route.protocol === this.#filter.protocol && this.#isKnown(route.link)
     );

@@ -165,6 +165,8 @@ const RT_SCOPE_HOST = 254;
 const RT_SCOPE_NOWHERE = 255;
 /** Set in replies for cached routes, as opposed to routing table entries. */
 export const RTM_F_CLONED = 0x200;
+/** Makes a lookup return the routing table entry, without anything learned from ICMP. */
+const RTM_F_FIB_MATCH = 0x2000;
 
 /** An IPv4 or IPv6 route. */
 export interface Route {
@@ -321,7 +323,7 @@ export interface RouteFilter {
 }
 
 /** Builds a query for the routes that match `filter`, or a route lookup for the address `to`. */
-export function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest {
+export function routeQuery(filter: RouteFilter, to?: IpAddress, flags = 0): NetlinkRequest {
   const { table = 0 } = filter;
   return {
     type: RTM_GETROUTE,
@@ -338,7 +340,7 @@ export function routeQuery(filter: RouteFilter, to?: IpAddress): NetlinkRequest 
         protocol: filter.protocol ?? 0,
         scope: 0,
         type: filter.type ?? "unspecified",
-        flags: 0,
+        flags,
       });
       routeAttributes.write(writer, {
         destination: to,
@@ -382,4 +384,10 @@ const noRoute = ["ENETUNREACH", "EHOSTUNREACH", "EACCES", "EINVAL", "EOPNOTSUPP"
  */
 export function routeTo(socket: NetlinkSocket, address: IpAddress): Route | undefined {
   return socket.get(routeQuery({ family: familyOf(address) }, address), decodeRoute, noRoute);
+}
+
+/** Returns the `mtu` metric of the route to `address`, if it has one. Throws KernelError. */
+export function routeMtuTo(socket: NetlinkSocket, address: IpAddress): number | undefined {
+  const query = routeQuery({ family: familyOf(address) }, address, RTM_F_FIB_MATCH);
+  return socket.get(query, decodeRoute, noRoute)?.mtu;
 }
