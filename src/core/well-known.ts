@@ -4,6 +4,9 @@ export const resolverAddress = "127.0.0.11";
 /** The domain for FQDNs like NAME.NETWORK.weft.internal. ICANN reserves `internal` for private use. */
 export const weftDomain = "weft.internal";
 
+/** NAME in this domain is an alias for NAME. As the first search domain, it keeps others from shadowing NAME. */
+export const localSearchDomain = "weft-search.internal";
+
 /**
  * The DNS server that resolves exposed networks for host processes. The port is privileged, so other users
  * can't impersonate the server during a daemon restart. It is not 53, because dnsmasq and published ports

@@ -5,6 +5,8 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { decode, encode, type Packet, streamEncode } from "dns-packet";
 
+const data = process.argv[2] ?? "203.0.113.7";
+
 function answer(message: Buffer): Packet {
   const { id, questions } = decode(message);
   const [name = ""] = questions?.map((question) => question.name) ?? [];
@@ -12,7 +14,7 @@ function answer(message: Buffer): Packet {
     type: "response",
     ...(id === undefined ? {} : { id }),
     ...(questions === undefined ? {} : { questions }),
-    answers: [{ type: "A", name, ttl: 1, data: process.argv[2] ?? "203.0.113.7" }],
+    answers: [{ type: data.includes(":") ? "AAAA" : "A", name, ttl: 1, data }],
   };
 }
 

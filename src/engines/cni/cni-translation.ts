@@ -1,5 +1,5 @@
 import type { ContainerEndpoint, EndpointConfig } from "../../api/index.ts";
-import { resolverAddress } from "../../core/index.ts";
+import { localSearchDomain, resolverAddress } from "../../core/index.ts";
 import { addressesOf, type ContainerConfig, publishedPort, staticAddresses } from "../attach-client.ts";
 import type { CniAttachment, CniConfig, CniResult, PortMapping } from "./cni-protocol.ts";
 
@@ -62,7 +62,8 @@ export function resultOf(
   endpoint: ContainerEndpoint,
 ): CniResult {
   const { interfaces = [], ips = [] } = prevResult;
-  const { searches: search, options } = runtimeConfig?.dns ?? {};
+  const { searches = [], options } = runtimeConfig?.dns ?? {};
+  const search = [localSearchDomain, ...searches];
   const own = addressesOf(endpoint).map(({ version, ...address }) => ({
     ...(cniVersion.startsWith("0.") && { version }),
     ...address,

@@ -17,7 +17,8 @@ import { NameFilter, type NameFilterInit, type NameRules } from "./name-filter.t
 import { NameTable, type Publication } from "./name-table.ts";
 import { createView, type NameView, type ViewConfig } from "./name-view.ts";
 import { QueryGate } from "./query-gate.ts";
-import { createResponder, type Forward } from "./responder.ts";
+import { createResponder } from "./responder.ts";
+import { SearchGuard } from "./search-guard.ts";
 import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
 import { systemTimer } from "./timers.ts";
 
@@ -51,8 +52,9 @@ export class DnsHost {
     startTimer: systemTimer,
     counters: this.#counters,
     limits: defaultForwardLimits,
+    filterOf: (sandbox) => this.#filters.get(sandbox),
   });
-  readonly #forwardings = new Map<Id, Forwarding>();
+  readonly #forwardings = new Map<Id, { readonly forwarding: Forwarding; readonly guard: SearchGuard }>();
   readonly #filters = new Map<Id, NameFilter>();
   readonly #report: NameFilterInit["report"];
 
@@ -79,7 +81,7 @@ export class DnsHost {
 
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
   forward(sandbox: Id, forwarding: Forwarding): void {
-    this.#forwardings.set(sandbox, forwarding);
+    this.#forwardings.set(sandbox, { forwarding, guard: new SearchGuard(forwarding, systemClock.monotonic) });
     this.#forwarder.set(sandbox, {
       ...forwarding,
       servers: this.#filters.get(sandbox)?.rules.servers ?? forwarding.servers,
@@ -97,7 +99,7 @@ export class DnsHost {
         sandbox,
         new NameFilter({ sandbox, report: this.#report, now: systemClock.monotonic }, rules),
       );
-    const forwarding = this.#forwardings.get(sandbox);
+    const forwarding = this.#forwardings.get(sandbox)?.forwarding;
     if (serversChanged && forwarding !== undefined) this.forward(sandbox, forwarding);
   }
 
@@ -124,7 +126,8 @@ export class DnsHost {
       view: () => sandbox.view,
       random: (bound) => Math.floor(Math.random() * bound), // shuffling needs no secure randomness
       counters: this.#counters,
-      upstreams: () => this.#upstreamsOf(id),
+      upstreams: () => this.#forwarder.upstreamsOf(id),
+      searchGuard: () => this.#forwardings.get(id)?.guard,
     });
     const slots = {
       take: () => this.#connections.take(id),
@@ -174,11 +177,6 @@ export class DnsHost {
       "closing the DNS servers",
       results.flatMap((result) => (result.status === "rejected" ? [result.reason] : [])),
     );
-  }
-
-  #upstreamsOf(id: Id): Forward | undefined {
-    const [forward, filter] = [this.#forwarder.upstreamsOf(id), this.#filters.get(id)];
-    return forward && filter ? (request) => filter.answer(request, forward) : forward;
   }
 
   #sandbox(id: Id): Sandbox {

@@ -1,4 +1,4 @@
-import { weftDomain } from "../../core/index.ts";
+import { localSearchDomain, weftDomain } from "../../core/index.ts";
 import { encodeName, type NameKey, stripWeftDomain } from "./name.ts";
 import type { NameView } from "./name-view.ts";
 import { type Rcode, rcode, recordType } from "./protocol.ts";
@@ -34,8 +34,8 @@ const unknown: Resolution = { kind: "unknown" };
  * NODATA: the name exists but has no record of the queried type. The response has no SOA record, so clients
  * don't cache it (RFC 2308 §2.2).
  */
-const noData: Answer = { kind: "answer", rcode: rcode.NOERROR, authoritative: true, records: [] };
-const noSuchName: Answer = { kind: "answer", rcode: rcode.NXDOMAIN, authoritative: true, records: [] };
+export const noData: Answer = { kind: "answer", rcode: rcode.NOERROR, authoritative: true, records: [] };
+export const noSuchName: Answer = { kind: "answer", rcode: rcode.NXDOMAIN, authoritative: true, records: [] };
 const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authoritative: false, records: [] };
 
 /**
@@ -47,7 +47,21 @@ const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authorita
  * that the sandbox isn't attached to.
  */
 export function resolve(question: Question, view: NameView, random: RandomBelow): Resolution {
-  const { name, type } = question;
+  const name = stripSearchDomain(question.name);
+  const found = resolveName(name, question.type, view, random);
+  if (name === question.name || found === noData) return found;
+  const canonicalName = encodeName(name);
+  return found.kind === "unknown" || canonicalName === undefined ? noSuchName : { ...found, canonicalName };
+}
+
+const searchSuffix = `.${localSearchDomain}`;
+
+/** Removes {@link localSearchDomain} from the end of a name, if present. */
+export function stripSearchDomain(name: NameKey): NameKey {
+  return name.endsWith(searchSuffix) ? name.slice(0, -searchSuffix.length) : name;
+}
+
+function resolveName(name: NameKey, type: number, view: NameView, random: RandomBelow): Resolution {
   const family = type === recordType.AAAA ? 6 : 4;
   const addresses = view.addresses(name, family);
   if (addresses !== undefined) return addressAnswer(addresses, type, random);

@@ -4,6 +4,7 @@ import { type DnsTransport, rcode, readUint16 } from "./protocol.ts";
 import { parseQuery, type Query } from "./query.ts";
 import { type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
 import { answerLimit, encodeAnswer, encodeErrorReply } from "./response.ts";
+import type { SearchGuard } from "./search-guard.ts";
 
 /** A complete response message, or undefined if no response is sent. */
 export type Reply = Uint8Array | undefined;
@@ -30,6 +31,7 @@ export interface ResponderInit {
   readonly counters: DnsCounters;
   /** Returns the sandbox's forwarder. If there is none, `resolveUnknown` handles unknown names. */
   readonly upstreams?: () => Forward | undefined;
+  readonly searchGuard?: () => SearchGuard | undefined;
 }
 
 /** Creates the query handler for one sandbox. */
@@ -63,6 +65,7 @@ function answer(init: ResponderInit, message: Uint8Array, transport: DnsTranspor
   const { query } = incoming;
   const view = init.view();
   let resolution = resolve(query.question, view, init.random);
+  resolution = init.searchGuard?.()?.check(query.question, resolution, view) ?? resolution;
   if (resolution.kind === "unknown") {
     const forward = init.upstreams?.();
     if (forward === undefined) resolution = resolveUnknown(query.question.name, view);

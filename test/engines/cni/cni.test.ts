@@ -148,7 +148,10 @@ for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries
   });
 
 test("formats the result for the configured CNI version and appends it to prevResult", async () => {
-  const resolver = { nameservers: ["127.0.0.11", "127.0.0.11", "127.0.0.11"] };
+  const resolver = {
+    nameservers: ["127.0.0.11", "127.0.0.11", "127.0.0.11"],
+    search: ["weft-search.internal"],
+  };
   const own = { name: "eth0", mac: "02:11:22:33:44:66", sandbox: netns };
   const four = { address: "10.55.0.50/24", gateway: "10.55.0.1" };
   const six = { address: "fd00::32/64", gateway: "fd00::1" };

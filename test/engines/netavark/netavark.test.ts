@@ -78,7 +78,7 @@ test("setup attaches the container, and teardown detaches it", async () => {
   assert.equal(status, 0);
   assert.deepEqual(answer, {
     dns_server_ips: ["127.0.0.11"],
-    dns_search_domains: [],
+    dns_search_domains: ["weft-search.internal"],
     interfaces: {
       eth0: {
         mac_address: "02:11:22:33:44:66",

@@ -3,7 +3,7 @@ import { isIP } from "node:net";
 import { containerProcesses } from "../../../containers/index.ts";
 import { readUntrustedFile } from "../../../containers/runtime/index.ts";
 import { type Family, familyOf, parseAddress, resolverAddress } from "../../../core/index.ts";
-import { parseResolvConf, type ResolvConf } from "../../../linux/facts/index.ts";
+import { ndotsOf, parseResolvConf, type ResolvConf } from "../../../linux/facts/index.ts";
 import type { Sandbox } from "../../../network/cnm/index.ts";
 import { queryServer, type ServerReply } from "../../../network/dns/index.ts";
 import { limits } from "../evidence.ts";
@@ -91,9 +91,7 @@ function addressesIn(hosts: string, name: string) {
 /** Returns the names to query, in resolv.conf(5) search order. */
 function candidates(name: string, { search, options }: ResolvConf): readonly string[] {
   if (name.endsWith(".")) return [name];
-  const ndots = Number(
-    options.findLast((option) => option.startsWith("ndots:"))?.slice("ndots:".length) ?? 1,
-  );
+  const ndots = ndotsOf(options) ?? 1;
   const inDomains = search.slice(0, 6).map((domain) => `${name}.${domain}`);
   return name.split(".").length > ndots ? [name, ...inDomains] : [...inDomains, name];
 }

@@ -8,7 +8,7 @@ import {
   shortId,
   stackLabel,
 } from "../../../core/index.ts";
-import { parseResolvConf } from "../../../linux/facts/index.ts";
+import { ndotsOf, parseResolvConf } from "../../../linux/facts/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "../../../linux/kernel/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
 import {
@@ -49,6 +49,7 @@ export interface ForwardingSpec {
   /** The `netns` of each server is a NetnsRef here, not a path. */
   readonly servers: readonly UpstreamServer[];
   readonly search: readonly string[];
+  readonly ndots: number;
 }
 
 /** The DNS names of an endpoint or service on one network. */
@@ -97,6 +98,8 @@ export function resolverPlan(
     netns,
     servers: upstreamServers(sandbox, attachments, netns),
     search: searchDomains(sandbox),
+    // Docker copies the host's ndots, and gives plugins no way to put weft's search domain first.
+    ndots: sandbox.handover === true ? (ndotsOf(parseResolvConf(sandbox.hostResolvConf).options) ?? 0) : 0,
   };
   const within = [netnsIdentityOf(netns)]; // shared, so that all objects are replaced together
   const needsNat = sandbox.userNamespace === true || facts.runsInUserNamespace();
@@ -211,11 +214,12 @@ export function nameHandlers(
   pathOf: (netns: NetnsRef) => string,
 ): readonly HeldHandler[] {
   const forward = async ({ spec }: HeldObject) => {
-    const { sandbox, netns, servers, search } = spec as ForwardingSpec; // always built by resolverPlan
+    const { sandbox, netns, servers, search, ndots } = spec as ForwardingSpec; // always built by resolverPlan
     dns.forward(sandbox, {
       servers: servers.map((server) => ({ ...server, netns: pathOf(server.netns) })),
       ownNetns: pathOf(netns),
       search,
+      ndots,
     });
   };
   // The resolver replaces views and names atomically, so `change` is the same as `acquire`.

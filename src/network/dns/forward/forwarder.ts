@@ -1,5 +1,6 @@
 import type { Id } from "../../../core/index.ts";
 import { FairShare } from "../fair-share.ts";
+import type { NameFilter } from "../name-filter.ts";
 import { rcode, recordType } from "../protocol.ts";
 import { copyQuery, type Query } from "../query.ts";
 import type { Forward, ForwardRequest, Reply } from "../responder.ts";
@@ -40,6 +41,8 @@ export const defaultForwardLimits: ForwardLimits = {
 
 export interface ForwarderInit extends Omit<LookupDeps, "slots"> {
   readonly limits: ForwardLimits;
+  /** Returns the filter for every name that a sandbox sends upstream, including those in search domains. */
+  readonly filterOf?: (sandbox: Id) => NameFilter | undefined;
 }
 
 export interface ForwardStats {
@@ -106,14 +109,17 @@ export class Forwarder {
     const servers = usableServers(forwarding);
     if (servers.length === 0) this.#sandboxes.delete(sandbox);
     else {
+      const direct: Forward = (request) => {
+        const current = this.#sandboxes.get(sandbox); // the config may change between the queries of a search
+        return current === undefined ? undefined : this.#forward(current, request);
+      };
+      const filtered: Forward = (request) =>
+        this.#init.filterOf?.(sandbox)?.answer(request, direct) ?? direct(request);
       const entry: SandboxForwarding = {
         sandbox,
         set: this.#sets.acquire(servers),
         deps: { ...this.#init, slots: this.#sockets.of(sandbox) },
-        forward: withSearch((request) => {
-          const current = this.#sandboxes.get(sandbox); // the config may change between the queries of a search
-          return current === undefined ? undefined : this.#forward(current, request);
-        }, forwarding.search ?? []),
+        forward: withSearch(filtered, forwarding.search ?? []),
       };
       this.#sandboxes.set(sandbox, entry);
     }

@@ -23,6 +23,8 @@ export interface Forwarding {
   readonly servers: readonly UpstreamServer[];
   /** The sandbox's search domains, which are also tried for single-label names. */
   readonly search?: readonly string[];
+  /** The sandbox tries `search` before local names that have fewer dots than this. Defaults to 0. */
+  readonly ndots?: number;
   /**
    * Path of the sandbox's network namespace. An upstream at {@link resolverAddress} in this namespace is this
    * resolver itself, and is ignored to avoid a forwarding loop.

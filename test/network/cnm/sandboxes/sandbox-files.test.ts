@@ -75,7 +75,7 @@ const cases: readonly (readonly [string, Parameters<typeof sandboxRecord>[1], bo
     "the embedded resolver when name resolution is enabled",
     {},
     true,
-    "nameserver 127.0.0.11\nsearch a b\noptions ndots:3 edns0\n",
+    "nameserver 127.0.0.11\nsearch weft-search.internal a b\noptions ndots:3 edns0\n",
   ],
   [
     "the host's loopback nameservers when using host networking",

@@ -5,6 +5,7 @@ import {
   Forwarder,
   type ForwardLimits,
 } from "../../../../src/network/dns/forward/forwarder.ts";
+import type { NameFilter } from "../../../../src/network/dns/name-filter.ts";
 import { ManualTimers } from "../manual-timers.ts";
 import { decodeResponse, idOf, queryFor } from "../samples.ts";
 import { ManualSockets, servers } from "./manual-sockets.ts";
@@ -18,6 +19,7 @@ export class ForwardRig {
   readonly sockets = new ManualSockets();
   readonly timers = new ManualTimers();
   readonly counters = newCounters();
+  readonly filters = new Map<Id, NameFilter>();
   readonly forwarder: Forwarder;
 
   /** `addresses` are the upstream servers for {@link sandbox}. */
@@ -29,6 +31,7 @@ export class ForwardRig {
       startTimer: this.timers.start,
       counters: this.counters,
       limits: { ...defaultForwardLimits, ...limits },
+      filterOf: (id) => this.filters.get(id),
     });
     this.forwarder.set(sandbox, { servers: servers(...addresses) });
   }

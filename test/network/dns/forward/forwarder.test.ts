@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import type { Answer } from "dns-packet";
+import { NameFilter } from "../../../../src/network/dns/name-filter.ts";
 import { dataOf, decodeResponse, idOf, opt, queryFor } from "../samples.ts";
 import { ForwardRig, sandbox } from "./forward-rig.ts";
 import { servers } from "./manual-sockets.ts";
@@ -338,4 +340,26 @@ test("returns REFUSED for zone transfer, TKEY and TSIG queries", async () => {
     assert.equal((await rig.ask(queryFor("example.org", type))).rcode, "REFUSED", type);
   }
   assert.equal(rig.sockets.sent.length, 0);
+});
+
+test("applies a DNS allowlist to each name in the search domains", async () => {
+  const rig = new ForwardRig([a]);
+  const opened: string[] = [];
+  const filter = new NameFilter(
+    {
+      sandbox,
+      now: rig.timers.now,
+      report: async ({ name, addresses }) => {
+        if (addresses !== undefined) opened.push(`${name} ${addresses}`);
+      },
+    },
+    { patterns: ["*.example.org"], others: "refuse" },
+  );
+  rig.filters.set(sandbox, filter);
+  rig.forwarder.set(sandbox, { servers: servers(a), search: ["denied.test", "example.org"] });
+  const reply = rig.ask(queryFor("www"));
+  await setImmediate();
+  rig.sockets.last.answer(found);
+  assert.deepEqual(dataOf(await reply), ["192.0.2.1", "www.example.org"]);
+  assert.deepEqual([rig.sockets.sent.length, opened], [1, ["www.example.org 192.0.2.1"]]);
 });

@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { RecordType } from "dns-packet";
+import { newCounters } from "../../../src/network/dns/counters.ts";
+import { NameTable } from "../../../src/network/dns/name-table.ts";
+import { createView } from "../../../src/network/dns/name-view.ts";
+import { createResponder } from "../../../src/network/dns/responder.ts";
+import { SearchGuard } from "../../../src/network/dns/search-guard.ts";
+import { addresses, dataOf, decodeResponse, idOf, queryFor, seeded } from "./samples.ts";
+
+/** A resolver for an IPv4-only container and a service without tasks. */
+function resolver(ndots = 0) {
+  const net = { id: idOf(1), name: "net" };
+  const table = new NameTable();
+  table.publish(net.id, idOf(2), { names: ["db"], addresses: addresses("10.0.0.2") });
+  table.publish(net.id, idOf(3), { names: ["tasks.web"], addresses: [], isService: true });
+  const time = { now: 0 };
+  const guard = new SearchGuard({ search: ["A.test.", "b.test", "."], ndots }, () => time.now);
+  const respond = createResponder({
+    view: () => createView(table, { networks: [net] }),
+    random: seeded(1),
+    counters: newCounters(),
+    upstreams: () => () => undefined,
+    searchGuard: () => guard,
+  });
+  const ask = async (name: string, type: RecordType = "A") => {
+    const reply = await respond(queryFor(name, type), "udp");
+    if (reply === undefined) return "forwarded";
+    const response = decodeResponse(reply);
+    return dataOf(response).join(" ") || response.rcode;
+  };
+  return { ask, time };
+}
+
+test("blocks one follow-up query per empty answer and search domain", async () => {
+  for (const [name, type] of [
+    ["db", "AAAA"],
+    ["db.net", "MX"],
+    ["_pg._tcp.db", "SRV"],
+    ["tasks.web", "A"],
+  ] as const) {
+    const { ask } = resolver();
+    assert.equal(await ask(name, type), "NOERROR");
+    assert.equal(await ask(`${name}.weft-search.internal`, type), "NOERROR");
+    for (const expected of ["NOERROR", "NOERROR", "forwarded"])
+      for (const domain of ["a.test", "b.test"]) assert.equal(await ask(`${name}.${domain}`, type), expected);
+  }
+});
+
+test("forwards queries of another type, in another domain, or after the timeout", async () => {
+  const { ask, time } = resolver();
+  await ask("db");
+  await ask("db", "AAAA");
+  assert.equal(await ask("db.a.test"), "forwarded");
+  assert.equal(await ask("db.c.test", "AAAA"), "forwarded");
+  time.now += 2000;
+  assert.equal(await ask("db.a.test", "AAAA"), "forwarded");
+});
+
+test("limits how many follow-up queries it tracks", async () => {
+  const { ask } = resolver();
+  for (let port = 0; port <= 512; port++) await ask(`_${port}._tcp.db`, "SRV");
+  assert.equal(await ask("_0._tcp.db.a.test", "SRV"), "forwarded");
+  assert.equal(await ask("_512._tcp.db.a.test", "SRV"), "NOERROR");
+});
+
+test("resolves only local names in weft's search domain", async () => {
+  const { ask } = resolver();
+  assert.equal(await ask("db.net.weft-search.internal"), "10.0.0.2 db.net");
+  assert.equal(await ask("db.a.test.weft-search.internal"), "NXDOMAIN");
+});
+
+test("rejects the names that a Docker container tries before a local name", async () => {
+  const { ask } = resolver(1);
+  assert.equal(await ask("db.a.test"), "NXDOMAIN");
+  assert.equal(await ask("db.net.a.test"), "forwarded");
+  assert.equal(await ask("mail.a.test"), "forwarded");
+});
