@@ -17,6 +17,12 @@ const networks = [
   ["dockerd", "own"],
 ] as const;
 
+/**
+ * Docker takes a container's default gateway from the network whose name sorts first, and moving the gateway
+ * is slow. These initial networks sort before and after both compared networks, so both do the same work.
+ */
+const initialNetworks = { keepsGateway: "aaa", movesGateway: "zzz" } as const;
+
 /** Compares the latency of Docker container operations on weft networks and native networks. */
 export async function dockerNetworks(rounds: number): Promise<Comparison> {
   const lab = new TestLab();
@@ -28,7 +34,8 @@ export async function dockerNetworks(rounds: number): Promise<Comparison> {
     makeBusyboxRoot(join(lab.dir, "nodes", node.name));
     await addDocker(lab, node);
     await node.ok("network", "create", "app");
-    await shell(lab, node, "docker network create own && docker network create base");
+    for (const name of ["own", ...Object.values(initialNetworks)])
+      await shell(lab, node, `docker network create ${name}`);
     await until("Docker lists the weft network", async () =>
       (await shell(lab, node, "docker network ls")).includes(" app "),
     );
@@ -52,6 +59,7 @@ async function measure(api: DockerApi, rounds: number) {
   const stopped = new Samples("remove a running container", "ms");
   const connected = new Samples("connect a running container to another network", "ms");
   const disconnected = new Samples("disconnect it", "ms");
+  const moved = new Samples("connect one and move its default gateway", "ms");
   const create = (network: string, ports: readonly string[] = []) =>
     api.post<{ readonly Id: string }>("/containers/create", {
       Image: "box",
@@ -62,8 +70,9 @@ async function measure(api: DockerApi, rounds: number) {
         PortBindings: Object.fromEntries(ports.map((port) => [port, [{}]])),
       },
     });
-  const { Id: other } = await create("base");
-  await api.post(`/containers/${other}/start`);
+  const { Id: keeping } = await create(initialNetworks.keepsGateway);
+  const { Id: moving } = await create(initialNetworks.movesGateway);
+  for (const id of [keeping, moving]) await api.post(`/containers/${id}/start`);
   for (let round = 0; round <= rounds; round++)
     for (const [who, network] of round % 2 === 0 ? networks : networks.toReversed()) {
       const { Id } = await create(network);
@@ -73,8 +82,10 @@ async function measure(api: DockerApi, rounds: number) {
         [stopped, () => api.delete(`/containers/${Id}?force=true`)],
         [published, () => api.post(`/containers/${open}/start`)],
         [undefined, () => api.delete(`/containers/${open}?force=true`)],
-        [connected, () => api.post(`/networks/${network}/connect`, { Container: other })],
-        [disconnected, () => api.post(`/networks/${network}/disconnect`, { Container: other })],
+        [connected, () => api.post(`/networks/${network}/connect`, { Container: keeping })],
+        [disconnected, () => api.post(`/networks/${network}/disconnect`, { Container: keeping })],
+        [moved, () => api.post(`/networks/${network}/connect`, { Container: moving })],
+        [undefined, () => api.post(`/networks/${network}/disconnect`, { Container: moving })],
       ];
       for (const [samples, step] of steps) {
         const start = performance.now();
@@ -82,5 +93,5 @@ async function measure(api: DockerApi, rounds: number) {
         if (round > 0) samples?.add(who, performance.now() - start);
       }
     }
-  return [started, published, stopped, connected, disconnected].map((samples) => samples.row());
+  return [started, published, stopped, connected, disconnected, moved].map((samples) => samples.row());
 }
