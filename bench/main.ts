@@ -3,6 +3,7 @@
 // --sizes 10: network counts for the control plane benchmark
 // --only networks,ports: run only these benchmarks
 // --rounds 9: rounds per comparison (default 5)
+// --modes tcp,http: kinds of traffic for the packet path benchmark (default: all)
 // --sandboxes 500: containers to run in the daemon benchmark (default 2000)
 
 import { parseArgs } from "node:util";
@@ -26,12 +27,16 @@ import { placement, placementPart } from "./large-cluster/placement.ts";
 import { idleTraffic, idleTrafficPart, taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
-import { lanOverlay, lanOverlayPart, overlay, overlayPart } from "./overlay/overlay.ts";
+import { overlay, overlayPart } from "./overlay/overlay.ts";
+import { packetPath, packetPathPart } from "./packet-path/packet-path.ts";
+import { packetPathTables } from "./packet-path/tables.ts";
+import { allModes } from "./packet-path/timer.ts";
 import { compare, comparisonParts } from "./peers/compare.ts";
 import { comparisonTable } from "./peers/table.ts";
 import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
 import { portForward, portForwardPart } from "./port-forward.ts";
-import { portScale, portScalePart, portScaleTable } from "./port-scale/port-scale.ts";
+import { portScalePart, portScaleTable } from "./port-scale/port-scale.ts";
+import { publishing } from "./port-scale/publishing.ts";
 import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./remote-endpoints.ts";
 import { servicesTable } from "./services/figure.ts";
 import { serviceFigures, serviceParts } from "./services/services.ts";
@@ -42,8 +47,8 @@ const allParts = [
   "control-plane",
   conflictProbePart,
   ...comparisonParts,
+  packetPathPart,
   overlayPart,
-  lanOverlayPart,
   dockerNetworksPart,
   podmanNetworksPart,
   imagesPart,
@@ -72,6 +77,7 @@ const { values } = parseArgs({
     sizes: { type: "string", default: "10,1000" },
     only: { type: "string", default: allParts.join(",") },
     rounds: { type: "string", default: "5" },
+    modes: { type: "string", default: allModes.join(",") },
     sandboxes: { type: "string", default: "2000" },
   },
 });
@@ -82,6 +88,10 @@ if (unknown.length > 0)
 const rounds = Number(values.rounds);
 if (!Number.isInteger(rounds) || rounds < 1)
   throw new RangeError(`--rounds ${values.rounds}: expected a positive integer`);
+const modeNames = new Set(values.modes.split(","));
+const modes = allModes.filter((mode) => modeNames.has(mode));
+if (modes.length < modeNames.size)
+  throw new RangeError(`--modes ${values.modes}: expected one or more of ${allModes.join(", ")}`);
 
 const ms = (timing: Timing | undefined) =>
   (timing === undefined ? "" : timing.medianMs.toFixed(2)).padStart(9);
@@ -112,10 +122,10 @@ const probe = parts.has(conflictProbePart) ? await conflictProbe() : undefined;
 if (probe !== undefined && !values.json) for (const line of conflictProbeTable(probe)) console.log(line);
 const figures = comparisonParts.some((part) => parts.has(part)) ? await compare(parts, rounds) : undefined;
 if (figures !== undefined && !values.json) for (const line of comparisonTable(figures)) console.log(line);
+const packets = parts.has(packetPathPart) ? await packetPath(modes, rounds) : undefined;
+if (packets !== undefined && !values.json) for (const line of packetPathTables(packets)) console.log(line);
 const hosts = parts.has(overlayPart) ? await overlay(rounds) : undefined;
 if (hosts !== undefined && !values.json) for (const line of comparisonTable(hosts)) console.log(line);
-const lan = parts.has(lanOverlayPart) ? await lanOverlay(rounds) : undefined;
-if (lan !== undefined && !values.json) for (const line of comparisonTable(lan)) console.log(line);
 const engines = parts.has(dockerNetworksPart) ? await dockerNetworks(rounds) : undefined;
 if (engines !== undefined && !values.json) for (const line of comparisonTable(engines)) console.log(line);
 const podman = parts.has(podmanNetworksPart) ? await podmanNetworks(rounds) : undefined;
@@ -127,7 +137,7 @@ if (remotes !== undefined && !values.json)
   for (const line of remoteEndpointsTable(remotes)) console.log(line);
 const services = await serviceFigures(parts, rounds);
 if (!values.json) for (const line of servicesTable(services)) console.log(line);
-const scale = parts.has(portScalePart) ? await portScale(rounds) : undefined;
+const scale = parts.has(portScalePart) ? await publishing(rounds) : undefined;
 if (scale !== undefined && !values.json) for (const line of portScaleTable(scale)) console.log(line);
 const daemon = parts.has(daemonPart) ? await daemonFigures(rounds, Number(values.sandboxes)) : undefined;
 if (daemon !== undefined && !values.json) for (const line of daemonTable(daemon)) console.log(line);
@@ -151,8 +161,8 @@ if (values.json) {
     ...control,
     ...(probe && { conflictProbe: probe }),
     ...(figures && { beside: figures }),
+    ...(packets && { packetPath: packets }),
     ...(hosts && { overlay: hosts }),
-    ...(lan && { lanOverlay: lan }),
     ...(engines && { dockerNetworks: engines }),
     ...(podman && { podmanNetworks: podman }),
     ...(pulled && { images: pulled }),

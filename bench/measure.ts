@@ -31,6 +31,12 @@ export function quantile(samples: readonly number[], fraction: number): number {
   return found;
 }
 
+/** Divides samples from the same round and returns the median, which cancels out changes in machine load. */
+export function medianRatio(dividends: readonly number[], divisors: readonly number[]): number {
+  const ratios = dividends.map((sample, round) => sample / (divisors[round] ?? Number.NaN));
+  return quantile(ratios, 0.5);
+}
+
 /** Returns the size of the live heap and array buffers in bytes. */
 export function memoryInUse(): number {
   for (let i = 0; i < 3; i++) collectGarbage();

@@ -41,15 +41,13 @@ interface SwarmInspect {
 }
 
 async function runContainers(one: Dockerd, two: Dockerd): Promise<OverlayHosts> {
-  const serverBox = await one.engine.run({ name: server, network });
+  await one.engine.run({ name: server, network });
   const clientBox = await two.engine.run({ name: client, network });
   const docker = [newestDockerClient(), "-H", `unix://${one.socketPath}`] as const;
   const run = [...docker, "run", "-d", "--network", network, "--name"] as const;
   return {
     version: await one.engine.version(),
-    serverNetns: await one.netnsOf(serverBox),
     clientNetns: await two.netnsOf(clientBox),
-    address: await one.engine.address(serverBox, network),
     commands: {
       run: (name) => [...run, name, "busybox", "sleep", "1000000"],
       remove: (name) => [...docker, "rm", "-f", name],

@@ -8,13 +8,10 @@ export const [network, server, client] = ["app", "server", "client"];
 /** Two hosts connected by an overlay network. */
 export interface OverlayHosts {
   readonly version: string;
-  /** Paths to the network namespaces of the two containers. */
-  readonly serverNetns: string;
+  /** Path to the client container's network namespace. */
   readonly clientNetns: string;
-  /** The server's overlay IPv4 address. */
-  readonly address: string;
-  /** CLI commands to start and remove containers on the first host. Absent for bare namespaces. */
-  readonly commands?: Readonly<Record<"run" | "remove", (name: string) => Command>>;
+  /** CLI commands to start and remove containers on the first host. */
+  readonly commands: Readonly<Record<"run" | "remove", (name: string) => Command>>;
 }
 
 export type Command = readonly [program: string, ...args: string[]];

@@ -13,8 +13,7 @@ const timeoutMs = 60_000;
  * until the container's name resolves on the second host. Removes the container afterward.
  */
 export async function startTimes(
-  { clientNetns }: Pick<OverlayHosts, "clientNetns">,
-  { run, remove }: NonNullable<OverlayHosts["commands"]>,
+  { clientNetns, commands: { run, remove } }: OverlayHosts,
   name: string,
 ): Promise<{ readonly returned: number; readonly answered: number }> {
   const socket = await bindUdp(namedNetns("client", clientNetns), "127.0.0.1");

@@ -4,12 +4,11 @@ import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.t
 import type { TestNetns } from "../../test/support/netns-fixture.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
-/** Runs `work` with a weft cluster on hosts `first` and `first + 1`. `options` go to `network create`. */
+/** Runs `work` with a weft cluster on hosts `first` and `first + 1`. */
 export async function withWeftHosts(
   wires: TestNetns,
   first: number,
   work: (hosts: OverlayHosts) => Promise<void>,
-  options: readonly string[] = [],
 ): Promise<void> {
   const withHost = (number: number, then: (daemon: TestDaemon) => Promise<void>) =>
     withDaemon(then, { prepare: ({ netns }) => plugHost(wires, netns, number) });
@@ -19,7 +18,7 @@ export async function withWeftHosts(
       await one.ok("cluster", "init", "--advertise-addr", ipv4);
       const token = await one.ok("cluster", "join-token", "worker", "-q");
       await two.ok("cluster", "join", "--token", token, ipv4);
-      await one.ok("network", "create", "-d", "overlay", ...options, network);
+      await one.ok("network", "create", "-d", "overlay", network);
       await work(await runContainers(one, two));
       await two.ok("rm", "-f", client);
       await one.ok("rm", "-f", server);
@@ -43,13 +42,11 @@ async function runContainers(one: TestDaemon, two: TestDaemon): Promise<OverlayH
   ];
   await one.ok(...run(server));
   await two.ok(...run(client));
-  const [serverInfo, clientInfo] = [await one.client.container(server), await two.client.container(client)];
+  const clientInfo = await two.client.container(client);
   const weft = [process.execPath, weftProgram, "-H", one.socketPath] as const;
   return {
     version: await one.ok("version", "--format", "{{.Client.Version}}"),
-    serverNetns: serverInfo.SandboxKey,
     clientNetns: clientInfo.SandboxKey,
-    address: serverInfo.Networks[network]?.IPAddress ?? "",
     commands: {
       run: (name) => [...weft, ...run(name)],
       remove: (name) => [...weft, "rm", "-f", name],

@@ -2,14 +2,13 @@ import { withNetns } from "../../test/support/netns-fixture.ts";
 import { findProgram, ownNetns, runProgram } from "../../test/support/peers/programs.ts";
 import { networkRows, portRows } from "./control-rows.ts";
 import { dockerPeer } from "./docker-peer.ts";
-import { type LanNamespaces, lanAddresses, lanNames, setUpLan } from "./lan.ts";
+import { lanAddresses, lanNames, setUpLan } from "./lan.ts";
 import type { BenchHosts } from "./peer.ts";
 import type { ComparisonRow } from "./row.ts";
-import { Traffic } from "./traffic-rows.ts";
 import { weftPeer } from "./weft-peer.ts";
 
 /** The benchmarks that compare weft with other implementations. */
-export const comparisonParts = ["networks", "ports", "streams", "requests"] as const;
+export const comparisonParts = ["networks", "ports"] as const;
 
 export type ComparisonPart = (typeof comparisonParts)[number];
 
@@ -21,7 +20,7 @@ export interface Comparison {
 
 /** Benchmarks weft against dockerd, each in its own host namespace on a shared LAN. */
 export async function compare(parts: ReadonlySet<string>, rounds: number): Promise<Comparison> {
-  for (const program of ["ip", "dockerd", "iperf3", "wrk"]) findProgram(program); // fail fast: the run takes minutes
+  for (const program of ["ip", "dockerd"]) findProgram(program); // fail fast: the run takes minutes
   return withNetns(lanNames, async (namespaces) => {
     setUpLan(namespaces);
     const docker = await dockerPeer(namespaces.docker.path);
@@ -33,7 +32,7 @@ export async function compare(parts: ReadonlySet<string>, rounds: number): Promi
           ["weft", { peer: weft, path: { client, address: lanAddresses.weft } }],
           ["dockerd", { peer: docker, path: { client, address: lanAddresses.docker } }],
         ]);
-        return { versions: await versionsOf(hosts), rows: await rowsOf(parts, rounds, hosts, namespaces) };
+        return { versions: await versionsOf(hosts), rows: await rowsOf(parts, rounds, hosts) };
       } finally {
         await weft.close();
       }
@@ -52,21 +51,10 @@ async function rowsOf(
   parts: ReadonlySet<string>,
   rounds: number,
   hosts: BenchHosts,
-  namespaces: LanNamespaces,
 ): Promise<readonly ComparisonRow[]> {
   const rows: ComparisonRow[] = [];
   // These operations are fast, so run more rounds.
   if (parts.has("networks")) rows.push(...(await networkRows(hosts, rounds * 4)));
   if (parts.has("ports")) rows.push(...(await portRows(hosts, rounds)));
-  if (!parts.has("streams") && !parts.has("requests")) return rows;
-  const traffic = new Traffic();
-  try {
-    await traffic.addKernel(namespaces);
-    for (const [who, host] of hosts) await traffic.addHost(who, host);
-    if (parts.has("streams")) rows.push(...(await traffic.streamRows(rounds)));
-    if (parts.has("requests")) rows.push(...(await traffic.requestRows(rounds)));
-  } finally {
-    await traffic.close();
-  }
   return rows;
 }

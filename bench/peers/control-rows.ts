@@ -1,7 +1,7 @@
+import { runProgram, startServer } from "../../test/support/peers/programs.ts";
 import type { TrafficPath } from "./lan.ts";
 import type { BenchHosts, BenchPeer, PeerSandbox } from "./peer.ts";
 import { type ComparisonRow, type Contestant, Samples } from "./row.ts";
-import { assertReachable } from "./traffic.ts";
 
 /**
  * Times network operations on each implementation in turn. Switching implementations leaves caches cold, so
@@ -144,4 +144,15 @@ async function verifiedStart(peer: BenchPeer, path: TrafficPath): Promise<number
   await sandbox.delete();
   await peer.settled();
   return time;
+}
+
+/** Starts a web server on `port` in `netns`, and throws if the client can't reach it. */
+async function assertReachable({ client, address }: TrafficPath, netns: string, port: number): Promise<void> {
+  const script = `http.createServer((_, response) => response.end()).listen(${port}, () => console.log("ready"))`;
+  const server = await startServer(netns, process.execPath, ["--eval", script], "ready");
+  try {
+    await runProgram(client, "busybox", ["wget", "-qO-", `http://${address}:${port}/`]);
+  } finally {
+    await server.stop();
+  }
 }

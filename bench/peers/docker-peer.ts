@@ -45,7 +45,6 @@ class DockerPeer implements BenchPeer {
     });
     return {
       netns: () => this.#dockerd.netnsOf(container),
-      address: () => this.#engine.address(container, network.name),
       connect: async ({ name }) => {
         await this.#engine.connect(name, container);
         return { disconnect: () => this.#engine.disconnect(name, container) };

@@ -28,8 +28,6 @@ export interface PeerNetwork {
 export interface PeerSandbox {
   /** Returns the network namespace path. */
   netns(): Promise<string>;
-  /** Returns the IPv4 address on the container's initial network. */
-  address(): Promise<string>;
   connect(network: Pick<PeerNetwork, "name">): Promise<PeerConnection>;
   delete(): Promise<void>;
 }

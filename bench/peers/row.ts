@@ -1,16 +1,14 @@
 import { quantile } from "../measure.ts";
 
-/** The configurations to compare, in column order. "kernel" and "bare NAT" are manual baselines. */
-export const contestants = ["weft", "no -o lan", "dockerd", "podman", "kernel", "bare NAT"] as const;
+/** The configurations to compare, in column order. */
+export const contestants = ["weft", "dockerd", "podman"] as const;
 
 export type Contestant = (typeof contestants)[number];
 
 /** Results for one workload across all implementations, from the same run. */
 export interface ComparisonRow {
   readonly work: string;
-  readonly unit: "ms" | "µs" | "MB" | "Gbit/s" | "per second";
-  /** Lower is better for times and sizes, higher for rates. */
-  readonly better: "less" | "more";
+  readonly unit: "ms" | "MB";
   readonly runs: Partial<Readonly<Record<Contestant, number>>>;
   readonly median: Partial<Readonly<Record<Contestant, number>>>;
 }
@@ -38,7 +36,6 @@ export class Samples {
     return {
       work: this.#work,
       unit: this.#unit,
-      better: ["ms", "µs", "MB"].includes(this.#unit) ? "less" : "more",
       runs: each((list) => list.length),
       median: each((list) => quantile(list, 0.5)),
     };
@@ -46,8 +43,8 @@ export class Samples {
 }
 
 /** Returns weft's speedup relative to `over`, or undefined if either wasn't measured. */
-export function advantage({ better, median }: ComparisonRow, over: Contestant): number | undefined {
+export function advantage({ median }: ComparisonRow, over: Contestant): number | undefined {
   const [ours, theirs] = [median.weft, median[over]];
   if (ours === undefined || theirs === undefined) return undefined;
-  return better === "less" ? theirs / ours : ours / theirs;
+  return theirs / ours;
 }

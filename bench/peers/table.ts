@@ -19,7 +19,7 @@ export function comparisonTable({ versions, rows }: Comparison): readonly string
 function line(row: ComparisonRow, columns: readonly Contestant[]): string {
   const figures = columns.map((who) => {
     const value = row.median[who];
-    const text = value === undefined ? "" : value.toFixed(row.unit === "per second" ? 0 : 2);
+    const text = value === undefined ? "" : value.toFixed(2);
     return text.padStart(width) + (who === "weft" ? "" : times(advantage(row, who)));
   });
   return [row.work.padEnd(54), row.unit.padEnd(width), ...figures].join("");

@@ -68,10 +68,6 @@ class WeftPeer implements BenchPeer {
 function sandboxOf(controller: Controller, sandbox: Sandbox): PeerSandbox {
   return {
     netns: async () => sandbox.key,
-    address: async () => {
-      const { ipv4Address = "" } = (await sandbox.endpoints()[0]?.info()) ?? {};
-      return ipv4Address.replace(/\/.*/, "");
-    },
     connect: async (network) => {
       const endpoint = await sandbox.connect(controller.network(network.name));
       return { disconnect: () => endpoint.delete({ force: true }) };

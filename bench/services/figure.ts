@@ -1,9 +1,9 @@
-import { quantile } from "../measure.ts";
+import { medianRatio, quantile } from "../measure.ts";
 
 /** One benchmark result. `beside` is the median of the baseline, if one was measured. */
 export interface ServiceFigure {
   readonly work: string;
-  readonly unit: "s" | "ms" | "µs" | "per second";
+  readonly unit: "s" | "ms" | "µs";
   readonly median: number;
   readonly beside?: number;
   /** Median ratio to the baseline, computed per round because machine load varies between rounds. */
@@ -19,8 +19,7 @@ export function figureOf(
 ): ServiceFigure {
   const figure = { work, unit, median: quantile(samples, 0.5) };
   if (peer === undefined) return figure;
-  const ratios = samples.map((sample, round) => sample / (peer[round] ?? Number.NaN));
-  return { ...figure, beside: quantile(peer, 0.5), ratio: quantile(ratios, 0.5) };
+  return { ...figure, beside: quantile(peer, 0.5), ratio: medianRatio(samples, peer) };
 }
 
 /** Measures two subjects in each round, alternating which goes first. Returns each one's samples. */

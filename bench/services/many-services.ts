@@ -1,4 +1,5 @@
-import { DatagramSender } from "../port-scale/datagram-cost.ts";
+import { directPath } from "../packet-path/site.ts";
+import { compileTimer, timePaths } from "../packet-path/timer.ts";
 import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, type ServiceHost, setServices, withServiceHost } from "./service-host.ts";
 
@@ -6,36 +7,28 @@ import { addMember, measured, type ServiceHost, setServices, withServiceHost } f
 export function manyServicesFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   return withServiceHost((many) =>
     withServiceHost(async (one) => {
-      const senders = [await openSender(many, 1000), await openSender(one, 1)] as const;
-      try {
-        const known = await interleave(40 * rounds, senders, (sender) => sender.known());
-        const first = await interleave(8 * rounds, senders, (sender) => sender.first());
-        const created = await interleave(2 * rounds, [many, one], timeNewSandbox);
-        return [
-          figureOf("a packet of a known flow with 1,000 services, vs. 1", "µs", ...known),
-          figureOf("the first packet of a flow with 1,000 services, vs. 1", "µs", ...first),
-          figureOf("a new sandbox with 1,000 services, vs. 1", "ms", ...created),
-        ];
-      } finally {
-        for (const sender of senders) sender.close();
-      }
+      await compileTimer();
+      const paths = [await vipPath(many, 1000), await vipPath(one, 1)];
+      const [roundTrips = [], baseRoundTrips] = await timePaths(paths, "tcp", rounds);
+      const [connections = [], baseConnections] = await timePaths(paths, "connect", rounds);
+      const created = await interleave(2 * rounds, [many, one], timeNewSandbox);
+      return [
+        figureOf("a TCP round trip with 1,000 services, vs. 1", "µs", roundTrips, baseRoundTrips),
+        figureOf("a new connection with 1,000 services, vs. 1", "µs", connections, baseConnections),
+        figureOf("a new sandbox with 1,000 services, vs. 1", "ms", ...created),
+      ];
     }),
   );
 }
 
-async function openSender(host: ServiceHost, services: number): Promise<DatagramSender> {
+async function vipPath(host: ServiceHost, services: number) {
   const [client, task] = [await addMember(host, "client"), await addMember(host, "task")];
   await setServices(host, services);
   await task.endpoint.setBackend({ service: measured.service, weight: 1 });
-  return DatagramSender.open({
-    host: client.netns, // NAT happens in the client namespace
-    client: client.netns,
-    from: client.address,
-    address: measured.vip,
-    server: task.netns,
-    at: task.address,
-    seen: client.address,
-  });
+  return {
+    name: `${services} services`,
+    ...directPath(client, { netns: task.netns, address: measured.vip }),
+  };
 }
 
 async function timeNewSandbox(host: ServiceHost): Promise<number> {

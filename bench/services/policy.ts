@@ -1,86 +1,11 @@
 import { performance } from "node:perf_hooks";
 import type { Policy } from "../../src/network/policy-rules/index.ts";
-import { startWebServer, webPort } from "../peers/traffic.ts";
-import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
-import { load, type RequestPath } from "./requests.ts";
-import { addMember, type ServiceHost, withServiceHost } from "./service-host.ts";
+import { figureOf, type ServiceFigure } from "./figure.ts";
+import { type ServiceHost, withServiceHost } from "./service-host.ts";
 
-/** Builds ingress and egress policies with `count` rules in total. The matching rule comes last. */
-function policiesOf(network: string, count: number): readonly Policy[] {
-  const others = Array.from({ length: count - 2 }, (_, at) => ({
-    from: [{ cidr: `172.16.${at >> 8}.${at & 255}` }],
-    ports: [20_000 + at],
-  }));
-  const [client, server] = [{ container: `${network}-client` }, { container: `${network}-server` }];
-  return [
-    {
-      name: `${network}-in`,
-      network,
-      select: server,
-      ingress: [...others, { from: [client], ports: [webPort] }],
-    },
-    { name: `${network}-out`, network, select: client, egress: [{ to: [server], ports: [webPort] }] },
-  ];
-}
-
-/** Measures HTTP throughput with and without network policies, and the latency of policy updates. */
-export async function policyFigures(rounds: number): Promise<readonly ServiceFigure[]> {
-  const traffic = await withServiceHost((plain) =>
-    withServiceHost((host) => trafficFigures(plain, host, rounds)),
-  );
-  return [...traffic, ...(await withServiceHost((host) => changeFigures(host, rounds)))];
-}
-
-/** `plain` is the baseline host, with no policies. */
-async function trafficFigures(
-  plain: ServiceHost,
-  host: ServiceHost,
-  rounds: number,
-): Promise<readonly ServiceFigure[]> {
-  const servers: { stop(): Promise<void> }[] = [];
-  const pathOn = async ({ controller }: ServiceHost, name: string): Promise<RequestPath> => {
-    const site = { controller, network: await controller.createNetwork("bridge", name) };
-    const [client, server] = [
-      await addMember(site, `${name}-client`),
-      await addMember(site, `${name}-server`),
-    ];
-    servers.push(await startWebServer(server.netns, webPort));
-    return { client: client.netns, address: server.address };
-  };
-  try {
-    const paths = {
-      "policies only on other networks": await pathOn(host, "none"),
-      "only br_netfilter and conntrack": await pathOn(host, "audited"),
-      "10 rules": await pathOn(host, "few"),
-      "10,000 rules": await pathOn(host, "many"),
-    };
-    await host.controller.policies.set({
-      scope: "local",
-      policies: [
-        ...policiesOf("audited", 10).map((policy) => ({ ...policy, mode: "audit" }) as const),
-        ...policiesOf("few", 10),
-        ...policiesOf("many", 10_000),
-      ],
-    });
-    const figures: ServiceFigure[] = [];
-    for (const [connection, work] of [
-      ["keep-alive", "requests"],
-      ["close", "new connections"],
-    ] as const)
-      for (const [name, path] of Object.entries(paths)) {
-        // Use a fresh client each time: closing thousands of connections depletes its ephemeral ports.
-        const before = await pathOn(plain, `none${figures.length}`);
-        const [own, peer] = await interleave(
-          connection === "close" ? 4 : 4 * rounds,
-          [path, before],
-          async (one) => (await load(one, connection)).rate,
-        );
-        figures.push(figureOf(`${work} with ${name}`, "per second", own, peer));
-      }
-    return figures;
-  } finally {
-    for (const server of servers) await server.stop();
-  }
+/** Measures the latency of policy updates. */
+export function policyFigures(rounds: number): Promise<readonly ServiceFigure[]> {
+  return withServiceHost((host) => changeFigures(host, rounds));
 }
 
 async function changeFigures(host: ServiceHost, rounds: number): Promise<readonly ServiceFigure[]> {

@@ -3,10 +3,8 @@ import { manyClientsFigures } from "./many-clients.ts";
 import { manyServicesFigures } from "./many-services.ts";
 import { nodeDeathFigures } from "./node-death.ts";
 import { policyFigures } from "./policy.ts";
-import { requestFigures } from "./requests.ts";
 
 const benches = {
-  services: requestFigures,
   "many-services": manyServicesFigures,
   "many-clients": manyClientsFigures,
   policy: policyFigures,

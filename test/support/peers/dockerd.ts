@@ -138,6 +138,14 @@ export class Dockerd {
     return `/proc/${await this.pidOf(container)}/ns/net`;
   }
 
+  /** Paths to the network namespaces of all containers and overlay networks. */
+  namespaces(): readonly string[] {
+    const init = this.#init();
+    if (init === undefined) throw new Error("dockerd has exited");
+    const dir = join(`/proc/${init}/root`, this.#dir, "exec/netns");
+    return readdirSync(dir).map((name) => join(dir, name));
+  }
+
   /** Kills dockerd and everything it started. Its bridges and rules remain in the network namespace. */
   stop(): Promise<void> {
     this.#stopped ??= this.#stop();
