@@ -85,7 +85,6 @@ export const blockingSets: ReadonlySet<string> = new Set([
   "ifs",
   "internal",
   "overlay/internal",
-
   "guarded",
   "foreign",
   // This set lists exceptions to the "foreign" set, so both must be cleared at the same time.

@@ -18,6 +18,7 @@ const {
   concat,
   ct,
   drop,
+  fib,
   ret,
   goTo,
   insert,
@@ -110,7 +111,7 @@ const port = [ct("protocol"), ct("proto-src", "reply")] as const;
  * evaluated with their connection's port. The other protocols are listed so that their denials are recorded.
  * The numbers are IPv4 and IPv6 encapsulation, OSPF and VRRP.
  */
-const hasPort = match(meta("l4proto"), "==", [
+const isKnownProtocol = match(meta("l4proto"), "==", [
   "tcp",
   "udp",
   "sctp",
@@ -176,14 +177,14 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   // all use that node's address, and the node has already checked the real client.
   const allowMesh = [
     match(client, "in", set(`nodes${family}`)),
-    hasPort,
+    isKnownProtocol,
     match(concat(server, ...port), "in", set(`meshed${family}`)),
     ret,
   ];
   return {
     [name]: [
-      [hasPort, lookUp(concat(number, ...port), "ports"), goTo(`${name}-port`)],
-      [hasPort, lookUp(concat(number, ...port), "ranges"), goTo(`${name}-port`)],
+      [isKnownProtocol, lookUp(concat(number, ...port), "ports"), goTo(`${name}-port`)],
+      [isKnownProtocol, lookUp(concat(number, ...port), "ranges"), goTo(`${name}-port`)],
       [goTo(`${name}-peer`)],
     ],
     [`${name}-port`]: [...isMember, [lookUp(own, name), goTo(`${name}-peer`)], [drop]],
@@ -204,7 +205,7 @@ function familyChains(family: Family): Chains {
   const of = (name: string) => `${name}${family}`;
   const record = insert("add", of("refused"), concat(client, server, ...port), { kind: "counter" });
   const recordFor = (key: nftables.Term, quota: string, lost: string) => [
-    [hasPort, insert("update", of(quota), key, denialLimit), record, drop],
+    [isKnownProtocol, insert("update", of(quota), key, denialLimit), record, drop],
     [insert("update", of(lost), key, { kind: "counter" })],
     [drop],
   ];
@@ -242,7 +243,7 @@ function familyChains(family: Family): Chains {
     ...directionChains(family, "ingress"),
     [of("proxy")]: [...memberRules(family, source), [goTo(of("refuse"))]],
     [of("refuse")]: [
-      [hasPort, match(concat(client, server, ...port), "in", set(of("refused"))), record, drop],
+      [isKnownProtocol, match(concat(client, server, ...port), "in", set(of("refused"))), record, drop],
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
       ...recordFor(client, "quota", "lost"),
     ],
@@ -268,20 +269,22 @@ function proxiedRules(family: Family): readonly nftables.Clause[][] {
   ];
 }
 
-/** Matches the first packets of a connection that got a zone instead of a reverse path check. */
-const isNewInZone = [match(ct("state"), "lacks", "established"), match(ct("zone"), "!=", 0)] as const;
+/** Matches overlay frames that got a zone instead of a reverse path check. */
+const isZoned = match(ct("zone"), "!=", 0);
 const fromOverlay = match(meta("iifname"), "in", set("overlays"));
 
 const forward: Chains[string] = [
+  // A bridge also hands the host frames sent to a port's MAC. Their conntrack state may be forged.
+  [isZoned, match(concat(meta("iifname"), meta("oifname")), "!=", set("icc")), fromOverlay, drop],
   [jump("cache-read")],
-  [...isNewInZone, fromOverlay, jump("zoned")],
+  [isZoned, fromOverlay, setMeta("mark", withBits(meta("mark"), bridgedMark))],
   [fromBridges, goTo("judge")],
   [match(meta("oifname"), "in", set("bridges")), goTo("judge")],
 ];
 
 const input: Chains[string] = [
   [match(meta("iifname"), "==", "lo"), ret],
-  [...isNewInZone, fromOverlay, jump("check-source")],
+  [isZoned, fromOverlay, jump("zoned-input")],
   ...families.flatMap(proxiedRules),
   [match(meta("iifname"), "!=", set("bridges")), ret],
   ...families.map((family) => [
@@ -296,11 +299,8 @@ const input: Chains[string] = [
 
 const chains: Chains = {
   zone: zoneRules,
-  // A frame sent to a bridge port's MAC address gets a zone too, but the host routes it.
-  zoned: [
-    [match(concat(meta("iifname"), meta("oifname")), "!=", set("icc")), jump("check-source")],
-    [match(meta("oifname"), "in", set("overlays")), setMeta("mark", withBits(meta("mark"), bridgedMark))],
-  ],
+  // The frame wasn't sent to the host's MAC address, so it may only be a broadcast or multicast.
+  "zoned-input": [[match(fib("daddr", "type"), "==", ["local", "anycast"]), drop], [goTo("check-source")]],
   judge: families.map((family) => [endsIn(family).isOfFamily, goTo(`judge${family}`)]),
   allow: [
     // A packet that is already marked was allowed by a DNS rule. Don't cache that, since each packet renews it.

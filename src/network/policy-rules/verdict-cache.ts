@@ -9,18 +9,22 @@
 import { allowedMark, type CacheVerdictsEffect } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 
-const { ct, goTo, masked, match, meta, rule, setConnectionMark, setMeta, withBits } = nftables;
+const { ct, goTo, match, meta, rule, setConnectionMark, setMeta, withBits } = nftables;
 
-/** Generations 1 to 15 use conntrack mark bits 20 to 23. weft's packet marks don't, in case a rule copies them. */
-const generations = 15;
-const shift = 20;
+const generations = 16;
+/**
+ * Bits 20 to 23 hold the generation, and bit 31 sets the mark apart from other software's. weft's packet marks
+ * use none of these bits, in case a rule copies one mark to the other.
+ */
+const markOf = (generation: number) => 0x8000_0000 + (generation << 20);
+const ownMarks = Array.from({ length: generations }, (_, generation) => markOf(generation));
 
 /** Returns the effect that turns on the cache for the `nth` time, counting from 0. */
 export function cacheVerdicts(nth: number): CacheVerdictsEffect {
-  const mark = ((nth % generations) + 1) << shift;
+  const mark = markOf(nth % generations);
   const isEstablished = match(ct("state"), "has", "established");
   // Other software may compare its own marks exactly, so don't add bits to them.
-  const hasNoForeignMark = match(masked(ct("mark"), ~(generations << shift)), "==", 0);
+  const hasNoForeignMark = match(ct("mark"), "==", [0, ...ownMarks]);
   return {
     effect: "cache-verdicts",
     mark,

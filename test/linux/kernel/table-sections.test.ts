@@ -63,6 +63,16 @@ for (const damage of [
       assert.equal(nftables.getGeneration(socket), before + 1);
     }));
 
+for (const chain of ["forward", "policy/forward"])
+  test(`keeps learned addresses and the sets that user rules refer to when it repairs ${chain}`, () =>
+    withSections(async (reconciler, host) => {
+      host.exec("nft", "add rule inet weft user ip saddr @overlay/nodes4 iifname @policy/bridges counter");
+      host.exec("nft", "add element inet weft policy/learnt4 { 1:2 . 203.0.113.1 . 10.0.0.2 }");
+      host.exec("nft", `add element inet weft policy/bridges { stale }; flush chain inet weft ${chain}`);
+      assert.deepEqual((await reconciler.syncRules()).failures, []);
+      assert.match(host.exec("nft", "list set inet weft policy/learnt4"), /203\.0\.113\.1/);
+    }));
+
 test("wakes a dormant table", () =>
   withSections(async (reconciler, host) => {
     host.exec("nft", "add table inet weft { flags dormant; }");

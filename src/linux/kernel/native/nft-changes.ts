@@ -1,3 +1,4 @@
+import { deepEqual } from "../../../core/index.ts";
 import type { Operation, OpResult } from "../kernel.ts";
 import { isKernelError, type KernelError } from "../kernel-error.ts";
 import {
@@ -13,10 +14,12 @@ import {
   deleteSet,
   deleteTable,
   flushChain,
+  flushSet,
   listChains,
   listSets,
   listTables,
   rebuildTable,
+  type TableDefinition,
   type TableName,
   tryCommit,
 } from "../netlink/nftables/index.ts";
@@ -181,41 +184,57 @@ function tableChanges(
   op: Operation["op"],
   { definition, section }: NftTableObject,
 ): readonly Change[] {
-  if (section !== undefined)
-    return [
-      ...(op === "create" ? [] : deleteSections(socket, definition, [section])),
-      ...(op === "delete" ? [] : addContents(definition)),
-    ];
+  if (section !== undefined) return sectionChanges(socket, op, section, definition);
   if (op === "create") return createTable(definition, { exclusive: true });
   if (op === "delete") return deleteTable(definition);
   // The kernel can't wake a dormant table in a transaction that also replaces base chains.
   const { family, table } = definition;
-  if (
-    listTables(socket).some(
-      (one) => one.family === family && one.table === table && one.flags?.includes("dormant"),
-    )
-  )
+  if (findTable(socket, definition)?.flags?.includes("dormant"))
     commit(socket, addTable({ family, table, flags: [] }));
   // Sections refer to the table's sets and chains, so the reconciler recreates them in the same transaction.
   const isDeleted = (chain: string) => sectionOf(chain) !== undefined && !(chain in entryChains);
   return [
-    ...deleteSections(socket, definition, tableSections),
+    ...deleteSectionChains(socket, definition, tableSections),
     ...rebuildTable(socket, definition, isDeleted),
   ];
 }
 
-/** Returns the changes that delete the sections' sets and chains, leaving their entry chains empty. */
-function deleteSections(
+/**
+ * Creates, replaces or deletes a section. Existing sets of the right type are reused, because user rules may
+ * refer to them, and because dynamic sets hold addresses that open connections depend on.
+ */
+function sectionChanges(
+  socket: NetlinkSocket,
+  op: Operation["op"],
+  section: TableSection,
+  definition: TableDefinition,
+): readonly Change[] {
+  const sets = findTable(socket, definition)
+    ? listSets(socket, definition).filter(({ set }) => sectionOf(set) === section)
+    : [];
+  const reused = op === "delete" ? [] : sets.filter(({ set, type }) => deepEqual(type, definition.sets[set]));
+  return [
+    ...(op === "create" ? [] : deleteSectionChains(socket, definition, [section])),
+    ...sets.flatMap((one) => (reused.includes(one) ? [] : deleteSet(one))),
+    ...(op === "delete" ? [] : addContents(definition)),
+    ...reused.flatMap((one) => (one.type.dynamic ? [] : flushSet(one))),
+  ];
+}
+
+function findTable(socket: NetlinkSocket, { family, table }: TableName) {
+  return listTables(socket).find((one) => one.family === family && one.table === table);
+}
+
+/** Returns the changes that delete the sections' chains, leaving their entry chains empty. */
+function deleteSectionChains(
   socket: NetlinkSocket,
   table: TableName,
   sections: readonly TableSection[],
 ): readonly Change[] {
   const isSelected = (name: string) => sections.some((section) => sectionOf(name) === section);
   const chains = listChains(socket, table).filter(({ chain }) => isSelected(chain));
-  if (chains.length === 0) return []; // the table may be gone too
   return [
     ...chains.flatMap((one) => flushChain(one)),
-    ...listSets(socket, table).flatMap((one) => (isSelected(one.set) ? deleteSet(one) : [])),
     ...chains.flatMap((one) => (one.chain in entryChains ? [] : deleteChain(one))),
   ];
 }

@@ -2,7 +2,7 @@
 
 import { sandboxMark } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { isSpoofed, isUntracked, notrack } from "./filter.ts";
+import { isSpoofed, isTracked, isUntracked, notrack } from "./filter.ts";
 
 const { ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
 
@@ -49,12 +49,14 @@ export const toControl = [
   match(payload("th dport"), "in", set("control")),
   match(meta("l4proto"), "==", ["tcp", "udp"]),
 ] as const;
-/** Flags spoofed packets from any engine's bridge for the `to-control` chain. */
+/** Flags spoofed packets from any engine's bridge for the `to-control` chain, or drops them if it can't. */
 export const untrackSpoofed = [
   ...toControl,
   match(meta("iifname"), "!=", set("uplinks")),
   isSpoofed,
   notrack,
+  isTracked,
+  drop,
 ] as const;
 /** The bridges of libvirt, Proxmox, Multipass, LXC, LXD and Incus. Their guests can be nodes. */
 const vmBridges = ["virbr*", "vmbr*", "mpqemubr*", "lxcbr*", "lxdbr*", "incusbr*"];

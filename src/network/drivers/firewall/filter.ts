@@ -1,5 +1,9 @@
-// The filter chains of the host's main table. Each hook has one base chain. It calls the overlay and policy
+// The filter chains of the host's main table. Each hook's base chain calls the overlay and policy
 // sections, which are empty when unused, and then lets established and unrelated traffic leave early.
+//
+// That is safe because a tracked packet from one of weft's bridges has passed the reverse path check, and any
+// other packet goes through `check-source`. The exceptions are in policy-rules/zones.ts, and can't leave their
+// bridge.
 
 import {
   acceptMark,
@@ -78,6 +82,7 @@ export const bypassesBridge = match(payload("ether daddr"), "==", {
 export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
 /** Matches packets that an earlier {@link notrack} rule exempted from conntrack. */
 export const isUntracked = match(ct("state"), "has", "untracked");
+export const isTracked = match(ct("state"), "lacks", "untracked");
 export const isNat = match(ct("status"), "has", "dnat");
 export const isEstablished = match(ct("state"), "has", "established");
 const isRelated = match(ct("state"), "has", "related");
@@ -120,7 +125,8 @@ const fromBridgeChain: nftables.ChainDefinition = {
     [match(fib(["saddr", "iif"], "present"), "==", "exists"), accept],
     [fromOthers, goTo("outsiders")],
     [...fromUnderlay, accept],
-    [notrack],
+    // `notrack` has no effect if another firewall got to the packet first, as with bridge-family conntrack.
+    [notrack, isTracked, goTo("check-source")],
   ]),
 };
 

@@ -26,6 +26,7 @@ import {
   fromBridge,
   isEstablished,
   isSpoofed,
+  isTracked,
   isUntracked,
   notrack,
 } from "./filter.ts";
@@ -33,7 +34,6 @@ import { hostTable } from "./table.ts";
 
 const {
   accept,
-  ct,
   drop,
   goTo,
   jump,
@@ -221,7 +221,6 @@ const chain = (clauses: readonly (readonly nftables.Clause[])[]) => ({ rules: ru
  */
 function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
   const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
-  const isTracked = match(ct("state"), "lacks", "untracked");
   return tableSection("overlay", sets, {
     // A reassembled packet takes the ingress interface of its last fragment, so check each fragment. This
     // needs a base chain of its own, because `raw` has to see reassembled packets.

@@ -253,9 +253,9 @@ policyTest(
     assert.deepEqual(await marks(), []);
     await set(closed);
     await create("b");
-    assert.deepEqual(await marks(), [0x100000]);
+    assert.deepEqual(await marks(), [0x8000_0000]);
     assert.deepEqual(await marks(), []);
     await create("c");
-    assert.deepEqual(await marks(), [0x200000]);
+    assert.deepEqual(await marks(), [0x8010_0000]);
   },
 );
