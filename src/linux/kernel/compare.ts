@@ -43,6 +43,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
     case "ipsec-policy":
     case "wireguard-peer":
     case "wireguard-route":
+    case "nft-slots":
     case "accept-rule":
       return "in-place";
     default:

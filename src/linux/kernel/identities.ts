@@ -118,6 +118,10 @@ export function identityOf(object: KernelObject): Identity {
       return tableIdentity(object.netns, object.definition.family, object.definition.table, object.section);
     case "nft-element":
       return identityOfElement(object);
+    case "nft-slots": {
+      const { family, table, set, key } = object.list;
+      return identity("nft-slots", object.netns, family, table, set, JSON.stringify(key));
+    }
     case "accept-rule":
       return identity("accept-rule", object.netns, object.family, object.table, object.chain);
   }
@@ -185,6 +189,8 @@ export function parentsOf(object: KernelObject): readonly Identity[] {
         : [tableIdentity(object.netns, object.definition.family, object.definition.table)];
     case "nft-element":
       return tableOfElement(object);
+    case "nft-slots":
+      return [tableIdentity(object.netns, object.list.family, object.list.table)];
   }
 }
 
@@ -277,11 +283,17 @@ function tryNormalize<T>(value: T, normalize: (value: T) => T): T {
   }
 }
 
+/** The kinds of objects that make up an nftables ruleset. */
+export const nftablesKinds: ReadonlySet<string> = new Set([
+  "nft-table",
+  "nft-element",
+  "nft-slots",
+  "accept-rule",
+]);
+
 /** Whether the object is part of the host's nftables ruleset. */
 export function isHostRule(object: { readonly kind: string; readonly netns?: NetnsRef }): boolean {
-  const isRule =
-    object.kind === "nft-table" || object.kind === "nft-element" || object.kind === "accept-rule";
-  return isRule && object.netns === hostNetns;
+  return nftablesKinds.has(object.kind) && object.netns === hostNetns;
 }
 
 /** Whether the object is part of the rules that enforce network policies. */

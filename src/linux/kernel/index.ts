@@ -16,6 +16,7 @@ export { chainForAcceptRule } from "./native/accept-rules.ts";
 export { HeldTables } from "./native/held-table.ts";
 export { ipvlanFlagOf, vxlanSettings } from "./native/link-specs.ts";
 export { LinuxKernel } from "./native/linux-kernel.ts";
+export { usedTasks } from "./native/used-tasks.ts";
 export { type AddressGuard, type HeldAddress, noGuard } from "./neighbors/address-guard.ts";
 export { type AddressProbe, AddressProber } from "./neighbors/address-prober.ts";
 export {

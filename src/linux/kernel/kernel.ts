@@ -59,6 +59,8 @@ export interface DeleteFlowsEffect {
   readonly originalPort?: number | undefined;
   /** Source address of reply packets. With DNAT, this is the sandbox's address. */
   readonly replySource?: IpAddress | undefined;
+  /** Set for a sandbox's flows through a VIP to one task. The scan is skipped if it never used that task. */
+  readonly isSandboxVip?: boolean;
 }
 
 /** Deletes host conntrack entries, then adds entries for open connections that conntrack missed. */

@@ -46,6 +46,8 @@ export const serviceTableName = "weft-services";
 export const boundTableName = "weft-services-bound";
 /** Name of the host tables that let host processes reach tasks through the VIPs of exposed networks. */
 export const exposedTableName = "weft-exposed";
+/** Names of all load-balancing tables. */
+export const balancerTableNames: readonly string[] = [serviceTableName, boundTableName, exposedTableName];
 /** Name of the tables that handle the return path from tasks to routing mesh clients. */
 export const meshTableName = "weft-mesh";
 /** Name of the nftables table for published ports that another process has already bound. */

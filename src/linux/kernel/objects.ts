@@ -1,6 +1,6 @@
 import type { KeyObject } from "node:crypto";
 import type { InterfaceAddress, IpAddress, MacAddress, Prefix } from "../../core/index.ts";
-import type { SetElement, SetType, TableDefinition } from "./netlink/nftables/index.ts";
+import type { KeyPart, SetElement, SetType, TableDefinition } from "./netlink/nftables/index.ts";
 
 /** Either {@link hostNetns} or the absolute path of the bind mount that pins a sandbox's namespace. */
 export type NetnsRef = string;
@@ -361,6 +361,24 @@ export interface NftElementObject {
   readonly element: SetElement;
 }
 
+/** One service's elements in the `slots` map of a load-balancing table. */
+export interface SlotList extends Pick<NftElementObject, "family" | "table" | "set" | "type"> {
+  /** Identifies the service. Each element's key is this key followed by a slot number. */
+  readonly key: readonly KeyPart[];
+  /** Ordered by slot number, and never empty. */
+  readonly elements: readonly SetElement[];
+}
+
+/**
+ * A service's load balancer slots in one namespace. A change atomically writes only the slots that differ.
+ * Namespaces that share a `list` by reference also share the work of computing that difference.
+ */
+export interface NftSlotsObject {
+  readonly kind: "nft-slots";
+  readonly netns: NetnsRef;
+  readonly list: SlotList;
+}
+
 /**
  * The single rule that weft adds to a third-party firewall chain. It accepts packets marked with
  * {@link acceptMark}, because a drop in that chain can't be overridden from another table. It goes just
@@ -401,6 +419,7 @@ export type KernelObject =
   | WireguardRouteObject
   | NftTableObject
   | NftElementObject
+  | NftSlotsObject
   | AcceptRuleObject;
 
 export type ObjectKind = KernelObject["kind"];

@@ -239,6 +239,8 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   neighbor: 7,
   "nft-table": 10,
   "nft-element": 11,
+  // The same rank, so that a service's slots and its choice of chain change in one transaction.
+  "nft-slots": 11,
   // This rule accepts packets that weft's own table has marked, so create it after that table.
   "accept-rule": 11.2,
   "ipsec-state": 11.3,

@@ -15,6 +15,7 @@ import type { HeldAddress } from "../../linux/kernel/index.ts";
 import type { Changes, OwnerId, Reconciler } from "../../linux/reconciler/index.ts";
 import type { Driver, DriverOptions, HostPart, OverlayFacts } from "../drivers/index.ts";
 import type { IpamDriver, PoolId, PoolStatus } from "../ipam/index.ts";
+import type { VipSlots } from "../load-balancer/index.ts";
 import type { HostPorts, TakenPort } from "../ports/index.ts";
 import type { StaleFlows } from "./balancing/stale-flows.ts";
 import type { EngineDirs } from "./networks/engine-files.ts";
@@ -57,6 +58,8 @@ export interface CnmContext {
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
   readonly staleFlows: StaleFlows;
+  /** Slot assignments by service and VIP. Not stored, because a restart can safely reorder the slots. */
+  readonly vipSlots: Map<Id, ReadonlyMap<IpAddress, VipSlots>>;
   /** Queued load balancer updates for sandboxes. Each item counts the backends added or removed. */
   readonly backendChanges: KeyedBatches<number>;
   readonly policyState: PolicyState;

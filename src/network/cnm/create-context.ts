@@ -80,6 +80,7 @@ export function createContext(
     hostPorts: deps.hostPorts,
     lostPorts: new Map(),
     staleFlows: new StaleFlows(),
+    vipSlots: new Map(),
     backendChanges: new KeyedBatches(),
     policyState: newPolicyState(),
     reservations: new Map(),

@@ -5,6 +5,6 @@
 export { addressForProxy, hasMeshPorts } from "./mesh-ports.ts";
 export { planMeshReplies } from "./mesh-replies.ts";
 export { planMeshSourceNat } from "./mesh-source-nat.ts";
-export { planMeshPort, planVip } from "./plan.ts";
+export { assignSlots, planExposedVip, planMeshPort, planPinnedVip, planVip, type VipSlots } from "./plan.ts";
 export { balancerTables } from "./tables.ts";
 export { Backend, type BalancerTarget, MeshPort, OpenMeshPort, VirtualService } from "./virtual-service.ts";

@@ -2,14 +2,32 @@ import { createHash } from "node:crypto";
 import type { IpAddress } from "../../core/index.ts";
 import type { BalancerTarget } from "./virtual-service.ts";
 
-const maxSlots = 10_080;
+const maxSlots = 12_288;
 
 /**
  * Supported sizes for a service's backend table, in slots. An nftables modulus must be a constant, so each
- * size needs its own chain. Most services are small and get one slot per task. The larger sizes have many
- * divisors.
+ * size needs its own chain. Small services get an exact size. Above that, sizes double, so that more than half
+ * of the slots are always filled.
  */
-export const slotCounts = [1, 2, 3, 4, 5, 6, 60, 420, 2520, maxSlots] as const;
+export const slotCounts = [
+  1,
+  2,
+  3,
+  4,
+  5,
+  6,
+  12,
+  24,
+  48,
+  96,
+  192,
+  384,
+  768,
+  1536,
+  3072,
+  6144,
+  maxSlots,
+] as const;
 
 /** Rounds `filled` up to the nearest size in {@link slotCounts}, capped at the largest size. */
 export function slotCountFor(filled: number): number {
@@ -17,23 +35,40 @@ export function slotCountFor(filled: number): number {
 }
 
 /**
- * Builds a weighted round-robin list of backends. The table size is rounded up to one of {@link slotCounts},
- * and filled with as many complete rounds as will fit. The result doesn't depend on the order of `targets`.
+ * Builds the shortest weighted round-robin list of backends, which has one slot per task if the weights are
+ * equal. The result doesn't depend on the order of `targets`.
  */
 export function roundRobinSlots(targets: readonly BalancerTarget[]): readonly IpAddress[] {
   const unit = targets.reduce((divisor, { weight }) => greatestCommonDivisor(divisor, weight), 0);
   // Spread each target's slots evenly across the round.
-  const round = targets
+  return targets
     .flatMap(({ address, weight }) =>
       Array.from({ length: weight / unit }, (_, turn) => ({ address, at: (turn + 0.5) / weight })),
     )
     .sort((a, b) => a.at - b.at || (a.address < b.address ? -1 : 1))
+    .slice(0, maxSlots)
     .map(({ address }) => address);
-  if (round.length === 0) return [];
-  const count = slotCountFor(round.length);
-  return Array.from({ length: Math.max(1, Math.floor(count / round.length)) }, () => round)
-    .flat()
-    .slice(0, count);
+}
+
+/**
+ * Reorders {@link roundRobinSlots} so that as many slots as possible keep their `previous` backend. A new task
+ * is appended, and the last slot moves into the hole that a removed task leaves.
+ */
+export function stableSlots(
+  previous: readonly IpAddress[],
+  targets: readonly BalancerTarget[],
+): readonly IpAddress[] {
+  const round = roundRobinSlots(targets);
+  const unplaced = new Map<IpAddress, number>();
+  for (const address of round) unplaced.set(address, (unplaced.get(address) ?? 0) + 1);
+  const tryPlace = (address: IpAddress) => {
+    const count = unplaced.get(address) ?? 0;
+    unplaced.set(address, count - 1);
+    return count > 0;
+  };
+  const kept = previous.slice(0, round.length).map((address) => (tryPlace(address) ? address : undefined));
+  const others = round.filter(tryPlace);
+  return round.flatMap((_, slot) => kept[slot] ?? others.shift() ?? []);
 }
 
 /**
@@ -45,7 +80,7 @@ export function slotsByKey(
   keys: readonly string[],
   targets: readonly BalancerTarget[],
 ): readonly IpAddress[] {
-  const hashed = targets.map((target) => ({ ...target, hash: hashOf(target.address) }));
+  const hashed = targets.map((target) => ({ ...target, hash: hashOfTarget(target) }));
   return keys.map(hashOf).flatMap((key) => {
     let nearest: IpAddress | undefined;
     let minDistance = Number.POSITIVE_INFINITY;
@@ -58,6 +93,15 @@ export function slotsByKey(
     }
     return nearest ?? [];
   });
+}
+
+/** Sandboxes are planned in batches that share their targets, so each batch hashes a target only once. */
+const targetHashes = new WeakMap<BalancerTarget, number>();
+
+function hashOfTarget(target: BalancerTarget): number {
+  const hash = targetHashes.get(target) ?? hashOf(target.address);
+  targetHashes.set(target, hash);
+  return hash;
 }
 
 function hashOf(text: string): number {

@@ -4,6 +4,7 @@ import {
   exposedTableName,
   type NftTableObject,
   serviceTableName,
+  usedTasks,
 } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 import { slotCountFor, slotCounts } from "./slots.ts";
@@ -11,10 +12,12 @@ import { slotCountFor, slotCounts } from "./slots.ts";
 const {
   accept,
   concat,
+  ct,
   dnat,
   expressionClause,
   fib,
   goTo,
+  insert,
   jhash,
   map,
   match,
@@ -108,12 +111,28 @@ function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts:
         data: [address],
         typeof: { key: [field, slotField], data: [field] },
       },
+      ...(!forHost && { [usedTasks.set]: usedTasks[family] }),
     },
     chains: {
-      ...(!forHost && { prerouting: { hook: natHook("prerouting"), rules: entry } }),
+      ...(!forHost && {
+        prerouting: { hook: natHook("prerouting"), rules: entry },
+        postrouting: recordUsedTasks(family),
+      }),
       output: { hook: natHook("output"), rules: entry },
       ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
     },
+  };
+}
+
+/**
+ * Records the task that each new connection was sent to. As a NAT chain, it sees only first packets. It has the
+ * lowest priority that NAT allows, because a container's own source NAT would skip any later chain.
+ */
+function recordUsedTasks(family: TableFamily): nftables.ChainDefinition {
+  const vipAndTask = concat(ct(`${family} daddr`, "original"), payload(`${family} daddr`));
+  return {
+    hook: { type: "nat", hook: "postrouting", priority: -199, policy: "accept" },
+    rules: rules(family, [[match(ct("status"), "has", "dnat"), insert("add", usedTasks.set, vipAndTask)]]),
   };
 }
 
@@ -162,8 +181,8 @@ function natHook(hook: "prerouting" | "output"): nftables.ChainHook {
 
 /**
  * Builds one chain per slot count. A connection that hits only empty slots falls through to the next smaller
- * chain. For small counts this only happens briefly during scale-down, when slots are removed before the
- * service switches chains.
+ * chain, whose slots are all filled. Exact sizes normally have no empty slots, and skip to the smallest chain
+ * because the kernel rejects a path through more than 16 chains.
  */
 function slotChains(
   family: TableFamily,
@@ -177,12 +196,11 @@ function slotChains(
       ];
     if (count === 1) return [[translate(numgen("inc", 1))], [goTo(chainFor(0))]];
     const smaller = slotCounts.findLast((other) => other < count) ?? 0;
+    const isExact = count === smaller + 1;
     return [
       [match(numgen("inc", shiftEvery), "!=", shiftEvery - 1), translate(numgen("inc", count))],
-      ...Array.from({ length: count === smaller + 1 ? 1 : randomTries }, () => [
-        translate(numgen("random", count)),
-      ]),
-      [goTo(chainFor(smaller))],
+      ...Array.from({ length: isExact ? 1 : randomTries }, () => [translate(numgen("random", count))]),
+      [goTo(chainFor(isExact ? 1 : smaller))],
     ];
   };
   return Object.fromEntries(

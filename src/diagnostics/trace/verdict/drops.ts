@@ -1,11 +1,9 @@
 import {
-  boundTableName,
+  balancerTableNames,
   closedTableName,
   encryptionTableName,
-  exposedTableName,
   policyTableName,
   sectionOf,
-  serviceTableName,
   tableName,
 } from "../../../linux/kernel/index.ts";
 import { allowedAddressesLabel } from "../../../network/policy-rules/index.ts";
@@ -137,7 +135,6 @@ const filterChains = [
   "to-others",
   "to-docker",
 ];
-const balancerTables = [serviceTableName, boundTableName, exposedTableName];
 
 /** Explains a drop in one of weft's tables. Returns undefined if a user added the rule. */
 function weftDrop(
@@ -149,7 +146,7 @@ function weftDrop(
   const { ns } = step;
   const { chain } = rule;
   const table = rule.table.slice(rule.table.indexOf(" ") + 1);
-  if (balancerTables.includes(table)) return noTask(step);
+  if (balancerTableNames.includes(table)) return noTask(step);
   if (table === encryptionTableName) return missingIpsec(ctx, step);
   if (table === tableName && sectionOf(chain) === undefined && !filterChains.includes(chain))
     return undefined;
@@ -195,7 +192,7 @@ function noTask({ ns, destination }: PathStep): TraceFailure {
   const name =
     (ns.container === "" ? ns.node.meshService : undefined) ?? ownerOf(ns, destination)?.name ?? destination;
   const isDrift = ns.node.drift?.some((one) =>
-    balancerTables.some((table) => one.identity.includes(`${table} slots`)),
+    balancerTableNames.some((table) => one.identity.includes(`${table} slots`)),
   );
   if (isDrift)
     return {

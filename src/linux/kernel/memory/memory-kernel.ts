@@ -5,6 +5,7 @@ import {
   identityOf,
   isHostRule,
   linkIdentity,
+  nftablesKinds,
   parentsOf,
   tableOfSet,
 } from "../identities.ts";
@@ -380,8 +381,7 @@ function nextBatch(operations: readonly Operation[]): readonly Operation[] {
 
 /** Returns the namespace of an nftables operation, or undefined for any other operation. */
 function ruleSetOf({ object }: Operation): NetnsRef | undefined {
-  const { kind } = object;
-  return kind === "nft-table" || kind === "nft-element" || kind === "accept-rule" ? object.netns : undefined;
+  return object.kind !== "file" && nftablesKinds.has(object.kind) ? object.netns : undefined;
 }
 
 /** Returns an object as the kernel would report it: namespaces have no `from` path. */

@@ -66,6 +66,7 @@ function checkChange(inventory: Inventory, object: KernelObject): ErrnoName | un
       return inventory.get(identityOf(object)) === undefined ? "ENODEV" : undefined;
     case "nft-table":
     case "nft-element":
+    case "nft-slots":
       return inventory.get(identityOf(object)) === undefined ? "ENOENT" : undefined;
     case "ipsec-policy":
       return undefined;

@@ -11,7 +11,6 @@ import { announcementFrame } from "../neighbors/frames.ts";
 import { AF_PACKET, linkLayerAddress } from "../neighbors/packet-socket.ts";
 import {
   addFlows,
-  countFlows,
   deleteFlows,
   type Flow,
   type FlowFilter,
@@ -22,6 +21,7 @@ import { addElements, commit, deleteElements } from "../netlink/nftables/index.t
 import { hostNetns, type NftElementObject } from "../objects.ts";
 import * as sys from "../syscalls.ts";
 import type { NetlinkSession } from "./session.ts";
+import { mayHaveFlows } from "./used-tasks.ts";
 import { enableVerdictCache } from "./verdict-cache.ts";
 
 /**
@@ -122,7 +122,7 @@ async function deleteMatchingFlows(
   const [first] = effects;
   if (first === undefined) return;
   const socket = session.netfilter(first.netns);
-  if (countFlows(socket) === 0) return;
+  if (!mayHaveFlows(socket, first.family, effects)) return;
   const found = await listFlowsAsync(socket, commonFilter(first, effects), hintsOf(effects));
   deleteFlows(socket, found.filter(matcher(effects)));
 }

@@ -52,6 +52,7 @@ function channelOf({ op, object }: Operation): Channel {
       return "rtnetlink";
     case "nft-table":
     case "nft-element":
+    case "nft-slots":
     case "accept-rule":
       return "nftables";
     case "ipsec-state":

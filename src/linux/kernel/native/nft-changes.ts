@@ -24,13 +24,21 @@ import {
   tryCommit,
 } from "../netlink/nftables/index.ts";
 import type { NetlinkSocket } from "../netlink/socket.ts";
-import type { AcceptRuleObject, NftElementObject, NftTableObject, TableSection } from "../objects.ts";
+import type {
+  AcceptRuleObject,
+  NftElementObject,
+  NftSlotsObject,
+  NftTableObject,
+  TableSection,
+} from "../objects.ts";
 import { entryChains, invalidatesVerdicts, sectionOf, tableSections } from "../table-sections.ts";
 import { acceptRuleChanges } from "./accept-rules.ts";
+import { slotChanges } from "./slot-lists.ts";
+import { markEarlierFlows } from "./used-tasks.ts";
 import { disableVerdictCache } from "./verdict-cache.ts";
 
 export type NftOperation = Operation & {
-  readonly object: NftTableObject | NftElementObject | AcceptRuleObject;
+  readonly object: NftTableObject | NftElementObject | NftSlotsObject | AcceptRuleObject;
 };
 
 /** The netlink messages for a group of merged operations, with the first operation in the group. */
@@ -154,14 +162,21 @@ function partsOf(socket: NetlinkSocket, run: readonly NftOperation[]): readonly 
 /** Returns the messages for one operation, or for several element operations on the same set. */
 function changesOf(
   socket: NetlinkSocket,
-  { op, object }: NftOperation,
+  operation: NftOperation,
   run: readonly NftOperation[],
 ): readonly Change[] {
+  const { op, object } = operation;
   switch (object.kind) {
     case "nft-table":
       return tableChanges(socket, op, object);
     case "accept-rule":
       return acceptRuleChanges(socket, op, object);
+    case "nft-slots": {
+      const { list } = object;
+      if (operation.op === "change" && operation.previous.kind === "nft-slots")
+        return slotChanges(operation.previous.list, list);
+      return (op === "delete" ? deleteElements : addElements)(list, list.type, list.elements);
+    }
     case "nft-element": {
       const elementsWithout = (other: Operation["op"]) =>
         run.flatMap((one) =>
@@ -185,7 +200,8 @@ function tableChanges(
   { definition, section }: NftTableObject,
 ): readonly Change[] {
   if (section !== undefined) return sectionChanges(socket, op, section, definition);
-  if (op === "create") return createTable(definition, { exclusive: true });
+  if (op === "create")
+    return [...createTable(definition, { exclusive: true }), ...markEarlierFlows(socket, definition)];
   if (op === "delete") return deleteTable(definition);
   // The kernel can't wake a dormant table in a transaction that also replaces base chains.
   const { family, table } = definition;
@@ -196,6 +212,7 @@ function tableChanges(
   return [
     ...deleteSectionChains(socket, definition, tableSections),
     ...rebuildTable(socket, definition, isDeleted),
+    ...markEarlierFlows(socket, definition),
   ];
 }
 

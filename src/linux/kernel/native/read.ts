@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { inSlices } from "../../../core/index.ts";
 import type { FoundObject, KernelQuery } from "../kernel.ts";
 import { isKernelError } from "../kernel-error.ts";
-import { isOwnLink, isOwnTable, protocolNumber, serviceTableName } from "../marks.ts";
+import { balancerTableNames, isOwnLink, isOwnTable, protocolNumber, serviceTableName } from "../marks.ts";
 import { listElements, readTables, type SetElement } from "../netlink/nftables/index.ts";
 import {
   getLink,
@@ -34,6 +34,7 @@ import { readFile, readSysctl } from "./files.ts";
 import { ipsecObjects } from "./ipsec.ts";
 import { isTunnel, type NetnsDump, portObject, specOf } from "./link-specs.ts";
 import type { NetlinkSession } from "./session.ts";
+import { slotListsOf } from "./slot-lists.ts";
 import { wireguardObjects } from "./wireguard.ts";
 
 /** Reads the objects that match the query. Throws KernelError. */
@@ -237,11 +238,13 @@ function tablesOf(session: NetlinkSession, netns: NetnsRef): FoundObject[] {
     for (const [set, type] of Object.entries(definition.sets)) {
       // Skip dynamic sets: their elements are temporary and not part of the desired state.
       if (type.dynamic) continue;
-      for (const element of permanent(listElements(socket, { family, table, set }, type)))
-        found.push({
-          object: { kind: "nft-element", netns, family, table, set, type, element },
-          marked: true,
-        });
+      const map = { family, table, set, type };
+      const elements = permanent(listElements(socket, map, type));
+      const objects: readonly KernelObject[] =
+        set === "slots" && balancerTableNames.includes(table)
+          ? slotListsOf(map, elements).map((list) => ({ kind: "nft-slots", netns, list }))
+          : elements.map((element) => ({ kind: "nft-element", netns, ...map, element }));
+      for (const object of objects) found.push({ object, marked: true });
     }
   }
   // weft doesn't manage third-party chains inside a sandbox.

@@ -1,11 +1,14 @@
 import { addressPart, type Family, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
-import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
+import type { KernelObject, NetnsRef } from "../../../linux/kernel/index.ts";
 import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
 import {
+  assignSlots,
   type Backend,
   type BalancerTarget,
   hasMeshPorts,
+  planExposedVip,
   planMeshReplies,
+  planPinnedVip,
   planVip,
   type VirtualService,
 } from "../../load-balancer/index.ts";
@@ -99,9 +102,7 @@ function exposedVips(
   const { exposed, meshAddresses = [] } = tables.networks.get(network) ?? {};
   if (exposed !== true) return [];
   const [targets, client] = [targetsOf(backends), meshAddresses.join()];
-  return vips
-    .flatMap((vip) => planVip(hostNetns, vip, balance, targets, client))
-    .map((object) => ({ object }));
+  return vips.flatMap((vip) => planExposedVip(vip, balance, targets, client)).map((object) => ({ object }));
 }
 
 /** Returns the backends for a service's published ports. `parts` has one service record per network. */
@@ -136,17 +137,32 @@ export function sandboxPlans(
   { network, ids }: ServiceGroup,
   clients: readonly EndpointRecord[],
 ): PlanChange[] {
+  if (clients.length === 0) return [];
   const backends = backendsOn(context, network);
-  return ids.flatMap((id) => {
+  return ids.flatMap((id): PlanChange[] => {
     const service = context.tables.services.get(id);
-    const targets = targetsOf(backends.get(id) ?? []);
-    return clients.map(
-      (client): PlanChange => [
-        serviceOwner(id, client.id),
-        service ? clientPlan(context, client, service, targets) : [],
-      ],
-    );
+    if (service === undefined) return clients.map((client) => [serviceOwner(id, client.id), []]);
+    const planVips = vipPlanner(context, service, targetsOf(backends.get(id) ?? []));
+    return clients.map((client) => [
+      serviceOwner(id, client.id),
+      clientPlan(context, client, service, planVips),
+    ]);
   });
+}
+
+/** Plans a service's VIPs in one sandbox. */
+type VipPlanner = (netns: NetnsRef) => readonly KernelObject[];
+
+/** Updates a service's slot assignments once, for all the sandboxes that the result is called for. */
+function vipPlanner(
+  { vipSlots }: CnmContext,
+  { id, vips, balance }: VirtualService,
+  targets: readonly BalancerTarget[],
+): VipPlanner {
+  if (balance === "client") return (netns) => vips.flatMap((vip) => planPinnedVip(netns, vip, targets));
+  const assigned = vips.map((vip) => [vip, assignSlots(vip, targets, vipSlots.get(id)?.get(vip))] as const);
+  vipSlots.set(id, new Map(assigned));
+  return (netns) => assigned.flatMap(([vip, slots]) => planVip(netns, vip, slots));
 }
 
 /** Recomputes a sandbox's load-balancing rules after its endpoint joins or leaves a network. */
@@ -265,9 +281,9 @@ function clientPlan(
   { tables, paths }: CnmContext,
   client: EndpointRecord,
   service: HostServiceRecord,
-  targets: readonly BalancerTarget[],
+  planVips: VipPlanner,
 ): readonly Wanted[] {
-  const { id, vips, balance } = service;
+  const { id, vips } = service;
   const connected = connectedSandbox(client);
   const sandbox = connected && tables.sandboxes.get(connected);
   if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
@@ -280,7 +296,7 @@ function clientPlan(
     !join.backend.needsSourceNat &&
     !join.backend.isStarting && // `secondary` is not known yet
     join.ifname !== "";
-  const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
+  const vipObjects = planVips(netns);
   const objects: readonly KernelObject[] = [
     // Keep the table while draining: removing a namespace's last NAT chain breaks open connections.
     ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),

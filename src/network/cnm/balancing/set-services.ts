@@ -108,6 +108,7 @@ function record(context: CnmContext, wanted: readonly VirtualService[]): readonl
   for (const { id } of gone) {
     services.remove(id);
     context.lostPorts.delete(id);
+    context.vipSlots.delete(id);
     context.store.transactLater((transaction) => services.save(transaction, id));
   }
   for (const service of changed) putService(context, service);

@@ -17,8 +17,10 @@ import {
   targetsOf,
 } from "./service-plans.ts";
 
-/** Batch size, in (task, sandbox) pairs. Each pair has 1 to 40 load balancer slots, usually 1. */
-const pairsPerSlice = 100;
+/** Batch size, in slot writes. */
+const writesPerSlice = 1000;
+/** The fixed cost of updating one service in one sandbox, in slot writes. */
+const writesPerUpdate = 18;
 
 /**
  * Returns an endpoint's record as a backend. If it is about to receive traffic for the first time, loads its
@@ -141,13 +143,15 @@ async function applyBackends(context: CnmContext, group: ServiceGroup, changes: 
 }
 
 /**
- * Updates the load-balancing rules in every sandbox on a network. Each sandbox has rules for every task, and
+ * Updates the load-balancing rules in every sandbox on a network. Each sandbox needs its own transaction, and
  * any node can cause task churn, so the work is done in batches, each using the latest records.
  */
 async function applyInSandboxes(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
-  const backends = backendsOn(context, group.network);
-  const tasks = group.ids.reduce((sum, id) => sum + (backends.get(id)?.length ?? 0), changes);
-  for await (const slice of inSlices(endpointsOn(context, group.network), Math.ceil(pairsPerSlice / tasks))) {
+  const writes = group.ids.length * writesPerUpdate + changes;
+  for await (const slice of inSlices(
+    endpointsOn(context, group.network),
+    Math.ceil(writesPerSlice / writes),
+  )) {
     const clients = slice.flatMap(({ id }) => context.tables.endpoints.get(id) ?? []);
     await apply(context, sandboxPlans(context, group, clients));
   }
@@ -181,7 +185,7 @@ function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress):
   if (context.tables.networks.get(network)?.exposed === true) clients.push(hostNetns);
   return [
     ...meshFlowsTo(service, task),
-    ...clients.map((netns) => ({ ...flows, netns, originalAddress: vip })),
+    ...clients.map((netns) => ({ ...flows, netns, originalAddress: vip, isSandboxVip: netns !== hostNetns })),
   ];
 }
 

@@ -104,6 +104,8 @@ export function describeObject(context: CnmContext, identity: Identity, object: 
       return `${user}: bridge port`;
     case "nft-element":
       return `${user}: elements of nftables set ${object.set}`;
+    case "nft-slots":
+      return `${user}: load balancer backends`;
     case "file":
       return `${user}: file ${basename(object.path)}`;
     default:
