@@ -101,10 +101,10 @@ export const ServiceSpec = z
       description:
         "Static virtual IPs, at most one per subnet of the service's networks. The rest are allocated automatically.",
     }),
-    Balance: z
-      .enum(["round-robin", "client"])
-      .default("round-robin")
-      .meta({ description: "client: route all connections from the same source address to the same task." }),
+    Balance: z.enum(["round-robin", "client", "local"]).default("round-robin").meta({
+      description:
+        "client: route all connections from the same source address to the same task. local: prefer healthy tasks on the node where the connection starts or enters the cluster.",
+    }),
     ForceUpdate: z
       .number()
       .int()

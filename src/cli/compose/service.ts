@@ -26,6 +26,7 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
     Secrets: secretsOf(service, "secrets", declarations),
     Configs: secretsOf(service, "configs", declarations),
     FixedVIPs: service.get("x-weft-vip")?.texts(),
+    Balance: service.get("x-weft-balance")?.oneOf("round-robin", "client", "local"),
     Failover: service.get("x-weft-failover")?.oneOf("auto", "manual"),
     Health: healthOf(service.get("healthcheck")),
     Ports: isOnHost ? [] : Ports,

@@ -67,7 +67,7 @@ export const serviceOptions = {
     parse: (value: string, previous: string[] = []) => (value === "" ? [] : [...previous, value]),
   },
   Failover: choice("--failover <mode>", "Failover mode for tasks on unreachable nodes", ["auto", "manual"]),
-  Balance: choice("--balance <method>", "Load balancing method", ["round-robin", "client"]),
+  Balance: choice("--balance <method>", "Load balancing method", ["round-robin", "client", "local"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 
 const reservationOptions = {

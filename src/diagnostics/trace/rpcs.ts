@@ -52,7 +52,9 @@ const TraceTarget = z.object({
   /** Names of the networks that the source container is connected to. */
   networks: listOf(StatusMessage, limits.items),
   /** Set if the target is a VIP or a routing mesh port. */
-  service: z.object({ name: StatusMessage, isVip: z.boolean(), tasks: z.int().min(0) }).optional(),
+  service: z
+    .object({ name: StatusMessage, isVip: z.boolean(), tasks: z.int().min(0), prefersLocal: z.boolean() })
+    .optional(),
   probes: listOf(Probe, limits.probes),
   hasNoFreePort: z.boolean(),
   /** The nodes that the probes may pass through. */

@@ -212,11 +212,12 @@ async function callSource<Body, Item>(
 
 function tally({ probes, service }: TraceTarget, failures: number): readonly string[] {
   if (probes.length === 1) return [];
-  const targets =
-    service === undefined
-      ? `the ${probes.length} addresses`
-      : `the ${service.tasks} tasks of service ${service.name}`;
-  return [`Sent ${probes.length} probes to ${targets}; ${failures === 0 ? "none" : failures} failed.`];
+  const sentTo = (targets: string) => [
+    `Sent ${probes.length} probes to ${targets}; ${failures === 0 ? "none" : failures} failed.`,
+  ];
+  if (service === undefined) return sentTo(`the ${probes.length} addresses`);
+  if (service.prefersLocal) return sentTo(`service ${service.name}, which prefers tasks on the same node`);
+  return sentTo(`the ${service.tasks} tasks of service ${service.name}`);
 }
 
 function failed({ cause, verdict, advice }: TraceFailure, hops: readonly TraceHop[]): Trace {

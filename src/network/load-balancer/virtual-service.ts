@@ -28,8 +28,8 @@ export const VirtualService = recordOf({
   stack: z.string().optional(),
   /** One per address family. If empty, DNS returns the task IPs directly. */
   vips: arrayOf(AddressText),
-  /** `client` enables session affinity by source IP. */
-  balance: z.enum(["round-robin", "client"]),
+  /** `client` enables session affinity by source IP, and `local` prefers tasks on the same host. */
+  balance: z.enum(["round-robin", "client", "local"]),
   /**
    * Ports that every node forwards to the task IPs on this network. While an update moves the tasks' default
    * route to another network, both networks list the same ports.

@@ -118,8 +118,8 @@ function checkNetworks({
     reject(
       "port published with ingress mode can't be used with dnsrr mode. Use --endpoint-mode vip, or publish with mode=host", // matches Docker
     );
-  if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
-    reject("conflicting options: --balance client has no effect on a service without a virtual IP");
+  if (Balance !== "round-robin" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
+    reject(`conflicting options: --balance ${Balance} has no effect on a service without a virtual IP`);
   if (isGlobal({ Mode }) && has("host") && [Update.Order, Rollback?.Order].includes("start-first"))
     reject(
       `a new task cannot start while the old task is using its host-mode port. Use --${Update.Order === "start-first" ? "update" : "rollback"}-order stop-first`,

@@ -37,6 +37,8 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ EndpointMode: "dnsrr", Ports: host }],
   [{ EndpointMode: "dnsrr", Ports: mesh }, /can't be used with dnsrr/],
   [{ Balance: "client" }],
+  [{ Balance: "local" }],
+  [{ Balance: "local", EndpointMode: "dnsrr" }, /--balance local has no effect/],
   [{ Balance: "client", EndpointMode: "dnsrr" }, /without a virtual IP/],
   [{ Balance: "client", Container: { Command, NetworkMode: "host" } }, /without a virtual IP/],
   [{ Ports: host, Update: { Order: "start-first" } }],

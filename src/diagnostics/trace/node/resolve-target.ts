@@ -49,7 +49,14 @@ export async function resolveTarget(
     lookup,
     ...(denial && { denial }),
     networks: networks.slice(0, limits.items),
-    ...(service && { service: { name: service.name, isVip: !isToHost, tasks: count } }),
+    ...(service && {
+      service: {
+        name: service.name,
+        isVip: !isToHost,
+        tasks: count,
+        prefersLocal: service.balance === "local",
+      },
+    }),
     ...assignTags(netnsOf(deps, sender), sender, targets, deps.random),
     nodes: [...new Set([...owners, ...tasks.keys(), ...hosts])]
       .filter((id) => node.records.node(id) !== undefined)

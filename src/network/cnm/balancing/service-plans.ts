@@ -81,7 +81,7 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChang
       ({ name, network }) =>
         name === service.name && isHostAttached(context, network) && !isUnfiltered(context, network),
     );
-    const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
+    const mesh = meshPlan(context, service, meshTargets(parts, backendsOf, service.balance));
     const own = backendsOf(service);
     const dns = [...namesPlan(service, own), ...selfPlan(service, own)];
     return [serviceOwner(id), [...dns, ...exposedVips(context, service, own), ...mesh]];
@@ -101,7 +101,7 @@ function exposedVips(
 ): readonly Wanted[] {
   const { exposed, meshAddresses = [] } = tables.networks.get(network) ?? {};
   if (exposed !== true) return [];
-  const [targets, client] = [targetsOf(backends), meshAddresses.join()];
+  const [targets, client] = [targetsOf(backends, balance), meshAddresses.join()];
   return vips.flatMap((vip) => planExposedVip(vip, balance, targets, client)).map((object) => ({ object }));
 }
 
@@ -109,6 +109,7 @@ function exposedVips(
 function meshTargets(
   parts: readonly VirtualService[],
   backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
+  balance: VirtualService["balance"],
 ): MeshTargets {
   const primaries = (part: VirtualService) => backendsOf(part).filter(({ backend }) => !backend?.secondary);
   const serving = parts.filter((part) => primaries(part).length > 0);
@@ -124,7 +125,7 @@ function meshTargets(
   const masqueraded = tasks.flatMap(({ node, backend, addresses }) =>
     node !== undefined && backend?.needsSourceNat ? addresses : [],
   );
-  return { families, targets: targetsOf(tasks), masqueraded };
+  return { families, targets: targetsOf(tasks, balance), masqueraded };
 }
 
 function hasFamily(addresses: readonly IpAddress[], family: Family): boolean {
@@ -142,7 +143,7 @@ export function sandboxPlans(
   return ids.flatMap((id): PlanChange[] => {
     const service = context.tables.services.get(id);
     if (service === undefined) return clients.map((client) => [serviceOwner(id, client.id), []]);
-    const planVips = vipPlanner(context, service, targetsOf(backends.get(id) ?? []));
+    const planVips = vipPlanner(context, service, targetsOf(backends.get(id) ?? [], service.balance));
     return clients.map((client) => [
       serviceOwner(id, client.id),
       clientPlan(context, client, service, planVips),
@@ -224,14 +225,19 @@ function isPeer(endpoint: ServingEndpoint): boolean {
 /**
  * Selects the backends for new connections. Prefers ready tasks on hosts whose daemon is running, because the
  * daemon sets up the return paths to new clients. If no task is ready, falls back to tasks that may still
- * work: a draining task still responds, and an unresponsive host may only have lost its daemon.
+ * work: a draining task still responds, and an unresponsive host may only have lost its daemon. With `local`
+ * balancing, ready tasks on this host take precedence over all others.
  */
-export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTarget[] {
+export function targetsOf(
+  all: readonly ServingEndpoint[],
+  balance?: VirtualService["balance"],
+): readonly BalancerTarget[] {
   const backends = all.filter(({ backend }) => backend?.isStarting !== true);
   const reachable = backends.filter(({ silent }) => silent !== true);
   const ready = backends.filter(isReady);
+  const local = balance === "local" ? ready.filter(({ node }) => node === undefined) : [];
   const chosen =
-    [ready.filter(({ away }) => away !== true), ready, reachable].find(({ length }) => length > 0) ??
+    [local, ready.filter(({ away }) => away !== true), ready, reachable].find(({ length }) => length > 0) ??
     backends;
   return chosen.flatMap(({ addresses, backend }) =>
     addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
