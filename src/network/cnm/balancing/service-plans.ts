@@ -17,6 +17,7 @@ import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
 import { isUnfiltered } from "../policies/gaps.ts";
 import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
 import { published } from "../resolver/resolver.ts";
+import { natSysctls } from "../sandboxes/nat-sysctls.ts";
 import { isHostAttached, type MeshTargets, meshPlan } from "./mesh.ts";
 
 /** The fields of a local or remote endpoint that matter for load balancing. */
@@ -306,6 +307,7 @@ function clientPlan(
   const objects: readonly KernelObject[] = [
     // Keep the table while draining: removing a namespace's last NAT chain breaks open connections.
     ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
+    ...natSysctls(netns, sandbox),
     ...(routesReplies ? planMeshReplies(netns, join.ifname) : []),
   ];
   return objects

@@ -21,6 +21,7 @@ import {
 import type { CnmContext, EndpointAttachment } from "../context.ts";
 import { activeAddresses } from "../endpoints/disabled-ipv6.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
+import { natSysctls } from "../sandboxes/nat-sysctls.ts";
 import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { awaitsEngineNames } from "./engine-names.ts";
 import { heldResolverTable } from "./held-resolver-table.ts";
@@ -107,6 +108,7 @@ export function resolverPlan(
   return [
     { kind: "held", type: listenerType, id, spec: listener, within },
     sandbox.handover === true ? heldResolverTable(id, table, within) : table,
+    ...(needsNat ? natSysctls(netns, sandbox) : []),
     { kind: "held", type: "dns-view", id, spec: view, within },
     { kind: "held", type: "dns-forward", id, spec: forwarding, within },
   ];
