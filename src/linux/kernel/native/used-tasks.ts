@@ -29,8 +29,17 @@ export function markEarlierFlows(
   { family, table, sets }: TableDefinition,
 ): readonly Change[] {
   const { set } = usedTasks;
-  if (!(set in sets) || (family !== "ip" && family !== "ip6") || countFlows(socket) === 0) return [];
+  if (!(set in sets) || (family !== "ip" && family !== "ip6") || isIdle(socket)) return [];
   return addElements({ family, table, set }, usedTasks[family], [{ key: incomplete[family] }]);
+}
+
+function isIdle(socket: NetlinkSocket): boolean {
+  try {
+    return countFlows(socket) === 0;
+  } catch (error) {
+    if (error instanceof KernelError) return false; // VIPs also work without nf_conntrack_netlink
+    throw error;
+  }
 }
 
 /** Whether the socket's namespace may have flows that match any of the effects. */

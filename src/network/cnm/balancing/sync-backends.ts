@@ -69,7 +69,9 @@ export async function prepareBackend(context: CnmContext, endpoint: EndpointReco
 export async function syncBackends(context: CnmContext, changed: readonly ServingEndpoint[]): Promise<void> {
   const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
   const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
-  for (const group of byNetwork(services)) await applyBackends(context, group, changed.length);
+  // A starting task has DNS names but no slots, so it doesn't affect other sandboxes.
+  const changes = changed.filter(({ backend }) => backend !== undefined && !backend.isStarting).length;
+  for (const group of byNetwork(services)) await applyBackends(context, group, changes);
   const networks = new Set(services.map(({ network }) => network));
   const backends = new Map([...networks].flatMap((network) => [...backendsOn(context, network)]));
   for (const service of services) {
@@ -132,7 +134,7 @@ export function flushMeshFlows(context: CnmContext, service: VirtualService): vo
 async function applyBackends(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
   await apply(context, hostPlans(context, group));
   const ids = group.ids.filter((id) => context.tables.services.get(id)?.vips.length !== 0); // only a VIP has rules in sandboxes
-  if (ids.length === 0) return;
+  if (ids.length === 0 || changes === 0) return;
   await context.backendChanges.add(ids.join(), changes, (counts) =>
     applyInSandboxes(
       context,
