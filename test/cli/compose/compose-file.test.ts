@@ -30,6 +30,7 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
   ["networks: [own]\nnetworks: { own: { external: { name: host } } }", "Container.NetworkMode", "host"],
   ["networks: { default: { ipv4_address: 10.0.0.5 } }", "Container.Networks.0.IPv4Address", "10.0.0.5"],
   ['networks: { default: { ipv6_address: "fd00::5" } }', "Container.Networks.0.IPv6Address", "fd00::5"],
+  ["x-weft-balance: local", "Balance", "local"],
   ["x-weft-vip: 10.0.0.80", "FixedVIPs", ["10.0.0.80"]],
   ["network_mode: none", "Container.NetworkMode", "none"],
   [

@@ -81,7 +81,10 @@ test("a trace's first hop shows how the target name was resolved", () => {
       targetOf({ result: "address", addresses }),
       targetOf({}),
       targetOf({ result: "node", addresses }),
-      { ...targetOf({ result: "found", addresses }), service: { name: "db", isVip: true, tasks: 1 } },
+      {
+        ...targetOf({ result: "found", addresses }),
+        service: { name: "db", isVip: true, tasks: 1, prefersLocal: false },
+      },
     ].flatMap(textOf),
     [
       "lost: cannot resolve db via 10.0.0.53",

@@ -37,7 +37,11 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
   assert.ok(one !== undefined && two !== undefined);
   makeBusyboxRoot(join(lab.dir, "nodes", two.name));
-  for (const command of meshCommands) await one.ok(...command.split(" "));
+  const [createNetwork, createService, createClient] = meshCommands;
+  for (const command of [createNetwork, createService]) await one.ok(...command.split(" "));
+  // The client's slots are in address order only if its node already knows both tasks.
+  await waitForOutput(one.netns, "nft list ruleset", /8080 : goto one-of-2\b/);
+  await one.ok(...createClient.split(" "));
 
   const running = async () => (await one.client.tasks("web")).filter(({ State }) => State === "running");
   await until("both tasks are running", async () => (await running()).length === 2);
@@ -45,7 +49,6 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   const [first, second] = tasks.sort((a, b) => (a.address("ipv4") < b.address("ipv4") ? -1 : 1)); // in slot order
   assert.ok(first !== undefined && second !== undefined);
   const client = await one.container("client");
-  await waitForOutput(one.netns, "nft list ruleset", /8080 : goto one-of-2\b/);
   const [, vip = ""] = await waitForOutput(client.netns, "nft list ruleset", /([\d.]+) : goto one-of-2\b/);
   await waitForOutput(first.netns, "nft list tables", /netdev weft-mesh/);
   await waitForOutput(first.netns, "ss --listening --tcp --numeric", /:80 /);

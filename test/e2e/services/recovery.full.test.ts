@@ -12,6 +12,7 @@ const rulesOf = ({ path }: NamedNetns) =>
 test("restarting weft does not interrupt connections to a service", () =>
   withVip(async ({ host, network, client }) => {
     await setWeight(host, "a", 1);
+    await flowsPerTask(client, 1); // adds the task to the used-tasks set
     const before = await rulesOf(client);
     await withFlow(client, { address: vips.ipv4 }, async (send) => {
       const reply = await send();
@@ -43,6 +44,7 @@ const attacks = {
   "empties the maps": `flush map ${table} slots\nflush map ${table} services`,
   "makes the table dormant": `add table ${table} { flags dormant; }`,
   "adds a slot": `add element ${table} slots { ${vips.ipv4} . 1 : 10.88.0.99 }`,
+  "adds a catch-all slot": `add element ${table} slots { * : 10.88.0.99 }`,
   "changes the map types": replaced(`
     map services { type ether_addr : mark; elements = { 02:00:00:00:00:01 : 1 }; }
     set slots { type ifname . inet_service; elements = { "x" . 1 }; }`),

@@ -39,7 +39,7 @@ test("a VIP load-balances flows across its tasks", (t) =>
       "drops no connections when backend weights only partly fill the nftables load balancing map",
       async () => {
         await setWeight(host, "a", 15);
-        await setWeight(host, "b", 16); // they fill 31 of 60 slots
+        await setWeight(host, "b", 16); // they fill 31 of 48 slots
         for (const family of families) {
           const { a = 0, b = 0 } = await flowsPerTask(client, 128, { address: vips[family] });
           assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // both get a share

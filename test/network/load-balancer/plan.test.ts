@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { hostNetns } from "../../../src/linux/kernel/index.ts";
-import { addressForProxy, planMeshPort, planVip } from "../../../src/network/load-balancer/index.ts";
+import { addressForProxy, planExposedVip, planMeshPort } from "../../../src/network/load-balancer/index.ts";
 
 test("DNAT for a port published on loopback applies only to locally generated packets", () => {
   const port = { protocol: "tcp", hostAddress: parseAddress("127.0.0.1"), hostPort: 80, port: 80 } as const;
@@ -21,7 +20,7 @@ test("gives each IPv6 host address its own 127.x address for the userland proxy"
 
 test("the host's DNAT rules for a service VIP apply only to locally generated traffic", () => {
   const targets = ["10.0.0.3", "10.0.0.4"].map((text) => ({ address: parseAddress(text), weight: 1 }));
-  const planFor = (client: string) => planVip(hostNetns, parseAddress("10.0.0.2"), "client", targets, client);
+  const planFor = (client: string) => planExposedVip(parseAddress("10.0.0.2"), "client", targets, client);
   const [table] = planFor("one");
   assert.ok(table?.kind === "nft-table");
   assert.deepEqual(

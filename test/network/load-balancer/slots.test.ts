@@ -3,7 +3,12 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { addToAddress, type IpAddress, parseAddress } from "../../../src/core/index.ts";
 import type { BalancerTarget } from "../../../src/network/load-balancer/index.ts";
-import { roundRobinSlots, slotCountFor, slotsByKey } from "../../../src/network/load-balancer/slots.ts";
+import {
+  roundRobinSlots,
+  slotCountFor,
+  slotsByKey,
+  stableSlots,
+} from "../../../src/network/load-balancer/slots.ts";
 
 const targetsWith = (weights: readonly number[]): BalancerTarget[] =>
   weights.map((weight, i) => ({ address: addToAddress(parseAddress("10.0.0.1"), i), weight }));
@@ -49,10 +54,36 @@ test("gives each backend a round-robin share proportional to its weight", () => 
   );
 });
 
-test("sizes the round-robin sequence according to the number of backends", () => {
-  const filled = (length: number) => roundRobinSlots(targetsWith(Array.from({ length }, () => 1))).length;
-  assert.deepEqual([6, 7, 31, 60, 61, 300, 421, 10_081].map(filled), [6, 56, 31, 60, 366, 300, 2105, 10_080]);
+test("fills more than half of the slots at every size", () => {
+  for (let filled = 1; filled <= 12_288; filled++)
+    assert.ok(filled <= slotCountFor(filled) && slotCountFor(filled) < 2 * filled);
+  assert.equal(roundRobinSlots(targetsWith(Array(12_289).fill(1))).length, 12_288);
 });
+
+test("adding a task writes one slot, and removing a task writes at most two", () =>
+  fc.assert(
+    fc.property(fc.integer({ min: 1, max: 3000 }), fc.nat(), (count, pick) => {
+      const targets = targetsWith(Array(count).fill(1));
+      const all = stableSlots([], targets);
+      const fewer = stableSlots(all, targets.toSpliced(pick % count, 1));
+      assert.ok(all.filter((address, slot) => fewer[slot] !== address).length <= 2);
+      assert.deepEqual(stableSlots(fewer, targets), [...fewer, targets[pick % count]?.address]);
+    }),
+    { numRuns: 15 },
+  ));
+
+test("keeps each backend's share exact through any series of changes", () =>
+  fc.assert(
+    fc.property(fc.array(fc.array(fc.nat(6))), (history) => {
+      let slots: readonly IpAddress[] = [];
+      for (const given of history) {
+        const targets = targetsWith(given).filter(({ weight }) => weight > 0);
+        slots = stableSlots(slots, targets);
+        assert.deepEqual(slots.toSorted(), roundRobinSlots(targets).toSorted());
+        assert.deepEqual(stableSlots(slots, targets), slots);
+      }
+    }),
+  ));
 
 const keys = Array.from({ length: 420 }, (_, i) => String(i));
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
+import { type Id, KeyedBatches, macFromIpv4, parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
 import { KernelError, meshTableName } from "../../../../src/linux/kernel/index.ts";
 import { overlayOption } from "../../../../src/network/drivers/index.ts";
 import { Policy } from "../../../../src/network/policy-rules/index.ts";
@@ -10,7 +10,10 @@ import { type World, withFakeHost } from "../world.ts";
 const id = (digit: number) => String(digit).repeat(64) as Id; // 64 hexadecimal digits
 const backend = { service: id(1), weight: 1 };
 
-function withPublishedService(work: (world: World, network: Id) => Promise<void>): Promise<void> {
+function withPublishedService(
+  work: (world: World, network: Id) => Promise<void>,
+  balance: "round-robin" | "local" = "round-robin",
+): Promise<void> {
   const prepared = async (world: World) => {
     const { id: network } = await world.controller.createNetwork("overlay", "net", {
       options: { [overlayOption.vni]: "70000" },
@@ -25,7 +28,7 @@ function withPublishedService(work: (world: World, network: Id) => Promise<void>
       aliases: [],
       vips,
       ports,
-      balance: "round-robin",
+      balance,
     } as const;
     assert.deepEqual(await world.controller.setServices([service]), []);
     await work(world, network);
@@ -121,7 +124,7 @@ test("a node that can't load a network's policies forwards no mesh clients until
       backend,
     };
     await controller.updateRemotes([{ kind: "endpoint", endpoint }]);
-    const forwards = () => fakeKernel.all().some(({ object }) => "set" in object && object.set === "slots");
+    const forwards = () => fakeKernel.all().some(({ object }) => object.kind === "nft-slots");
     mock.method(bare.facts, "missingFeature", (name: string) =>
       name === "nftables policy" ? { name } : undefined,
     );
@@ -130,4 +133,85 @@ test("a node that can't load a network's policies forwards no mesh clients until
     assert.equal(forwards(), false);
     await controller.policies.set({ scope: "global", policies: [] });
     assert.equal(forwards(), true);
+  }));
+
+/** Adds a task on another node, with the address 10.7.0.10N. */
+function addRemoteTask({ controller }: World, network: Id, number: number): Promise<void> {
+  const address = parseIpv4(`10.7.0.10${number}`);
+  const location = { node: id(2), vtep: parseAddress("192.0.2.2"), macAddress: macFromIpv4(address) };
+  const endpoint = { ...location, id: id(number), network, names: [], addresses: [address], backend };
+  return controller.updateRemotes([{ kind: "endpoint", endpoint }]);
+}
+
+const slotLists = ({ fakeKernel }: World) =>
+  fakeKernel.all().flatMap(({ object }) => (object.kind === "nft-slots" ? [object.list] : []));
+
+test("sandboxes share one slot list per VIP, whose order a dry run doesn't affect", () =>
+  withPublishedService(async (world, network) => {
+    for (const number of [7, 5]) {
+      await world.controller.createSandbox(`box${number}`, { endpoints: [{ network: { id: network } }] });
+      await addRemoteTask(world, network, number);
+    }
+    await (await world.controller.dryRun()).close();
+    await addRemoteTask(world, network, 6);
+    await taskOn(world, network);
+    const lists = slotLists(world).filter(({ key }) => String(key) === "10.7.0.200");
+    assert.deepEqual([lists.length, new Set(lists).size], [3, 1]);
+    assert.deepEqual(
+      lists[0]?.elements.map(({ data }) => String(data)),
+      ["10.7.0.107", "10.7.0.105", "10.7.0.106"],
+    );
+  }));
+
+test("a task that is still starting causes no update of other sandboxes", (t) =>
+  withPublishedService(async (world, network) => {
+    const endpoint = await taskOn(world, network);
+    const updates = t.mock.method(KeyedBatches.prototype, "add");
+    await endpoint.setBackend({ ...backend, weight: 0, isStarting: true });
+    assert.equal(updates.mock.callCount(), 0);
+    await endpoint.setBackend(backend);
+    assert.equal(updates.mock.callCount(), 1);
+  }));
+
+test("local balancing uses other nodes only while no local task is ready, and cuts no connections", () =>
+  withPublishedService(async (world, network) => {
+    const endpoint = await taskOn(world, network);
+    const [local, remote] = [endpoint.record().addresses[0]?.address.split("/")[0], "10.7.0.107"];
+    await addRemoteTask(world, network, 7);
+    const { effects, operations } = world.fakeKernel;
+    effects.length = 0;
+    operations.length = 0;
+    for (const [state, expected] of [
+      [{ weight: 0, isStarting: true }, remote],
+      [{ weight: 1 }, local],
+      [{ weight: 0 }, remote],
+    ] as const) {
+      await endpoint.setBackend({ ...backend, ...state });
+      await world.settle();
+      const targets = slotLists(world).flatMap(({ elements }) => elements.map(({ data }) => String(data)));
+      assert.deepEqual(targets.sort(), [expected, `${expected},80`], "the VIP and the published port");
+    }
+    assert.ok(!effects.some(({ effect }) => effect === "delete-flows"));
+    assert.ok(!operations.some(({ op }) => op === "delete"), "there is always a backend");
+  }, "local"));
+
+test("makes conntrack liberal only in sandboxes with NAT rules, unless the user set it", () =>
+  withPublishedService(async ({ controller, fakeKernel }, network) => {
+    const endpoints = [{ network: { id: network } }];
+    for (const [name, options, expected] of [
+      ["plain", {}, []],
+      ["client", { endpoints }, ["1"]],
+      ["dns-nat", { userNamespace: true }, ["1"]],
+      ["strict", { endpoints, sysctls: { "net.netfilter.nf_conntrack_tcp_be_liberal": "0" } }, ["0"]],
+    ] as const) {
+      const { key } = await controller.createSandbox(name, options);
+      const values = fakeKernel
+        .all()
+        .flatMap(({ object }) =>
+          object.kind === "sysctl" && object.netns === key && object.key.endsWith("liberal")
+            ? object.value
+            : [],
+        );
+      assert.deepEqual(values, expected, name);
+    }
   }));

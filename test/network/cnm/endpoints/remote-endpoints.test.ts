@@ -1,13 +1,19 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { addressPart, type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
+import {
+  addressPart,
+  type Id,
+  KeyedBatches,
+  macFromIpv4,
+  parseAddress,
+  parseIpv4,
+} from "../../../../src/core/index.ts";
 import { hostNetns, takenPortsTableName } from "../../../../src/linux/kernel/index.ts";
 import { Reconciler } from "../../../../src/linux/reconciler/index.ts";
 import { serviceOwner } from "../../../../src/network/cnm/context.ts";
 import type { RemoteRecord, RemoteUpdate } from "../../../../src/network/cnm/index.ts";
 import { type Announcement, announcementType, overlayOption } from "../../../../src/network/drivers/index.ts";
-import { turnsDuring } from "../../../support/event-loop-turns.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { onBoth, type World, withFakeHost, withLinux } from "../world.ts";
 
@@ -194,13 +200,16 @@ test("rolls out service backend changes to containers in batches", () =>
       Array.from({ length: 25 }, (_, i) =>
         update(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
       );
-    assert.ok(
-      (await turnsDuring(() => controller.updateRemotes(tasks(100, 1)))) >= 14,
-      "expected two sandboxes per batch",
+    const changes = mock.method(Reconciler.prototype, "tearDown");
+    await controller.updateRemotes(tasks(100, 1));
+    changes.mock.restore();
+    assert.deepEqual(
+      changes.mock.calls.slice(-2).map(({ arguments: [batch] }) => batch?.size),
+      [24, 6],
     );
 
     const changed = controller.updateRemotes([...tasks(100, 0), ...tasks(150, 1)]);
-    for (let turn = 0; turn < 3; turn++) await setImmediate(); // let the batches start
+    await setImmediate(); // let the batches start
     await Promise.all([
       changed,
       ...last.endpoints().map((endpoint) => endpoint.delete({ force: true })),
@@ -210,7 +219,7 @@ test("rolls out service backend changes to containers in batches", () =>
     const slots = world.fakeKernel
       .all()
       .flatMap(({ object }) =>
-        object.kind === "nft-element" && object.set === "slots" ? [String(object.element.data)] : [],
+        object.kind === "nft-slots" ? object.list.elements.map(({ data }) => String(data)) : [],
       );
     assert.deepEqual(
       slots.map((address) => Number(address.split(".")[3]) >= 150),
@@ -252,10 +261,12 @@ for (const change of ["starts", "leaves", "is deleted"] as const)
       const task = await run(0);
       const [endpoint = assert.fail()] = task.endpoints();
       if (change !== "starts") await endpoint.setBackend(backend);
-      for (let i = 1; i < 40; i++) await run(i);
-      await controller.updateRemotes(
-        Array.from({ length: 100 }, (_, i) => update(network, 100 + i, 2, `task${i}`, { backend })),
-      );
+      let finishUpdates = () => {};
+      const updates = new Promise<void>((resolve) => {
+        finishUpdates = resolve;
+      });
+      const batches = mock.method(KeyedBatches.prototype, "add");
+      batches.mock.mockImplementationOnce((_key, item, work) => updates.then(() => work([item])));
       const changes = {
         starts: () => endpoint.setBackend(backend),
         leaves: () => endpoint.leave(),
@@ -267,6 +278,8 @@ for (const change of ["starts", "leaves", "is deleted"] as const)
       await setImmediate(); // the change holds the network lock
       await run(40);
       ended.push("container");
+      batches.mock.restore();
+      finishUpdates();
       if (change === "leaves") await endpoint.delete();
       const reuser = controller.createSandbox("heir", {
         endpoints: [{ network: { id: network }, ipv4Address }],
@@ -307,7 +320,11 @@ test("sends no traffic to a reused task address until its stale conntrack entrie
     const isTarget = () =>
       fakeKernel
         .all()
-        .some(({ object }) => object.kind === "nft-element" && String(object.element.data) === "10.7.0.5");
+        .some(
+          ({ object }) =>
+            object.kind === "nft-slots" &&
+            object.list.elements.some(({ data }) => String(data) === "10.7.0.5"),
+        );
     await controller.updateRemotes([
       update(network, 4, 2, "healthy", { backend }),
       update(network, 5, 2, "first", { backend }),

@@ -110,6 +110,10 @@ function lineOf(object: KernelObject, found: readonly FoundObject[], world: Worl
       const value = data === undefined ? "" : ` -> ${JSON.stringify(data)}`;
       return [`nft ${at(object.netns)}${object.set} ${key === "*" ? key : key.join(" . ")}${value}`];
     }
+    case "nft-slots":
+      return object.list.elements.map(
+        ({ key, data }) => `nft ${at(object.netns)}slots ${[...key].join(" . ")} -> ${JSON.stringify(data)}`,
+      );
     case "sysctl":
       return [`sysctl ${object.key} = ${object.value}`];
     default:
