@@ -16,7 +16,7 @@ export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigu
     for (let round = 0; round < 2 * rounds; round++) {
       const task = await addMember(host, "third");
       added.push(await msOf(() => setWeight(task, 1)));
-      for (const client of clients) await startFlow(client);
+      for (const client of clients) for (let flow = 0; flow < 3; flow++) await startFlow(client);
       drained.push(await msOf(() => setWeight(task, 0)));
       flushed.push(await msOf(() => task.sandbox.delete().then(() => host.controller.idle())));
     }
@@ -28,13 +28,35 @@ export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigu
   });
 }
 
+/** Measures the cost of draining or restoring one of 200 tasks, each of which is also a client of the VIP. */
+export function backendChangeFigures(rounds: number): Promise<readonly ServiceFigure[]> {
+  return withServiceHost(async (host) => {
+    const tasks: Member[] = [];
+    while (tasks.length < 200) tasks.push(await addMember(host, `task${tasks.length}`));
+    for (const { endpoint } of tasks) await endpoint.setBackend({ service: measured.service, weight: 1 });
+    await setServices(host, 1);
+    const [elapsed, cpu]: [number[], number[]] = [[], []];
+    for (const { endpoint } of tasks.slice(0, rounds))
+      for (const weight of [0, 1]) {
+        const before = process.cpuUsage();
+        elapsed.push(await msOf(() => endpoint.setBackend({ service: measured.service, weight })));
+        const { user, system } = process.cpuUsage(before);
+        cpu.push((user + system) / 1000);
+      }
+    return [
+      figureOf("one backend change, 200 sandboxes × 200 tasks", "ms", elapsed),
+      figureOf("  CPU time", "ms", cpu),
+    ];
+  });
+}
+
 async function msOf(work: () => Promise<void>): Promise<number> {
   const start = performance.now();
   await work();
   return performance.now() - start;
 }
 
-/** Creates a conntrack entry. Otherwise weft would skip the conntrack scan that we want to measure. */
+/** Creates a conntrack entry. weft skips the conntrack scan in a sandbox that never used the dead task. */
 async function startFlow({ netns, address }: Member): Promise<void> {
   const socket = await bindUdp(namedNetns("client", netns), address);
   await new Promise((resolve) => socket.send("hello", 9, measured.vip, resolve));

@@ -1,12 +1,15 @@
 import type { ServiceFigure } from "./figure.ts";
-import { manyClientsFigures } from "./many-clients.ts";
+import { backendChangeFigures, manyClientsFigures } from "./many-clients.ts";
 import { manyServicesFigures } from "./many-services.ts";
 import { nodeDeathFigures } from "./node-death.ts";
 import { policyFigures } from "./policy.ts";
+import { vipCostFigures } from "./vip-cost.ts";
 
 const benches = {
   "many-services": manyServicesFigures,
   "many-clients": manyClientsFigures,
+  "backend-change": backendChangeFigures,
+  "vip-cost": vipCostFigures,
   policy: policyFigures,
   "node-death": nodeDeathFigures,
 } as const;
