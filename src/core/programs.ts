@@ -28,7 +28,7 @@ const skopeo = {
 export const programs = {
   // Older runtimes silently ignore the `rro` option, which leaves the submounts of a read-only mount writable.
   runc: { ...runtime, binary: "runc", minimum: "1.1" },
-  crun: { ...runtime, binary: "crun", minimum: "1.4" },
+  crun: { ...runtime, binary: "crun", minimum: "1.4", advice: "Install or upgrade the crun package" },
   // The oldest release tested. weft depends on its --full-attach option.
   conmon: {
     binary: "conmon",
@@ -50,7 +50,10 @@ export const programs = {
   },
 } as const satisfies Record<string, Program>;
 
-/** Returns the OCI runtime to use. Prefers runc, because Debian 12's crun fails on hybrid cgroup v1/v2 hosts. */
+/**
+ * Returns the OCI runtime for new containers. crun is faster, but it runs on fewer hosts and doesn't isolate
+ * exec processes as well. See "OCI runtimes" in docs/reference/platforms.md.
+ */
 export function ociRuntime(): Program {
   return [programs.runc, programs.crun].find(({ binary }) => findBinary(binary)) ?? programs.runc;
 }

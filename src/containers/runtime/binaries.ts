@@ -25,9 +25,9 @@ export function findBinaries(): RuntimeBinaries {
   return { runtime: findRuntime(), monitor: pathOf(programs.conmon) };
 }
 
-/** Returns the path of the OCI runtime. Throws RUNTIME_MISSING. */
-export function findRuntime(): string {
-  return pathOf(ociRuntime());
+/** Returns the path of the named OCI runtime, or else of the one for new containers. Throws RUNTIME_MISSING. */
+export function findRuntime(name?: string): string {
+  return pathOf(name === "runc" || name === "crun" ? programs[name] : ociRuntime());
 }
 
 function pathOf(program: Program): string {

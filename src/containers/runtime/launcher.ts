@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { promisify } from "node:util";
 import {
   type Clock,
@@ -15,7 +15,7 @@ import {
   systemRandom,
   WeftError,
 } from "../../core/index.ts";
-import { checkVersions, findBinaries, type RuntimeBinaries } from "./binaries.ts";
+import { checkVersions, findBinaries, findRuntime, type RuntimeBinaries } from "./binaries.ts";
 import { type Container, OciContainer } from "./container.ts";
 import type { ContainerInit } from "./container-init.ts";
 import { ContainerStreams } from "./container-streams.ts";
@@ -76,7 +76,6 @@ export class Launcher {
   /** Functions that stop log rotation, keyed by container ID. */
   readonly #logWatches = new Map<Id, () => void>();
   readonly #onLogError: (error: unknown) => void;
-  #binaries: RuntimeBinaries | undefined;
 
   constructor({ root, clock = systemClock, onLogError = console.error }: LauncherOptions) {
     this.#onLogError = onLogError;
@@ -109,7 +108,7 @@ export class Launcher {
   async create(init: ContainerInit): Promise<Container> {
     const id = init.id ?? newId(systemRandom);
     await checkVersions();
-    const programs = this.#findBinaries();
+    const programs = findBinaries();
     await this.clear(id);
     try {
       const pid = await this.#runtimeCalls.run(() => this.#createContainer(id, init, programs));
@@ -138,7 +137,7 @@ export class Launcher {
     if (hasStarted) return { state: "running", container: this.#watch(id, process, true) };
     try {
       // The OCI runtime spec defines this format.
-      const { status } = JSON.parse(await this.#call("state", id)) as { readonly status: string };
+      const { status } = JSON.parse(await this.#call(id, "state")) as { readonly status: string };
       const isWaiting = status === "created";
       const container = this.#watch(id, process, !isWaiting);
       if (isWaiting) await container.start();
@@ -175,9 +174,8 @@ export class Launcher {
    * container's /etc/passwd or /etc/group is unreadable.
    */
   exec(id: Id, { pid }: ProcessIdentity, init: ExecInit): ExecCall {
-    const { runtime } = this.#findBinaries();
     return {
-      program: runtime,
+      program: this.#runtimeOf(id),
       args: [...this.#runtimeOptions(), "exec"],
       id,
       process: execProcess(readFileSync(join(this.dirOf(id), "config.json"), "utf8"), pid, init),
@@ -187,7 +185,7 @@ export class Launcher {
   /** Returns the host PIDs of a container's processes. */
   async processes(id: Id): Promise<readonly number[]> {
     // runc and crun print the same format.
-    return JSON.parse(await this.#call("ps", "--format", "json", id)) as readonly number[];
+    return JSON.parse(await this.#call(id, "ps", "--format", "json")) as readonly number[];
   }
 
   /** Returns the path of a container's log, which uses the Kubernetes CRI log format. */
@@ -219,12 +217,14 @@ export class Launcher {
 
   async #createContainer(id: Id, init: ContainerInit, programs: RuntimeBinaries): Promise<number> {
     const dir = this.dirOf(id);
-    for (const one of ["exits", "begun"]) mkdirSync(join(this.#run, one), { recursive: true, mode: 0o700 });
+    for (const one of ["exits", "begun", "runtimes"])
+      mkdirSync(join(this.#run, one), { recursive: true, mode: 0o700 });
     mkdirSync(dir, { recursive: true, mode: 0o700 });
     rmSync(this.exitFile(id), { force: true });
     rmSync(join(dir, "oom"), { force: true });
     rmSync(join(dir, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
     prepareLog(this.logPath(id), init);
+    writeFileSync(this.#runtimeFile(id), basename(programs.runtime));
     writeFileSync(this.#marker(id), "");
     return createContainer(
       {
@@ -251,7 +251,7 @@ export class Launcher {
     void exited.then(() => this.clear(id)).catch(() => {}); // create and remove retry and report the error
     const begin = async () => {
       const start = async () => {
-        await this.#call("start", id);
+        await this.#call(id, "start");
         writeFileSync(this.#marker(id), "begun");
       };
       try {
@@ -291,7 +291,7 @@ export class Launcher {
       if (waited >= createTimeoutMs) killMonitor(dir);
       await this.#clock.sleep(checkIntervalMs);
     }
-    await this.#call("delete", "--force", id).catch((error: unknown) => {
+    await this.#call(id, "delete", "--force").catch((error: unknown) => {
       if (!/does not exist/.test(messageOf(error))) throw error;
     });
     for (let waited = 0; hasMonitor(dir); waited += checkIntervalMs) {
@@ -301,10 +301,11 @@ export class Launcher {
     unmountRoot(join(dir, "root"));
     unmountExtraLayers(dir);
     rmSync(this.#marker(id), { force: true });
+    rmSync(this.#runtimeFile(id), { force: true });
   }
 
   async #isKnown(id: Id): Promise<boolean> {
-    return this.#call("state", id).then(
+    return this.#call(id, "state").then(
       () => true,
       () => false, // `state` fails for an unknown container
     );
@@ -320,20 +321,25 @@ export class Launcher {
     return existsSync(this.#marker(id)) ? readFileSync(this.#marker(id), "utf8") !== "" : undefined;
   }
 
-  #findBinaries(): RuntimeBinaries {
-    this.#binaries ??= findBinaries();
-    return this.#binaries;
+  #runtimeFile(id: Id): string {
+    return join(this.#run, "runtimes", id);
+  }
+
+  /** Returns the path of the runtime that created a container. runc and crun can't read each other's state. */
+  #runtimeOf(id: Id): string {
+    const file = this.#runtimeFile(id);
+    return findRuntime(existsSync(file) ? readFileSync(file, "utf8") : undefined);
   }
 
   #runtimeOptions(): readonly string[] {
     return ["--root", join(this.#run, "oci")];
   }
 
-  /** Runs the OCI runtime and returns its stdout. Failures are converted by {@link startError}. */
-  async #call(...args: readonly string[]): Promise<string> {
-    const { runtime } = this.#findBinaries();
+  /** Runs an OCI runtime command on a container and returns its stdout. Failures are converted by {@link startError}. */
+  async #call(id: Id, ...args: readonly string[]): Promise<string> {
+    const runtime = this.#runtimeOf(id);
     try {
-      const argv = [...this.#runtimeOptions(), ...args];
+      const argv = [...this.#runtimeOptions(), ...args, id];
       return (await this.#runtimeCalls.run(() => run(runtime, argv, { cwd: "/" }))).stdout;
     } catch (error) {
       throw startError(error instanceof Error && "stderr" in error ? String(error.stderr) : messageOf(error));

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
 import { suite, test } from "node:test";
+import { findRuntime } from "../../../src/containers/runtime/binaries.ts";
 import type { Container, FoundContainer } from "../../../src/containers/runtime/index.ts";
 import { processState } from "../../../src/containers/runtime/process-identity.ts";
 import { until } from "../../e2e/until.ts";
@@ -84,4 +85,24 @@ test("orphan cleanup removes only containers that the daemon has no record of", 
     assert.equal(processState(other.process).state, "gone");
     assert.ok(fixture.resources().every((resource) => !resource.includes(other.id)));
     assert.equal(await running(await launcher.find(known.id, known.process)).stop({ graceMs: 0 }), 143);
+  }));
+
+test("a container keeps the runtime that created it until it is restarted", (t) =>
+  withLauncher(async (fixture) => {
+    const [runc, crun] = [findRuntime(), join(fixture.dir, "crun")];
+    writeFileSync(crun, `#!/bin/sh\necho "$3" >> "$0.log"\nexec ${runc} "$@"`, { mode: 0o755 });
+    const { PATH } = process.env;
+    process.env.PATH = `${fixture.dir}:${PATH}`;
+    t.after(() => Object.assign(process.env, { PATH }));
+    const { id, process: identity } = await fixture.run(sleeper);
+    const record = join(fixture.root, "run/runtimes", id);
+    assert.equal(readFileSync(record, "utf8"), basename(runc));
+    writeFileSync(record, "crun"); // as if runc had been installed later
+
+    const launcher = await fixture.reopen();
+    assert.equal(launcher.exec(id, identity, sleeper).program, crun);
+    await launcher.processes(id);
+    const restarted = await fixture.run({ ...sleeper, id });
+    assert.equal(readFileSync(`${crun}.log`, "utf8"), "ps\ndelete\n");
+    assert.equal(launcher.exec(id, restarted.process, sleeper).program, runc);
   }));

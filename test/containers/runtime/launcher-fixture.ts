@@ -93,7 +93,7 @@ export class LauncherFixture {
     const containers = join(this.root, "containers");
     const files = [
       containers,
-      ...["begun", "exits", "oci", "tmp"].map((name) => join(this.root, "run", name)),
+      ...["begun", "exits", "oci", "runtimes", "tmp"].map((name) => join(this.root, "run", name)),
     ]
       .filter((dir) => existsSync(dir))
       .flatMap((dir) => readdirSync(dir).map((name) => join(dir, name)));
