@@ -43,12 +43,12 @@ export function startFailureCode(error: unknown): 125 | 126 | 127 {
 }
 
 /**
- * Derives a start failure's exit code from the OCI runtime's log. Returns undefined if no error was logged.
+ * Derives a start failure's exit code from the OCI runtime's JSON log. Returns undefined if no error was logged.
  */
 export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
-  if (!/level=error/.test(log)) return undefined;
+  if (!/"level": ?"error"/.test(log)) return undefined;
   if (/executable file .*not found|exec: .*no such file/.test(log)) return 127;
-  return /permission denied|exec format error|is a directory/i.test(log) ? 126 : 125;
+  return /permission denied|exec format error|is a directory|open executable/i.test(log) ? 126 : 125;
 }
 
 /** Returns the message of anything that was thrown. */

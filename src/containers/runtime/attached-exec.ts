@@ -58,7 +58,8 @@ export function execAttached(
     processFile.close();
     log.close();
   };
-  const argv = ["--log", log.path, ...args, "--pid-file", pidFile, "--process", processFile.path, id];
+  const logOptions = ["--log", log.path, "--log-format", "json"]; // crun's text format has no log levels
+  const argv = [...logOptions, ...args, "--pid-file", pidFile, "--process", processFile.path, id];
   let runtime: Runtime;
   try {
     runtime =

@@ -3,8 +3,16 @@
 // hides /proc/PID/root of the host's processes, and the device cgroup makes device files useless.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import {
+  existsSync,
+  lstatSync,
+  mkdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { newId, systemRandom } from "../../core/index.ts";
 import { findRuntime } from "./binaries.ts";
 import { capabilitiesOf } from "./capabilities.ts";
@@ -80,6 +88,12 @@ export class ConfinedProcess {
   }
 }
 
+/** A symlink in a visible directory dangles in the container, and crun can't mount on it. Use its target. */
+function mountPointOf(path: string, visible: ReadonlySet<string>): string {
+  const isVisibleLink = visible.has(dirname(path)) && lstatSync(path).isSymbolicLink();
+  return isVisibleLink ? resolve(dirname(path), readlinkSync(path)) : path;
+}
+
 function configOf(confinement: Confinement, id: string) {
   const {
     binary,
@@ -112,7 +126,7 @@ function configOf(confinement: Confinement, id: string) {
     mounts: [
       { destination: "/proc", type: "proc", source: "proc", options: ["ro", "nosuid", "nodev", "noexec"] },
       ...["/dev", "/tmp", "/var/tmp"].map((target) => tmpfs(target, ["nosuid", "size=16m"])),
-      ...Array.from(visible, (one) => bind(one, one, readOnlyOptions(one))),
+      ...Array.from(visible, (one) => bind(one, mountPointOf(one, visible), readOnlyOptions(one))),
       ...writable.map((one) => bind(one, one, [])),
       ...(inputFile === undefined ? [] : [bind(inputFile, confinedInput, ["ro"])]),
     ].map(withLockedFlags),

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import { startError } from "../../../src/containers/runtime/start-error.ts";
 import type { ErrorCode } from "../../../src/core/index.ts";
+import { startFailureIn } from "../../../src/core/index.ts";
 
 /** A test case: the runtime's output for a failed `serve` command, and the expected error. */
 type ErrorCase = readonly [printed: string, code: ErrorCode, message: string];
@@ -111,4 +112,16 @@ suite("startError", () => {
     const printed = "executable file `serve` not found in $PATH: No such file or directory";
     assert.equal(startError(printed).message, printed);
   });
+});
+
+test("derives the exit code of a failed exec from the log of runc or crun", () => {
+  for (const [level, msg, code] of [
+    ["error", 'exec: "/serve": stat /serve: no such file or directory', 127],
+    ["error", "executable file `serve` not found in $PATH: No such file or directory", 127],
+    ["error", 'exec: "/etc": permission denied', 126],
+    ["error", "open executable: Operation not permitted", 126],
+    ["error", "cannot exec in a stopped container", 125],
+    ["warning", "permission denied", undefined],
+  ] as const)
+    assert.equal(startFailureIn(JSON.stringify({ level, msg })), code, msg);
 });
