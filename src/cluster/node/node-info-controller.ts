@@ -35,9 +35,10 @@ export class NodeInfoController {
     const { records, managers, paths } = this.#init;
     const { own, fabric } = records;
     if (own === undefined || fabric === undefined) return;
-    if (await this.#isClonedManager(own))
+    const cached = this.#freshInfo();
+    if (cached === undefined && (await this.#isClonedManager(own)))
       return this.#init.onCloned(clonedError(own.hostname, hostAddressOf(own)));
-    const found = await this.#collect();
+    const found = cached ?? (await this.#collect());
     const current = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
     if (!deepEqual(current, recordedInfo(own))) await managers.call(managerRoutes.update, current);
     // Reconnect after an address change, because existing connections use the old address.
@@ -63,10 +64,15 @@ export class NodeInfoController {
     return !facts.hostAddresses().some((one) => one.address === address) && managers.respondsAt(address);
   }
 
+  #freshInfo(): NodeInfo | undefined {
+    const { clock, records } = this.#init;
+    if (this.#cached?.member !== records.joined) return undefined;
+    return clock.monotonic() - this.#cached.time <= cacheTtlMs ? this.#cached.facts : undefined;
+  }
+
   async #collect(): Promise<NodeInfo> {
     const time = this.#init.clock.monotonic();
     const member = this.#init.records.joined;
-    if (this.#cached?.member === member && time - this.#cached.time <= cacheTtlMs) return this.#cached.facts;
     try {
       this.#cached = { time, member, facts: await collectNodeInfo(this.#init, member) };
       return this.#cached.facts;

@@ -63,7 +63,9 @@ export async function createContainer(
     const user = findUser(init.user ?? "", readUserFiles(rootPath), init.groups);
     const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
     const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices, appArmorProfile };
-    await resolveMounts(rootPath, mountsOf(init, facts)); // rejects malicious symlinks before populating volumes
+    // Reject malicious symlinks before populating volumes. `launch` checks all mounts again.
+    if (init.mounts?.some(({ type }) => type === "volume"))
+      await resolveMounts(rootPath, mountsOf(init, facts));
     const mounts: MountInit[] = [];
     for (const mount of init.mounts ?? [])
       mounts.push(mount.type === "volume" ? await prepareVolume(mount, dir, volumeLock) : mount);

@@ -2,7 +2,7 @@ import { addressPart, contains, type IpAddress } from "../../core/index.ts";
 import { isOwnLink } from "../kernel/index.ts";
 import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
-const { listAddresses, listLinks, listRules } = rtnetlink;
+const { getLink, listAddresses, listRules } = rtnetlink;
 
 export interface HostAddress {
   readonly address: IpAddress;
@@ -25,12 +25,16 @@ export function readHostAddresses(socket: NetlinkSocket): readonly HostAddress[]
   const rules = listRules(socket).filter(
     ({ action, table }) => action === "lookup" && !builtinTables.includes(table),
   );
-  const own = new Set(listLinks(socket).flatMap((link) => (isOwnLink(link) ? [link.index] : [])));
-  const gateways = addresses.filter(({ link }) => own.has(link));
+  // Look up single links, because a dump grows with the number of containers.
+  const isOwn = (index: number) => {
+    const link = getLink(socket, index);
+    return link !== undefined && isOwnLink(link);
+  };
   // Container traffic can be matched by an fwmark rule or by a rule for the container subnet.
   const forSandboxes = rules.filter(
     ({ mark, from }) =>
-      mark !== undefined || (from !== undefined && gateways.some(({ address }) => contains(from, address))),
+      mark !== undefined ||
+      (from !== undefined && addresses.some(({ address, link }) => contains(from, address) && isOwn(link))),
   );
   const forHost = rules.filter(
     (rule) => !forSandboxes.some((one) => one.table === rule.table && one.family === rule.family),

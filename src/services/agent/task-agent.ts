@@ -101,7 +101,8 @@ export class TaskAgent {
       }
     });
     const update = () => {
-      for (const task of localTasks(node.records)) this.#manage(task.id, executorFor(executors, task));
+      for (const task of localTasks(node.records))
+        if (!this.#tasks.has(task.id)) this.#manage(task.id, executorFor(executors, task)); // reads the store
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager may be stale
     };
     signal.addEventListener("abort", node.records.changes.subscribe(update));
