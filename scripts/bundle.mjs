@@ -26,9 +26,9 @@ const settings = {
   platform: "node",
   target: "node20",
   sourcemap: true,
-  // These packages can't be bundled because they load native modules or workers at runtime. They are the only
-  // "dependencies" in package.json, apart from zod, which the client's type declarations need.
-  external: ["koffi", "lmdb", "pino", "prom-client"],
+  // These packages can't be bundled because they load native modules. The other runtime dependencies in
+  // package.json are there for the type declarations.
+  external: ["koffi", "lmdb"],
   logLevel: "warning",
   metafile: true,
 };
@@ -49,6 +49,7 @@ const separate = (parts) => ({
       if (kind !== "dynamic-import") return undefined;
       const source = resolve(resolveDir, path);
       const name = basename(source) === "index.ts" ? basename(dirname(source)) : basename(source, ".ts");
+      if (name === "daemon") return { path: "./daemon.cjs", external: true }; // built below
       parts[name] = source;
       return { path: `./${name}.js`, external: true };
     });
@@ -61,6 +62,16 @@ const fixedVersion = {
     const { version } = JSON.parse(readFileSync("package.json", "utf8"));
     onLoad({ filter: /src\/core\/version\.ts$/ }, () => ({
       contents: `export const weftVersion = ${JSON.stringify(version)};`,
+    }));
+  },
+};
+/** Lets esbuild drop the unused parts of zod, such as its translations, which `import { z }` would keep. */
+const smallZod = {
+  name: "small-zod",
+  setup({ onLoad }) {
+    onLoad({ filter: /\.ts$/ }, ({ path }) => ({
+      contents: readFileSync(path, "utf8").replace(/^import \{ (type \w+, )?z \}/m, "import * as z"),
+      loader: "ts",
     }));
   },
 };
@@ -86,8 +97,21 @@ const command = await build({
 // stay valid.
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
-// Build client and daemon chunks separately, because the daemon loads native modules that may not be
-// installed on a client.
+// The daemon is one CommonJS file too, because Node 20 has no code cache for ES modules.
+const daemon = await build({
+  ...commonjs,
+  entryPoints: { daemon: "src/daemon/index.ts" },
+  plugins: [smallZod],
+  supported: { "dynamic-import": false },
+  // Stack traces keep their function names, and point to lines that are short enough to read.
+  minifySyntax: false,
+  lineLimit: 120,
+  legalComments: "none", // see licenses.txt
+  banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
+  define: { "import.meta.url": "bundleUrl" },
+});
+// Build client and host chunks separately, because the latter load native modules that may not be installed
+// on a client.
 const isClientPart = ([name, source]) => source.startsWith(resolve("src/cli")) && name !== "lab";
 const buildParts = (isWanted) =>
   build({
@@ -119,7 +143,7 @@ writeFileSync(`${outdir}/install.sh`, installer, { mode: 0o755 });
 
 // The licenses of the bundled packages require us to ship their text.
 const packages = new Set(
-  [command, page, ...builtParts]
+  [command, daemon, page, ...builtParts]
     .flatMap(({ metafile }) => Object.keys(metafile.inputs))
     .flatMap((file) => file.match(/^.*node_modules\/(@[^/]+\/)?[^/]+/)?.[0] ?? []),
 );

@@ -1,4 +1,4 @@
-// Writes V8 code caches for the CLI bundles, valid for the current Node. See src/cli/code-cache.ts.
+// Writes V8 code caches for the CLI and daemon bundles, valid for the current Node. See src/cli/code-cache.ts.
 //  node scripts/write-code-caches.mjs DIR
 // V8 compiles functions lazily, so each bundle is first warmed up against a stub daemon.
 import { once } from "node:events";
@@ -13,6 +13,8 @@ import { cacheOf, loadBundle } from "../dist/src/cli/code-cache.js";
 const commands = {
   "program.cjs": ({ runCli }, environment) => runCli(["ps"], environment),
   "plugins.cjs": ({ runPlugin }, environment) => runPlugin(["cni"], environment),
+  // Running the daemon requires root, so its cache covers only the code that runs while it loads.
+  ...(process.platform === "linux" && { "daemon.cjs": () => 0 }),
 };
 
 await writeCodeCaches(resolve(process.argv[2]));

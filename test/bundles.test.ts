@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -14,18 +15,30 @@ function loadedBy(file: string): string {
 test("keeps zod, which is slow to load, out of the CLI, client and worker bundles", () => {
   const commandLine = ["program.cjs", "plugins.cjs", "container-streams.js", "kernel.js", "lab.js"];
   const threads = ["dns-worker.js", "proxy-worker.js", "monitor-worker.js"];
-  const files = [...commandLine, "client.js", ...threads, "daemon.js"];
+  const files = [...commandLine, "client.js", ...threads, "daemon.cjs"];
   assert.deepEqual(
     files.filter((file) => loadedBy(file).includes("ZodError")),
-    ["daemon.js"],
+    ["daemon.cjs"],
   );
 });
 
 test("only the UI bundle contains the network map code", () => {
-  const files = ["program.cjs", "plugins.cjs", "lab.js", "daemon.js", "ui.js"];
+  const files = ["program.cjs", "plugins.cjs", "lab.js", "daemon.cjs", "ui.js"];
   assert.deepEqual(
     files.filter((file) => loadedBy(file).includes("digraph weft")),
     ["ui.js"],
   );
   assert.doesNotMatch(loadedBy("ui.js"), /"(koffi|lmdb)"|dagre|preact/);
+});
+
+test("keeps the daemon's source small, because it stays in memory", () => {
+  const source = loadedBy("daemon.cjs");
+  assert.ok(!source.includes("Eingabe"), "the bundle contains zod's translations");
+  assert.equal(Buffer.byteLength(source), source.length, "non-ASCII text can double the size of a V8 string");
+});
+
+test("one process can load two bundles that make system calls", () => {
+  execFileSync(process.execPath, ["-e", 'import("./kernel.js").then(() => require("./daemon.cjs"))'], {
+    cwd: join(repositoryDir(), "dist/bundle"),
+  });
 });

@@ -8,6 +8,9 @@ import { Script } from "node:vm";
  */
 const parameters = "module, require, __filename, loadIt";
 
+/** The exports of bundles that other bundles have imported, keyed by path, so that each runs only once. */
+const imported = new Map<string, unknown>();
+
 /** Returns the path of a bundle's code cache, which is specific to the V8 version and architecture. */
 export function cacheOf(bundle: string): string {
   return `${bundle}.${process.version}-${process.arch}.cache`;
@@ -24,6 +27,13 @@ export function loadBundle<Exports>(bundle: string): { readonly exports: Exports
     ...(existsSync(cache) && { cachedData: readFileSync(cache) }),
   });
   const module = { exports: {} as Exports }; // filled by the bundle
-  script.runInThisContext()(module, createRequire(bundle), bundle, (name: string) => import(name));
+  const require = createRequire(bundle);
+  const loadIt = async (name: string): Promise<unknown> => {
+    if (!name.endsWith(".cjs")) return import(name);
+    const path = require.resolve(name);
+    if (!imported.has(path)) imported.set(path, loadBundle(path).exports);
+    return imported.get(path);
+  };
+  script.runInThisContext()(module, require, bundle, loadIt);
   return { exports: module.exports, script };
 }

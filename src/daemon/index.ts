@@ -5,6 +5,7 @@
 // cluster, api, network/cnm, network/drivers, network/ports, linux/facts, linux/kernel, core.
 
 export { networkLossWarnings } from "../engines/index.ts";
+export { sendUnixDatagram } from "../linux/kernel/index.ts";
 export { stopWithoutDaemon } from "./host-shutdown.ts";
 export {
   assertNoForeignFiles,

@@ -20,6 +20,9 @@ export interface DaemonOptions extends Dirs {
 /** How long shutdown waits for in-flight requests. */
 const shutdownTimeoutMs = 10_000;
 
+/** Changing a V8 flag invalidates the code cache of Node's own modules, so let the worker threads start first. */
+const v8FlagDelayMs = 2000;
+
 /** Signals that stop the daemon. SIGHUP means its terminal closed. SIGPWR means the host is shutting down. */
 const stopSignals = ["SIGTERM", "SIGINT", "SIGHUP", "SIGPWR"] as const;
 
@@ -42,7 +45,7 @@ function stopSignal(): Promise<NodeJS.Signals> {
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const stopped = stopSignal();
   // On large machines, V8 lets garbage grow to 3x the live heap. Leave that memory for containers.
-  setFlagsFromString("--heap-growing-percent=50");
+  setTimeout(() => setFlagsFromString("--heap-growing-percent=50"), v8FlagDelayMs).unref();
   let isShuttingDown = false;
   const open = await openHost({ ...options, isShuttingDown: () => isShuttingDown });
   const { service, manager, metrics, log, config } = open;

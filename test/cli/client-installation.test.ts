@@ -39,7 +39,7 @@ test("the CLI can control a remote daemon over SSH without any native modules in
       const failing: string[] = [];
       for (const part of new Set([...parts, "client.js"]))
         await import(path.join(bundle, part)).catch(() => failing.push(part));
-      assert.deepEqual(failing.sort(), ["container-streams.js", "daemon.js", "kernel.js", "lab.js"]);
+      assert.deepEqual(failing.sort(), ["container-streams.js", "daemon.cjs", "kernel.js", "lab.js"]);
     }),
   );
 });

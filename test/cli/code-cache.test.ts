@@ -11,7 +11,7 @@ test("V8 accepts the code caches produced by the build", () => {
   // Use a child process: V8 rejects a cache built with different flags, and the test runner sets some.
   const loader = JSON.stringify(new URL("../../src/cli/code-cache.js", import.meta.url));
   const script = `import(${loader}).then(({ loadBundle }) => console.log(loadBundle(process.argv[1]).script.cachedDataRejected))`;
-  for (const name of ["program.cjs", "plugins.cjs"]) {
+  for (const name of ["program.cjs", "plugins.cjs", "daemon.cjs"]) {
     const args = ["-e", script, join(dirname(weftProgram), name)];
     assert.equal(execFileSync(process.execPath, args, { encoding: "utf8", env: {} }), "false\n", name);
   }
@@ -29,4 +29,14 @@ test("loads a bundle and its dynamic imports when the code cache is missing or c
     const [name, path] = loadBundle<[string, Promise<{ readonly sep: string }>]>(bundle).exports;
     assert.deepEqual([name, (await path).sep], ["bundle.cjs", "/"]);
   }
+});
+
+test("runs a bundle once, however often it is imported", async (t) => {
+  const dir = mkdtempSync(join(tmpdir(), "weft-code-cache-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  writeFileSync(join(dir, "outer.cjs"), 'module.exports = () => loadIt("./inner.cjs")');
+  writeFileSync(join(dir, "inner.cjs"), "module.exports = { loader: typeof loadIt }");
+  const load = loadBundle<() => Promise<unknown>>(join(dir, "outer.cjs")).exports;
+  assert.deepEqual(await load(), { loader: "function" });
+  assert.equal(await load(), await load());
 });

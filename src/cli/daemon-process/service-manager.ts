@@ -34,7 +34,7 @@ export class ServiceManager {
     const { NOTIFY_SOCKET: address, WATCHDOG_USEC: timeout } = env;
     for (const name of variables) delete env[name];
     if (address === undefined || address === "") return new ServiceManager(undefined, onError);
-    const { sendUnixDatagram } = await import("../../linux/kernel/index.ts");
+    const { sendUnixDatagram } = await import("../../daemon/index.ts"); // avoids loading a second bundle
     const watchdogMs = Number(timeout) / 1000 || 0;
     return new ServiceManager((text) => sendUnixDatagram(address, Buffer.from(text)), onError, watchdogMs);
   }

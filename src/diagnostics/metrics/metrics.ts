@@ -25,7 +25,7 @@ export function gauge(name: string, help: string, value: number, labels: Labels 
 
 /**
  * The daemon's Prometheus metrics, prefixed with `weft_`. prom-client is loaded lazily, because importing it
- * would add 40 ms to startup.
+ * would delay startup.
  */
 export class DaemonMetrics {
   readonly #source: MetricSource;

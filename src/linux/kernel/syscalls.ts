@@ -5,8 +5,10 @@ import { protocolNumbers } from "../../core/index.ts";
 import { KernelError } from "./kernel-error.ts";
 import { koffi, markKoffiLoaded } from "./koffi-loading.ts";
 
-// Raise koffi's limit of 256 concurrent async calls, which a large teardown can exceed.
-koffi.config({ max_async_calls: 4096 });
+// Raise koffi's limit of 256 concurrent async calls, which a large teardown can exceed. A CLI command may load
+// this file from two bundles, and koffi rejects the second change.
+const maxAsyncCalls = 4096;
+if (koffi.config().max_async_calls !== maxAsyncCalls) koffi.config({ max_async_calls: maxAsyncCalls });
 
 const libc = koffi.load("libc.so.6");
 
