@@ -2,6 +2,7 @@ import { commandLine } from "./command-line.ts";
 import type { DaemonFigure } from "./figures.ts";
 import { manySandboxes } from "./many-sandboxes.ts";
 import { emptyStarts, fullStarts } from "./startup.ts";
+import { taskStarts } from "./task-starts.ts";
 
 export const daemonPart = "daemon";
 
@@ -10,6 +11,7 @@ export async function daemonFigures(rounds: number, sandboxes: number): Promise<
   return [
     ...(await emptyStarts(rounds)),
     ...(await commandLine(rounds)),
+    ...(await taskStarts(60)),
     ...(await fullStarts(1000, rounds)),
     ...(await manySandboxes(sandboxes, rounds)),
   ];

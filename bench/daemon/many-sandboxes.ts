@@ -9,7 +9,7 @@ import {
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 import { timed } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";
-import { availableMemory, monitorsOf, rssOf } from "./process-memory.ts";
+import { availableMemory, monitorsOf, rssOf } from "./process-usage.ts";
 
 const seconds = async (work: () => Promise<unknown>) => {
   const start = performance.now();

@@ -1,3 +1,4 @@
+import { setTimeout } from "node:timers/promises";
 import { EchoClient, echoServer } from "../../test/e2e/daemon/echo-client.ts";
 import { assertHostMatches, inventoryOf } from "../../test/e2e/daemon/host-inventory.ts";
 import { createLoad, type LoadOptions } from "../../test/e2e/daemon/load.ts";
@@ -6,6 +7,7 @@ import { until } from "../../test/e2e/until.ts";
 import { hostAddresses, joinToHost } from "../../test/e2e/uplink.ts";
 import { quantile } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";
+import { cpuTimeOf, rssOf } from "./process-usage.ts";
 
 const connections = 10;
 const firstEchoPort = 7000;
@@ -17,18 +19,23 @@ async function startTime(daemon: TestDaemon): Promise<number> {
   return performance.now() - start;
 }
 
-/** Measures daemon startup time with no existing state. */
+/** Measures daemon startup time, CPU time and memory with no existing state. */
 export async function emptyStarts(rounds: number): Promise<readonly DaemonFigure[]> {
-  const samples: number[] = [];
+  const [samples, cpu, memory]: [number[], number[], number[]] = [[], [], []];
   for (let round = 0; round < rounds; round++)
     await withDaemon(
       async (daemon) => {
         samples.push(await startTime(daemon));
+        await setTimeout(1000); // worker threads may still be starting
+        cpu.push(cpuTimeOf(daemon.pid));
+        memory.push(rssOf(daemon.pid));
       },
       { started: false },
     );
   return [
     { what: "startup with no existing store", unit: "ms", figure: quantile(samples, 0.5), target: 500 },
+    { what: "  CPU time, one second later", unit: "ms", figure: quantile(cpu, 0.5) },
+    { what: "  daemon RSS, one second later", unit: "MB", figure: quantile(memory, 0.5) },
   ];
 }
 
