@@ -15,6 +15,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/cluster/simulation/schedules.test.ts",
     "test/daemon/purge.test.ts",
     "test/e2e/address-reuse.test.ts",
+    "test/e2e/attacks-conntrack.test.ts",
     "test/e2e/attacks-flows.test.ts",
     "test/e2e/attacks-host.test.ts",
     "test/e2e/attacks-ipv6.test.ts",

@@ -180,6 +180,8 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       const attacks = firstFragmentPaths(fixture);
       assert.deepEqual(await openPaths(fixture, attacks), []);
       fixture.hosts[0].host.netns.exec("nft", "flush chain inet weft overlay/fragments");
+      // The main table also checks the reassembled packet's MAC address.
+      fixture.hosts[0].host.netns.exec("nft", "insert rule inet weft raw jump overlay/raw");
       await untilOpen(fixture, attacks);
     }));
 

@@ -16,8 +16,8 @@ import {
 export const tableSections: readonly TableSection[] = ["overlay", "policy"];
 
 const entries = {
-  overlay: ["raw", "from-bridge", "input", "forward", "egress"],
-  policy: ["from-bridge", "input", "forward"],
+  overlay: ["raw", "spoofed", "input", "forward", "egress"],
+  policy: ["zone", "spoofed", "input", "forward"],
 } as const;
 
 /** The entry chains of all sections, as the main table declares them. */

@@ -12,7 +12,7 @@ import {
 } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 import { neighborDiscovery } from "./source-guard.ts";
-import { trackingRules, zoneRules } from "./zones.ts";
+import { extraSourceRules, zoneRules } from "./zones.ts";
 
 const {
   concat,
@@ -298,7 +298,6 @@ const input: Chains[string] = [
 ];
 
 const chains: Chains = {
-  zone: zoneRules,
   // The frame wasn't sent to the host's MAC address, so it may only be a broadcast or multicast.
   "zoned-input": [[match(fib("daddr", "type"), "==", ["local", "anycast"]), drop], [goTo("check-source")]],
   judge: families.map((family) => [endsIn(family).isOfFamily, goTo(`judge${family}`)]),
@@ -315,7 +314,8 @@ const chain = (clauses: Chains[string]) => ({ rules: rules("inet", clauses) });
 
 /** The static policy rules. They can only restrict traffic: allowed packets continue in the main table. */
 export const policySection: NftTableObject = tableSection("policy", sets, {
-  "from-bridge": chain(trackingRules),
+  zone: chain(zoneRules),
+  spoofed: chain(extraSourceRules),
   forward: chain(forward),
   input: chain(input),
   // Filled in by verdict-cache.ts.

@@ -4,7 +4,7 @@
 import { nodeMacPrefix } from "../../core/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 
-const { accept, concat, fib, goTo, ret, match, meta, payload, payloadBits, set, setZone } = nftables;
+const { accept, concat, fib, ret, match, meta, payload, payloadBits, set, setZone } = nftables;
 
 /** The conntrack zone for connections between overlay addresses. */
 export const containerZone = 0xffff;
@@ -36,9 +36,8 @@ const trackExtraSources = (address: nftables.Term, own: string) => [
   accept,
 ];
 
-/** Rules for packets from a bridge. Accepting one skips the main table's rules that would untrack it. */
-export const trackingRules: readonly (readonly nftables.Clause[])[] = [
-  [match(meta("iifname"), "in", set("overlays")), goTo("zone")],
+/** Rules for packets that failed the reverse path check. Accepting one keeps it in conntrack. */
+export const extraSourceRules: readonly (readonly nftables.Clause[])[] = [
   [match(meta("iifname"), "!=", set("routers")), ret],
   trackExtraSources(payload("ip daddr"), "own4"),
   trackExtraSources(payload("ip6 daddr"), "own6"),
@@ -46,6 +45,7 @@ export const trackingRules: readonly (readonly nftables.Clause[])[] = [
 
 /** Rules that assign the conntrack zone of a packet from an overlay bridge. */
 export const zoneRules: readonly (readonly nftables.Clause[])[] = [
+  [match(meta("iifname"), "!=", set("overlays")), ret],
   // The usual case: neither MAC address is a node's.
   [
     match(payloadBits("link", 0, 32), "!=", nodeMacPrefix),

@@ -126,6 +126,7 @@ export function firewallDrop(
 /** The chains of the main table that drop packets, other than those of its sections and the user. */
 const filterChains = [
   "raw",
+  "spoofed",
   "outsiders",
   "check-source",
   "related",
@@ -158,7 +159,7 @@ function weftDrop(
       verdict: `${ns.name} rejects tunnel traffic from ${step.source}, which is not a known peer on any of its networks.`,
       advice: `Run \`weft doctor\` on ${ns.name}. Gossip must work between the nodes, and routers must not rewrite tunnel addresses or ports.`,
     };
-  if (chain === "overlay/fragments" && linkOf(ns, step.in)?.vni !== undefined)
+  if (chain === "overlay/check-link" && linkOf(ns, step.in)?.vni !== undefined)
     return {
       cause: "tunnel-down",
       verdict: `Tunnel ${step.in} on ${ns.name} is not attached to its bridge.`,

@@ -3,7 +3,8 @@ import { type NetnsRef, type NftTableObject, tableName } from "../../../linux/ke
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
 import { querySourceAddress } from "../../dns/index.ts";
 
-const { accept, dnat, expressionClause, match, meta, payload, payloadBits, priorities, rules } = nftables;
+const { accept, dnat, expressionClause, goTo, match, meta, payload, payloadBits, priorities, rules } =
+  nftables;
 
 /** Table definitions cached by resolver port, which is the same for nearly all sandboxes. */
 const tables = new Map<number, NftTableObject["definition"]>();
@@ -23,7 +24,7 @@ const isDns = match(meta("l4proto"), "==", ["tcp", "udp"]);
 const toResolver = match(payload("ip daddr"), "==", parseIpv4(resolverAddress));
 /** Excludes the queries that weft forwards to Docker's embedded DNS server. */
 const notFromWeft = match(payload("ip saddr"), "!=", parseIpv4(querySourceAddress));
-const notFromResolver = match(payload("ip saddr"), "!=", parseIpv4(resolverAddress));
+const fromResolver = match(payload("ip saddr"), "==", parseIpv4(resolverAddress));
 const query = [toResolver, notFromWeft, isDns, match(payload("th dport"), "==", dnsPort)];
 
 /**
@@ -64,8 +65,10 @@ function definitionFor(port: number): NftTableObject["definition"] {
       },
       answer: {
         hook: { type: "filter", hook: "output", priority: priorities.raw, policy: "accept" },
+        rules: rules("ip", [[fromResolver, goTo("from-resolver")]]), // every outgoing packet hits this chain
+      },
+      "from-resolver": {
         rules: rules("ip", [
-          [notFromResolver, accept], // first, since every outgoing packet hits this chain
           [...answer, ...writePort(0, dnsPort, { pseudoHeader: true }), accept],
           // Rewrite ICMP port unreachable errors too, so that clients fail fast while weft is down.
           [...error, ...writePort(quotedPort, dnsPort, { checksum: { type: "inet", offset: 2 } })],

@@ -2,7 +2,7 @@
 
 import { sandboxMark } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { isSpoofed, isTracked, isUntracked, notrack } from "./filter.ts";
+import { fromBridge, isTracked, isUntracked, notrack } from "./filter.ts";
 
 const { ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
 
@@ -51,9 +51,9 @@ export const toControl = [
 ] as const;
 /** Flags spoofed packets from any engine's bridge for the `to-control` chain, or drops them if it can't. */
 export const untrackSpoofed = [
+  fromBridge,
   ...toControl,
   match(meta("iifname"), "!=", set("uplinks")),
-  isSpoofed,
   notrack,
   isTracked,
   drop,

@@ -4,6 +4,9 @@
 // That is safe because a tracked packet from one of weft's bridges has passed the reverse path check, and any
 // other packet goes through `check-source`. The exceptions are in policy-rules/zones.ts, and can't leave their
 // bridge.
+//
+// The order of a rule's tests matters. The kernel compares up to four raw header bytes inline. Other tests and
+// jumps take about three times as long, and set or route lookups ten times, so rules start with the cheapest.
 
 import {
   acceptMark,
@@ -29,6 +32,7 @@ const {
   match,
   meta,
   payload,
+  payloadBits,
   priorities,
   rules,
   set,
@@ -51,7 +55,7 @@ const oifname = meta("oifname");
 // "Ours" means one of weft's bridges (the `ifs` set), and "others" means any other interface.
 export const toOurs = match(oifname, "in", set("ifs"));
 export const toOthers = match(oifname, "!=", set("ifs"));
-const fromOurs = match(iifname, "in", set("ifs"));
+export const fromOurs = match(iifname, "in", set("ifs"));
 const fromOthers = match(iifname, "!=", set("ifs"));
 const toOpenDockerBridge = match(oifname, "in", set("dockers"));
 const fromInternal = match(iifname, "in", set("internal"));
@@ -70,21 +74,22 @@ const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
  * allow it only at the prerouting hook, so spoofed packets are left untracked there, and dropped later.
  */
 export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
+export const fromOwnLink = match(meta("iifgroup"), "==", linkGroup);
 export const fromBridge = match(meta("iifkind"), "==", "bridge");
 /**
  * Matches frames sent to the reserved MACs that bridges never forward (IEEE 802.1Q §8.6.3). Linux delivers
  * them to the host on the bridge port itself, bypassing every rule that matches on the bridge.
  */
-export const bypassesBridge = match(payload("ether daddr"), "==", {
-  from: "01:80:c2:00:00:00",
-  to: "01:80:c2:00:00:0f",
-});
+export const bypassesBridge = [
+  match(meta("pkttype"), "==", "multicast"),
+  match(payload("ether daddr"), "==", { from: "01:80:c2:00:00:00", to: "01:80:c2:00:00:0f" }),
+] as const;
 export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
 /** Matches packets that an earlier {@link notrack} rule exempted from conntrack. */
 export const isUntracked = match(ct("state"), "has", "untracked");
 export const isTracked = match(ct("state"), "lacks", "untracked");
 export const isNat = match(ct("status"), "has", "dnat");
-export const isEstablished = match(ct("state"), "has", "established");
+const isEstablished = match(ct("state"), "has", "established");
 const isRelated = match(ct("state"), "has", "related");
 const isInvalid = match(ct("state"), "has", "invalid");
 /** ICMP types used for path MTU discovery (RFC 1191 §4, RFC 4443 §3.2). */
@@ -102,15 +107,19 @@ export function filterChain(
   return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
 }
 
+/** Matches an IPv4 destination in 127.0.0.0/8. */
+const toLoopback = [
+  match(payloadBits("network", 128, 8), "==", 127),
+  match(meta("nfproto"), "==", "ipv4"),
+] as const;
+
 /** Decides which packets conntrack may see. */
 const raw = filterChain("prerouting", priorities.raw - 1, [
   // Restrict 127.0.0.0/8 to host processes, even when a bridge routes it for a published port.
-  [match(payload("ip daddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
-  [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
-  [fromBridge, goTo("from-bridge")],
+  [...toLoopback, match(iifname, "!=", "lo"), drop],
+  [...bypassesBridge, drop],
   [jump("overlay/raw")],
-  [bypassesBridge, drop],
-  [goTo("outsiders")],
+  [isSpoofed, goTo("spoofed")],
 ]);
 
 /**
@@ -118,13 +127,13 @@ const raw = filterChain("prerouting", priorities.raw - 1, [
  * sandbox's source address, and its traffic to that sandbox would then count as replies. Spoofed packets
  * aren't dropped here, because they are allowed within a single bridge. The same applies to remote sandboxes.
  */
-const fromBridgeChain: nftables.ChainDefinition = {
+const spoofed: nftables.ChainDefinition = {
   rules: rules("inet", [
-    [jump("policy/from-bridge")],
-    [jump("overlay/from-bridge")],
-    [match(fib(["saddr", "iif"], "present"), "==", "exists"), accept],
+    [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
+    [jump("overlay/spoofed")],
     [fromOthers, goTo("outsiders")],
     [...fromUnderlay, accept],
+    [jump("policy/spoofed")],
     // `notrack` has no effect if another firewall got to the packet first, as with bridge-family conntrack.
     [notrack, isTracked, goTo("check-source")],
   ]),
@@ -136,8 +145,8 @@ const fromBridgeChain: nftables.ChainDefinition = {
  */
 const outsiders: nftables.ChainDefinition = {
   rules: rules("inet", [
-    [match(payload("ip saddr"), "in", set("subnets4")), isSpoofed, drop],
-    [match(payload("ip6 saddr"), "in", set("subnets6")), isSpoofed, drop],
+    [match(payload("ip saddr"), "in", set("subnets4")), drop],
+    [match(payload("ip6 saddr"), "in", set("subnets6")), drop],
   ]),
 };
 
@@ -228,7 +237,14 @@ const forward = filterChain("forward", priorities.filter - 1, [
 
 /** The path of most forwarded packets. Spoofed packets are untracked, so they never get here. */
 const forwardEstablished: nftables.ChainDefinition = {
-  rules: rules("inet", [[jump(userChain)], [toOthers, fromOthers, goTo("not-ours")], [markAccepted, accept]]),
+  rules: rules("inet", [
+    [jump(userChain)],
+    // The link group identifies the bridges that weft created without a set lookup.
+    [match(meta("oifgroup"), "==", linkGroup), markAccepted, accept],
+    [fromOwnLink, markAccepted, accept],
+    [toOthers, fromOthers, goTo("not-ours")],
+    [markAccepted, accept],
+  ]),
 };
 
 /**
@@ -280,21 +296,24 @@ const related: nftables.ChainDefinition = {
   ]),
 };
 
-/** The TCP flags of a reset that answers a segment for an unknown connection (RFC 9293 §3.10.7.1). */
-const resetOnly = 0x04;
+/** Matches a reset without the ACK flag, which answers a segment for an unknown connection (RFC 9293 §3.10.7.1). */
+const isBareReset = [
+  match(payloadBits("transport", 104, 8), "==", 0x04),
+  match(meta("l4proto"), "==", "tcp"),
+] as const;
 
 /** Filters outgoing packets after DNAT and before SNAT. */
 const egress = filterChain("postrouting", priorities.srcnat - 1, [
   // NAT skips a segment that is outside the TCP window, so it reaches the host instead of the container. The
   // container would ignore it, but the host's reset would end the connection.
-  [isInvalid, match(payload("tcp flags"), "==", resetOnly), match(fib("saddr", "type"), "==", "local"), drop],
+  [...isBareReset, isInvalid, match(fib("saddr", "type"), "==", "local"), drop],
   [jump("overlay/egress")],
 ]);
 
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
-  "from-bridge": fromBridgeChain,
+  spoofed,
   outsiders,
   input,
   forward,
@@ -338,7 +357,7 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
 export const beforeIp = -200;
 
 /** Also checks the link kind, since weft's link group includes VLAN subinterfaces as well as veths. */
-const fromSandbox = [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "veth")] as const;
+const fromSandbox = [fromOwnLink, match(meta("iifkind"), "==", "veth")] as const;
 const isTagged = match(payload("ether type"), "==", ["vlan", "8021ad"]);
 
 /**

@@ -24,7 +24,9 @@ import {
   bypassesBridge,
   filterChain,
   fromBridge,
-  isEstablished,
+  fromOurs,
+  fromOwnLink,
+  fromUnderlay,
   isSpoofed,
   isTracked,
   isUntracked,
@@ -34,7 +36,9 @@ import { hostTable } from "./table.ts";
 
 const {
   accept,
+  ct,
   drop,
+  fib,
   goTo,
   jump,
   limit,
@@ -95,10 +99,23 @@ export const isFromHostProcess = [
   match(masked(meta("mark"), tunnelMark), "==", 0),
 ] as const;
 
+const chain = (clauses: readonly (readonly nftables.Clause[])[]) => ({ rules: rules("inet", clauses) });
+
+/** Matches {@link tunnelSourcePorts}, which are all the ports with the same high byte. */
+const fromTunnelPort = match(payloadBits("transport", 0, 8), "==", tunnelSourcePorts.from >> 8);
+/** A tunnel that isn't attached to a bridge would deliver its frames to the host's IP stack. */
+const dropDetached = [fromOwnLink, match(meta("iifkind"), "==", "vxlan"), drop] as const;
+/** Matches an IPv4 header with the More Fragments flag or a fragment offset (RFC 791 §3.1). */
+const isFragment = match(payloadBits("network", 32, 32), "has", 0x3fff);
+const isNotEstablished = match(ct("state"), "lacks", "established");
+const isUdp = match(meta("l4proto"), "==", "udp");
+/** Matches IPv6, and IPv4 with options. */
+const isNotPlainIpv4 = match(payloadBits("network", 0, 8), "!=", 0x45);
+
 const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
   match(payload(`${header} saddr`), "in", set(`peers${family}`)),
   match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
-  match(payload("udp sport"), "==", tunnelSourcePorts),
+  fromTunnelPort,
 ];
 
 /** Matches a VXLAN header with a nonzero VNI, regardless of protocol and port (RFC 7348 §5). */
@@ -123,7 +140,7 @@ export const hasProbeVni = match(payloadBits("transport", 96, 24), "==", probeVn
  */
 const isProbe = (header: "ip" | "ip6", family: Family) => [
   ...betweenNodes(header, family),
-  match(payload("udp sport"), "==", tunnelSourcePorts),
+  fromTunnelPort,
   hasProbeVni,
   match(meta("length"), "<=", family === 4 ? 110 : 130),
   limit(probesPerSecond, 1, probesPerSecond),
@@ -136,39 +153,33 @@ export const beforeReassembly = -401;
 
 /** Chains that filter packets sent to the tunnel ports. Other traffic skips them. */
 const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
-  arriving: {
-    rules: rules("inet", [
-      [match(payload("ip saddr"), "in", set("nodes4")), goTo("from-node")],
-      [match(payload("ip6 saddr"), "in", set("nodes6")), goTo("from-node")],
-    ]),
-  },
-  "from-node": {
-    rules: rules("inet", [
-      // A container on any bridge, including another engine's, can spoof a node's address.
-      [fromBridge, isSpoofed, drop],
-      // The inner packet inherits the mark. Skipping conntrack stops NAT from redirecting it to a sandbox.
-      [addMark, notrack, accept],
-    ]),
-  },
+  arriving: chain([
+    [fromBridge, jump("arriving-on-bridge")],
+    dropDetached,
+    // The inner packet inherits the mark. Skipping conntrack stops NAT from redirecting it to a sandbox.
+    [match(payload("ip saddr"), "in", set("nodes4")), addMark, notrack, accept],
+    [match(payload("ip6 saddr"), "in", set("nodes6")), addMark, notrack, accept],
+  ]),
+  // A container on any bridge, including another engine's, can spoof a node's address. On a LAN-connected
+  // bridge, it even passes the reverse path check.
+  "arriving-on-bridge": chain([
+    [match(payload("ip saddr"), "in", set("nodes4")), isSpoofed, drop],
+    [match(payload("ip6 saddr"), "in", set("nodes6")), isSpoofed, drop],
+    [...fromUnderlay, ret],
+    [fromOurs, match(fib("daddr", "type"), "==", "local"), drop],
+  ]),
   // Accept only packets sent to the VTEP address, because senders don't filter traffic to this host's other
   // addresses. Tracked packets are dropped because NAT redirected them here.
   receiving: {
     rules: rules("inet", [
-      [isUntracked, ...fromPeerToNode("ip", 4), goTo("received")],
+      [isUntracked, match(payload("ip protocol"), "==", "udp"), ...fromPeerToNode("ip", 4), accept],
       // An extension header can hide the UDP header from the sending host's rules; see the `forward` chain.
-      [
-        isUntracked,
-        match(payload("ip6 nexthdr"), "==", "udp"),
-        ...fromPeerToNode("ip6", 6),
-        goTo("received"),
-      ],
-      [isUntracked, ...isProbe("ip", 4), goTo("received")],
-      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), goTo("received")],
-      [drop],
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...fromPeerToNode("ip6", 6), accept],
+      [isUntracked, isUdp, ...isProbe("ip", 4), accept],
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), accept],
+      [isUdp, drop],
     ]),
   },
-  // A packet from a bridge could still be a container's, so leave it to the main `input` chain.
-  received: { rules: rules("inet", [[fromBridge, ret], [accept]]) },
   // A node may route third-party VXLAN traffic between other nodes.
   "forwarded-vxlan": {
     rules: rules("inet", [
@@ -209,8 +220,6 @@ function nearVxlanChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefini
   };
 }
 
-const chain = (clauses: readonly (readonly nftables.Clause[])[]) => ({ rules: rules("inet", clauses) });
-
 /**
  * VXLAN is unauthenticated, so this section lets only cluster hosts' tunnels send to the tunnel ports. It never
  * trusts the VNI, because the kernel may segment a packet after filtering and each segment can carry a
@@ -220,36 +229,38 @@ const chain = (clauses: readonly (readonly nftables.Clause[])[]) => ({ rules: ru
  * which would cost more than all the rules combined.
  */
 function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
-  const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
+  // One rule per port is faster than a range.
+  const toTunnel = (...rest: readonly nftables.Clause[]) =>
+    [clear, encrypted].map((port) => [match(payload("th dport"), "==", port), ...rest]);
   return tableSection("overlay", sets, {
     // A reassembled packet takes the ingress interface of its last fragment, so check each fragment. This
     // needs a base chain of its own, because `raw` has to see reassembled packets.
     fragments: filterChain("prerouting", beforeReassembly, [
-      [fromBridge, goTo("between-nodes")],
-      [bypassesBridge, drop],
-      // A tunnel that isn't attached to a bridge would deliver its frames to the host's IP stack.
-      [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
+      [isFragment, goTo("check-link")],
+      [isNotPlainIpv4, goTo("check-link")],
     ]),
-    "between-nodes": chain([
-      [...betweenNodes("ip", 4), isSpoofed, drop],
-      [...betweenNodes("ip6", 6), isSpoofed, drop],
+    "check-link": chain([
+      [...bypassesBridge, drop],
+      dropDetached,
+      [fromBridge, ...betweenNodes("ip", 4), isSpoofed, drop],
+      [fromBridge, ...betweenNodes("ip6", 6), isSpoofed, drop],
     ]),
-    raw: chain([[toTunnel, goTo("arriving")]]),
-    "from-bridge": chain([
-      [toTunnel, jump("arriving")],
+    raw: chain([
+      ...toTunnel(isUdp, jump("arriving")),
+      [fromOwnLink, match(meta("iifname"), "in", set("overlays")), goTo("from-overlay")],
+    ]),
+    "from-overlay": chain([
+      [jump("policy/zone")],
       // Don't track bridged frames: with br_netfilter, they could match an old connection and get NATed.
-      [
-        match(meta("iifname"), "in", set("overlays")),
-        match(payload("ether daddr"), "!=", set("macs")),
-        notrack,
-        accept,
-      ],
-      untrackSpoofed,
+      [match(payload("ether daddr"), "!=", set("macs")), notrack, accept],
     ]),
+    spoofed: chain([[jump("check-link")], untrackSpoofed]),
     input: chain([
-      [toTunnel, goTo("receiving")],
-      [fromBridge, ...toControl, jump("to-control")],
-      [isEstablished, ret],
+      ...toTunnel(jump("receiving")),
+      [...toControl, fromBridge, jump("to-control")],
+      [isNotEstablished, goTo("input-new")],
+    ]),
+    "input-new": chain([
       // Containers on an internal overlay may only ping their host and reply to it.
       [match(meta("iifname"), "in", set("internal")), match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
       [...toEtcd, goTo("to-own-etcd")],
@@ -262,7 +273,9 @@ function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
       [match(meta("nfproto"), "==", "ipv6"), isTracked, jump("nearly-tunnel")],
       // Match on the VXLAN header too, since checksum offload could still rewrite the protocol or port.
       [...hasVxlanHeader, isTracked, jump("forwarded-vxlan")],
-      [isEstablished, ret],
+      [isNotEstablished, goTo("forward-new")],
+    ]),
+    "forward-new": chain([
       [...toControl, fromBridge, jump("forwarded-control")],
       // A bridge also delivers frames sent to a port's MAC to the host, which would route them without NAT.
       [
@@ -272,16 +285,13 @@ function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
         drop,
       ],
     ]),
-    output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
-    egress: chain([
-      [toTunnel, goTo("sending")],
-      [...toEtcd, goTo("to-other-etcd")],
-    ]),
+    output: filterChain("output", priorities.raw, toTunnel(isUdp, notrack)),
+    egress: chain([...toTunnel(goTo("sending")), [...toEtcd, goTo("to-other-etcd")]]),
     // Only tracked packets can be masqueraded as this host, so untracked traffic between other nodes is still
     // forwarded.
     sending: chain([
-      [isTracked, goTo("no-tunnel")],
-      [...isFromHostProcess, goTo("no-tunnel")],
+      [isTracked, isUdp, goTo("no-tunnel")],
+      [...isFromHostProcess, isUdp, goTo("no-tunnel")],
     ]),
     "nearly-tunnel": nearVxlanChain({ clear, encrypted }),
     ...tunnelChains,

@@ -1,5 +1,5 @@
 import { compact } from "../../../../../core/index.ts";
-import { u8, u32 } from "../../wire.ts";
+import { u8, u32, u32be } from "../../wire.ts";
 import { encodeWith, type FieldValue } from "../datatypes.ts";
 import { type SetElement, sortElements } from "../element.ts";
 import type { Comparison, Expression } from "../expressions/index.ts";
@@ -142,7 +142,8 @@ function bits(
   const field = single(left);
   const datatype = fieldDatatype(field);
   const value = names.reduce<number>((sum, name) => (sum | bitOf(datatype.bits, name)) >>> 0, 0);
-  const mask = encodeWith(datatype.size === 1 ? u8 : u32, value);
+  const word = datatype.order === "network" ? u32be : u32;
+  const mask = encodeWith(datatype.size === 1 ? u8 : word, value);
   if (mask.length !== datatype.size)
     throw new RangeError(`"${op}" requires a 1-byte or 4-byte value, got ${datatype.size} bytes`);
   const none = Buffer.alloc(mask.length);
