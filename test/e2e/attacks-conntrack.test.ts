@@ -28,7 +28,8 @@ test("a flow forged on a watched overlay reaches neither the host nor another ne
     await host.controller.policies.watch(network.id);
     const portMac = linkOf(host.netns.path, hostLinkName(sandbox.endpoints()[0]?.id ?? assert.fail())).mac;
     const forge = async (source: string, target: string, mac: MacAddress) => {
-      await sendRaw(sandbox.key, parseMac("02:11:22:33:44:55"), [datagram(target, source, "request")]);
+      for (const unused of ["02:11:22:33:44:55", "02:57:00:00:00:00"])
+        await sendRaw(sandbox.key, parseMac(unused), [datagram(target, source, "request")]);
       await sendRaw(sandbox.key, mac, [datagram(source, target, `reply to ${target} at ${mac}`)]);
     };
     for (const family of families)
@@ -45,20 +46,25 @@ for (const [action, rule] of [
   ["tracks packets first", "ct zone set 0"],
   ["untracks all packets", "notrack"],
 ])
-  test(`drops only spoofed packets if another firewall ${action}`, () =>
-    withOverlay("ipv4", async ({ hosts: [{ host, sandbox }] }) => {
-      host.netns.exec(
-        "nft",
-        `add table inet other; add chain inet other early { type filter hook prerouting priority -310; ${rule}; }`,
-      );
-      for (const family of families)
-        await withCapture([host.netns.path], async (waitFor) => {
-          const gateway = gatewaysOf(1)[family];
-          await sendRaw(sandbox.key, nodeMac(1), [
-            datagram(neighborAddresses[family], gateway, "spoofed"),
-            datagram(sandboxOf(1)[family], gateway, "control"),
-          ]);
-          assert.deepEqual([...(await waitFor("control"))], ["control"]);
-        });
-      host.netns.exec("nft", "delete table inet other");
-    }));
+  for (const state of ["a watched", "an unwatched"])
+    test(`drops only spoofed packets on ${state} overlay if another firewall ${action}`, () =>
+      withOverlay("ipv4", async ({ hosts: [{ host, network, sandbox }] }) => {
+        if (state === "a watched") await host.controller.policies.watch(network.id);
+        host.netns.exec(
+          "nft",
+          `add table inet other; add chain inet other early { type filter hook prerouting priority -310; ${rule}; }`,
+        );
+        for (const family of families)
+          await withCapture([host.netns.path], async (waitFor) => {
+            const gateway = gatewaysOf(1)[family];
+            await sendRaw(sandbox.key, broadcastMac, [
+              datagram(neighborAddresses[family], gateway, "bridged"),
+            ]);
+            await sendRaw(sandbox.key, nodeMac(1), [
+              datagram(neighborAddresses[family], gateway, "spoofed"),
+              datagram(sandboxOf(1)[family], gateway, "control"),
+            ]);
+            assert.deepEqual([...(await waitFor("control"))], ["control"]);
+          });
+        host.netns.exec("nft", "delete table inet other");
+      }));

@@ -12,7 +12,7 @@ import {
 } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 import { neighborDiscovery } from "./source-guard.ts";
-import { extraSourceRules, zoneRules } from "./zones.ts";
+import { extraSourceRules, isZoned, zoneRules } from "./zones.ts";
 
 const {
   concat,
@@ -269,8 +269,6 @@ function proxiedRules(family: Family): readonly nftables.Clause[][] {
   ];
 }
 
-/** Matches overlay frames that got a zone instead of a reverse path check. */
-const isZoned = match(ct("zone"), "!=", 0);
 const fromOverlay = match(meta("iifname"), "in", set("overlays"));
 
 const forward: Chains[string] = [
@@ -299,7 +297,11 @@ const input: Chains[string] = [
 
 const chains: Chains = {
   // The frame wasn't sent to the host's MAC address, so it may only be a broadcast or multicast.
-  "zoned-input": [[match(fib("daddr", "type"), "==", ["local", "anycast"]), drop], [goTo("check-source")]],
+  "zoned-input": [
+    [match(fib("daddr", "type"), "==", ["local", "anycast"]), drop],
+    [match(ct("state"), "has", "established"), drop],
+    [goTo("check-source")],
+  ],
   judge: families.map((family) => [endsIn(family).isOfFamily, goTo(`judge${family}`)]),
   allow: [
     // A packet that is already marked was allowed by a DNS rule. Don't cache that, since each packet renews it.

@@ -4,25 +4,32 @@
 import { nodeMacPrefix } from "../../core/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 
-const { accept, concat, fib, ret, match, meta, payload, payloadBits, set, setZone } = nftables;
+const { accept, concat, ct, drop, fib, ret, match, meta, payload, payloadBits, set, setZone } = nftables;
 
 /** The conntrack zone for connections between overlay addresses. */
 export const containerZone = 0xffff;
+
+/** Matches overlay frames that got a zone instead of a reverse path check. */
+export const isZoned = match(ct("zone"), "!=", 0);
+
+const acceptInZone = (zone: number | nftables.Term) => [setZone(zone), accept];
 
 /**
  * Matches a node MAC address at this bit offset and uses the node number as the zone. Per-node zones are
  * needed because a routing mesh client may use the same source port through two nodes.
  */
-const byNode = (offset: number) => [
-  match(payloadBits("link", offset, 32), "==", nodeMacPrefix),
-  setZone(payloadBits("link", offset + 32, 16)),
-  accept,
-];
+function byNode(offset: number): readonly nftables.Clause[][] {
+  const isNode = match(payloadBits("link", offset, 32), "==", nodeMacPrefix);
+  const number = payloadBits("link", offset + 32, 16);
+  return [
+    [isNode, match(number, "==", 0), drop], // no node has this number, and zone 0 is the host's
+    [isNode, ...acceptInZone(number)],
+  ];
+}
 
 const betweenContainers = (address: nftables.Term, nodes: string) => [
   match(address, "in", set(nodes)),
-  setZone(containerZone),
-  accept,
+  ...acceptInZone(containerZone),
 ];
 
 /**
@@ -46,18 +53,19 @@ export const extraSourceRules: readonly (readonly nftables.Clause[])[] = [
 /** Rules that assign the conntrack zone of a packet from an overlay bridge. */
 export const zoneRules: readonly (readonly nftables.Clause[])[] = [
   [match(meta("iifname"), "!=", set("overlays")), ret],
+  // Setting the zone has no effect if another firewall already tracks the packet.
+  [match(ct("state"), "lacks", ["invalid", "untracked"]), ret],
   // The usual case: neither MAC address is a node's.
   [
     match(payloadBits("link", 0, 32), "!=", nodeMacPrefix),
     match(payloadBits("link", 48, 32), "!=", nodeMacPrefix),
-    setZone(containerZone),
-    accept,
+    ...acceptInZone(containerZone),
   ],
   [match(payload("ether daddr"), "in", set("macs")), ret],
   // Traffic to or from a node's own IP needs no per-node zone. Also, with br_netfilter, packets that a node
   // sends on behalf of a container keep the container's MAC address.
   ...(["ip saddr", "ip daddr"] as const).map((field) => betweenContainers(payload(field), "nodes4")),
   ...(["ip6 saddr", "ip6 daddr"] as const).map((field) => betweenContainers(payload(field), "nodes6")),
-  byNode(48),
-  byNode(0),
+  ...byNode(48),
+  ...byNode(0),
 ];

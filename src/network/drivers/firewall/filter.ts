@@ -165,20 +165,15 @@ const checkSourceChain: nftables.ChainDefinition = {
     [...fromUnderlay, ret],
     // Allow DHCP, duplicate address detection (RFC 4862 §5.4.2) and neighbor discovery.
     [match(payload("ip saddr"), "==", "0.0.0.0"), ret],
-    [match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), ret],
-    [match(fib("saddr", "type"), "==", "local"), drop],
+    [match(payload("ip6 saddr"), "==", ["::", "fe80::/64"]), ret],
+    [match(fib("saddr", "type"), "==", ["local", "anycast"]), drop],
     [match(iifname, "in", set("uplinked")), ...isNeighborDiscovery, ret],
-    [
-      match(payload("ip saddr"), "in", set("subnets4")),
-      match(concat(iifname, payload("ip saddr")), "in", set("own4")),
-      ret,
-    ],
-    [
-      match(payload("ip6 saddr"), "in", set("subnets6")),
-      match(concat(iifname, payload("ip6 saddr")), "in", set("own6")),
-      ret,
-    ],
-    [drop],
+    [match(concat(iifname, payload("ip saddr")), "!=", set("own4")), drop],
+    [match(concat(iifname, payload("ip6 saddr")), "!=", set("own6")), drop],
+    // The host isn't part of a network that has neither a bridge address nor a LAN.
+    [match(payload("ip saddr"), "in", set("subnets4")), ret],
+    [match(payload("ip6 saddr"), "in", set("subnets6")), ret],
+    [match(iifname, "!=", set("uplinked")), drop],
   ]),
 };
 

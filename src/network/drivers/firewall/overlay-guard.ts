@@ -251,8 +251,16 @@ function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
     ]),
     "from-overlay": chain([
       [jump("policy/zone")],
+      [match(payload("ether daddr"), "in", set("macs")), ret],
       // Don't track bridged frames: with br_netfilter, they could match an old connection and get NATed.
-      [match(payload("ether daddr"), "!=", set("macs")), notrack, accept],
+      [notrack, isUntracked, accept],
+      // Another firewall tracks them anyway. Mesh clients must reach tasks without the reverse path check.
+      [
+        isMarked,
+        match(fib(["daddr", "iif"], "present"), "==", "exists"),
+        match(fib("daddr", "type"), "==", "unicast"),
+        accept,
+      ],
     ]),
     spoofed: chain([[jump("check-link")], untrackSpoofed]),
     input: chain([
@@ -261,6 +269,7 @@ function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
       [isNotEstablished, goTo("input-new")],
     ]),
     "input-new": chain([
+      dropDetached, // DHCP broadcasts pass the reverse path check on any link
       // Containers on an internal overlay may only ping their host and reply to it.
       [match(meta("iifname"), "in", set("internal")), match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
       [...toEtcd, goTo("to-own-etcd")],
