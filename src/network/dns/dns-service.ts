@@ -89,12 +89,7 @@ export class DnsService {
    * Sets the upstream servers for names not found on the sandbox's networks. May be called before
    * {@link serve}. Nothing is forwarded until the first call, and in-flight lookups are not affected.
    */
-  forward(sandbox: Id, { servers, search, ownNetns }: Forwarding): void {
-    const forwarding: Forwarding = {
-      servers: servers.map((server) => ({ ...server })),
-      ...(search === undefined ? {} : { search: [...search] }),
-      ...(ownNetns === undefined ? {} : { ownNetns }),
-    };
+  forward(sandbox: Id, forwarding: Forwarding): void {
     this.#thread.notify({ kind: "forward", sandbox, forwarding });
   }
 

@@ -220,3 +220,18 @@ test("keeps answering after 20,000 malformed messages over UDP and TCP", async (
     await udp.close();
   });
 });
+
+test("applies ndots to local names in a search domain", async () => {
+  await withService(async (service) => {
+    const sockets = boundPair();
+    service.view(sandbox, { networks: [net] });
+    service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
+    service.forward(sandbox, { servers: [], search: ["corp.test"], ndots: 1 });
+    await service.serve(sandbox, sockets.fds);
+    const client = new UdpClient(sockets.udpPort);
+    const ask = async (name: string) => decodeResponse(await client.ask(queryFor(name))).rcode;
+    const codes = [await ask("web.corp.test"), await ask("mail.corp.test")];
+    await client.close();
+    assert.deepEqual(codes, ["NXDOMAIN", "SERVFAIL"]);
+  });
+});
