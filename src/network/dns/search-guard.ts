@@ -12,14 +12,14 @@ const limits = { ms: 2000, queries: 1024 } as const;
  *
  * If `db` has no record of the queried type, glibc and Go continue with `db.corp.example`, which is another
  * machine. That query looks the same as an explicit one for `db.corp.example`, so each empty answer blocks
- * just one follow-up query of the same type per search domain.
+ * just one follow-up query of the same type per entry in the search list.
  */
 export class SearchGuard {
   readonly #suffixes: readonly string[];
   readonly #ndots: number;
   readonly #now: () => number;
-  /** Expected follow-up queries, keyed by type and name. */
-  readonly #expected = new Map<string, { count: number; readonly until: number }>();
+  /** Expected follow-up queries, oldest first. */
+  readonly #expected: { readonly name: NameKey; readonly type: number; readonly until: number }[] = [];
 
   /** `now` is a monotonic clock, in ms. */
   constructor({ search = [], ndots = 0 }: Pick<Forwarding, "search" | "ndots">, now: () => number) {
@@ -30,13 +30,15 @@ export class SearchGuard {
 
   /** Returns `resolution`, or a negative answer if forwarding the question would shadow a local name. */
   check({ name, type }: Question, resolution: Resolution, view: NameView): Resolution {
-    if (resolution === noData)
-      for (const suffix of this.#suffixes) this.#expect(`${type} ${stripSearchDomain(name)}${suffix}`);
+    if (resolution === noData) this.#expectFollowUps(name, type);
     if (resolution.kind !== "unknown") return resolution;
     if (this.#precedesLocalName(name, view)) return noSuchName; // musl would stop searching on NODATA
-    const followUp = this.#pending(`${type} ${name}`);
-    if (followUp === undefined) return resolution;
-    followUp.count--;
+    const now = this.#now();
+    const index = this.#expected.findIndex(
+      (one) => now < one.until && one.type === type && one.name === name,
+    );
+    if (index === -1) return resolution;
+    this.#expected.splice(index, 1);
     return noData;
   }
 
@@ -48,14 +50,12 @@ export class SearchGuard {
       .some((short) => short.split(".").length <= this.#ndots && view.addresses(short, 4) !== undefined);
   }
 
-  #expect(key: string): void {
-    const count = this.#pending(key)?.count ?? 0;
-    if (this.#expected.size >= limits.queries) this.#expected.clear();
-    this.#expected.set(key, { count: count + 1, until: this.#now() + limits.ms });
-  }
-
-  #pending(key: string): { count: number } | undefined {
-    const known = this.#expected.get(key);
-    return known !== undefined && known.count > 0 && this.#now() < known.until ? known : undefined;
+  #expectFollowUps(name: NameKey, type: number): void {
+    const short = stripSearchDomain(name);
+    // After weft's search domain, the host's may be listed twice: by weft's plugin and again by Podman.
+    const suffixes = short === name ? this.#suffixes : [...this.#suffixes, ...this.#suffixes];
+    const until = this.#now() + limits.ms;
+    for (const suffix of suffixes) this.#expected.push({ name: `${short}${suffix}`, type, until });
+    while (this.#expected.length > limits.queries) this.#expected.shift();
   }
 }

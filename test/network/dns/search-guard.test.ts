@@ -41,7 +41,7 @@ test("blocks one follow-up query per empty answer and search domain", async () =
   ] as const) {
     const { ask } = resolver();
     assert.equal(await ask(name, type), "NOERROR");
-    assert.equal(await ask(`${name}.weft-search.internal`, type), "NOERROR");
+    assert.equal(await ask(name, type), "NOERROR");
     for (const expected of ["NOERROR", "NOERROR", "forwarded"])
       for (const domain of ["a.test", "b.test"]) assert.equal(await ask(`${name}.${domain}`, type), expected);
   }
@@ -75,4 +75,20 @@ test("rejects the names that a Docker container tries before a local name", asyn
   assert.equal(await ask("db.a.test"), "NXDOMAIN");
   assert.equal(await ask("db.net.a.test"), "forwarded");
   assert.equal(await ask("mail.a.test"), "forwarded");
+});
+
+test("later lookups don't extend the timeout of earlier ones", async () => {
+  const { ask, time } = resolver();
+  for (let lookup = 0; lookup < 12; lookup++) {
+    await ask("db", "AAAA");
+    time.now += 1500;
+  }
+  for (const expected of ["NOERROR", "forwarded"]) assert.equal(await ask("db.a.test", "AAAA"), expected);
+});
+
+test("covers a Podman search list that repeats the host's domains", async () => {
+  const { ask } = resolver();
+  for (const domain of ["weft-search.internal", "a.test", "b.test", "a.test", "b.test"])
+    assert.equal(await ask(`db.${domain}`, "AAAA"), "NOERROR");
+  assert.equal(await ask("db.a.test", "AAAA"), "forwarded");
 });
