@@ -74,7 +74,10 @@ export class NameFilter {
   }
 
   /** Passes a query to `forward` if the rules allow its name. */
-  async answer({ query: borrowed, transport }: ForwardRequest, forward: Forward): Promise<Reply> {
+  async answer(
+    { query: borrowed, transport, candidates = [] }: ForwardRequest,
+    forward: Forward,
+  ): Promise<Reply> {
     const query = copyQuery(borrowed);
     const { name } = query.question;
     while (this.#rules.others === "wait") {
@@ -83,9 +86,10 @@ export class NameFilter {
     }
 
     const { patterns, others } = this.#rules;
-    const isListed = patterns.some((pattern) => matchesName(pattern, name));
+    const isAllowed = (one: string) => patterns.some((pattern) => matchesName(pattern, one));
+    const isListed = isAllowed(name);
     if (!isListed && others === "refuse") {
-      if (this.#report(name, undefined) === undefined) this.#lost++;
+      if (!candidates.some(isAllowed) && this.#report(name, undefined) === undefined) this.#lost++;
       return encodeErrorReply(query, rcode.NXDOMAIN); // on REFUSED, musl skips the remaining search domains
     }
 

@@ -19,6 +19,8 @@ export type Respond = (message: Uint8Array, transport: DnsTransport) => Reply | 
 export interface ForwardRequest {
   readonly query: Query;
   readonly transport: DnsTransport;
+  /** If the query is one step of a search, all the names that the search may try. */
+  readonly candidates?: readonly string[];
 }
 
 /** Forwards a query upstream. Returns a full response with the query's ID, or undefined if canceled. */

@@ -34,23 +34,26 @@ async function searchDomains(
 ): Promise<Reply> {
   const query = copyQuery(request.query);
   const { type, bytes: original } = query.question;
-  const reply = await forward({ ...request, query });
-  if (reply === undefined || recordsOf(reply, type).length > 0) return reply;
   const [label, fixed] = [original.subarray(0, -fixedBytes - 1), original.subarray(-fixedBytes)];
-  for (const domain of domains) {
+  const questions = domains.flatMap((domain) => {
     const bytes = Buffer.concat([label, domain, fixed]);
     const name = readName(bytes, 0);
-    if (name === undefined) continue; // too long
-    if (stripWeftDomain(name.key) !== undefined) continue; // the host's DNS could reveal names on other networks
-    const question = { name: name.key, type, bytes };
-    const found = await forward({ query: { ...query, question }, transport: "tcp" }); // so that it is not truncated
+    if (name === undefined) return []; // too long
+    if (stripWeftDomain(name.key) !== undefined) return []; // the host's DNS could reveal names on other networks
+    return [{ name: name.key, type, bytes }];
+  });
+  const candidates = [query.question, ...questions].map(({ name }) => name);
+  const reply = await forward({ ...request, query, candidates });
+  if (reply === undefined || recordsOf(reply, type).length > 0) return reply;
+  for (const question of questions) {
+    const found = await forward({ query: { ...query, question }, candidates, transport: "tcp" }); // so that it is not truncated
     if (found === undefined) return undefined;
     if (((found[3] ?? 0) & 0xf) !== rcode.NOERROR) continue;
     const answer = {
       kind: "answer",
       rcode: rcode.NOERROR,
       authoritative: false,
-      canonicalName: bytes.subarray(0, name.end),
+      canonicalName: question.bytes.subarray(0, -fixedBytes),
       records: recordsOf(found, type),
     } as const;
     return encodeAnswer(query, answer, answerLimit(query, request.transport));

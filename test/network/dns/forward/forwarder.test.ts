@@ -345,12 +345,14 @@ test("returns REFUSED for zone transfer, TKEY and TSIG queries", async () => {
 test("applies a DNS allowlist to each name in the search domains", async () => {
   const rig = new ForwardRig([a]);
   const opened: string[] = [];
+  const denied: string[] = [];
   const filter = new NameFilter(
     {
       sandbox,
       now: rig.timers.now,
       report: async ({ name, addresses }) => {
         if (addresses !== undefined) opened.push(`${name} ${addresses}`);
+        else denied.push(name);
       },
     },
     { patterns: ["*.example.org"], others: "refuse" },
@@ -362,4 +364,9 @@ test("applies a DNS allowlist to each name in the search domains", async () => {
   rig.sockets.last.answer(found);
   assert.deepEqual(dataOf(await reply), ["192.0.2.1", "www.example.org"]);
   assert.deepEqual([rig.sockets.sent.length, opened], [1, ["www.example.org 192.0.2.1"]]);
+  assert.equal(denied.length, 0);
+
+  filter.set({ patterns: ["www.example.org"], others: "refuse" });
+  await rig.ask(queryFor("mail"));
+  assert.deepEqual(denied, ["mail", "mail.denied.test", "mail.example.org"]);
 });
