@@ -13,7 +13,7 @@ const gwbridge = "docker_gwbridge";
 const gwbridgeLabel = "weft.created";
 
 export interface SyncDeps {
-  readonly controller: Pick<Controller, "networks">;
+  readonly controller: Pick<Controller, "networks" | "egressMtu">;
   readonly networks: DockerNetworks;
   readonly api: EngineApi;
 }
@@ -64,7 +64,7 @@ export async function syncNetworks({
     });
 
   if (!all.some(({ Name }) => Name === gwbridge))
-    await createGwbridge(api).catch((error: unknown) => {
+    await createGwbridge(api, controller.egressMtu(4)).catch((error: unknown) => {
       problems.set(
         gwbridge,
         `cannot create network ${gwbridge} in Docker (required for published ports): ${reasonOf(error)}`,
@@ -164,7 +164,7 @@ async function createInDocker(api: EngineApi, network: Network): Promise<void> {
  * Creates docker_gwbridge up front, because Docker would give it a /16 that may overlap a weft network. This
  * link-local subnet conflicts with neither user networks nor cloud metadata services.
  */
-async function createGwbridge(api: EngineApi): Promise<void> {
+async function createGwbridge(api: EngineApi, uplinkMtu = Infinity): Promise<void> {
   await api.post("/networks/create", {
     Name: gwbridge,
     CheckDuplicate: true,
@@ -174,6 +174,7 @@ async function createGwbridge(api: EngineApi): Promise<void> {
       "com.docker.network.bridge.name": gwbridge,
       "com.docker.network.bridge.enable_icc": "false",
       "com.docker.network.bridge.enable_ip_masquerade": "true",
+      "com.docker.network.driver.mtu": String(Math.min(uplinkMtu, 1500)),
     },
     IPAM: { Config: [{ Subnet: "169.254.64.0/20" }] },
   });

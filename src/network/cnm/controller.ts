@@ -7,7 +7,7 @@ import {
   runAll,
   WeftError,
 } from "../../core/index.ts";
-import { type Feature, selectedAddresses } from "../../linux/facts/index.ts";
+import { egressMtuOf, type Feature, selectedAddresses } from "../../linux/facts/index.ts";
 import { StoreJournal } from "../../linux/reconciler/index.ts";
 import type { HostPart } from "../drivers/index.ts";
 import { BuiltinAllocator } from "../ipam/index.ts";
@@ -231,6 +231,11 @@ export class Controller {
   /** Returns the services last passed to {@link setServices}, with the ports open on this host. */
   services(): readonly HostServiceRecord[] {
     return [...this.#context.tables.services.all()].filter(({ isDraining }) => !isDraining);
+  }
+
+  /** Returns the MTU of the host's route to the Internet, if there is one. Throws KernelError. */
+  egressMtu(family: Family): number | undefined {
+    return egressMtuOf(this.#context.facts.egressRoute(family));
   }
 
   /** Returns the host addresses that match an interface name or subnet. Throws KernelError. */

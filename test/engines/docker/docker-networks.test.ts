@@ -226,3 +226,15 @@ dockerTest("does not sync config-only networks to Docker", async (_docker, host)
     [["app", "docker_gwbridge"], []],
   );
 });
+
+for (const [uplink, expected] of [
+  [1400, "1400"],
+  [9000, "1500"],
+  [undefined, "1500"],
+] as const)
+  engineTest(`creates docker_gwbridge with MTU ${expected} if the uplink's is ${uplink}`, async (host) => {
+    host.controller.egressMtu = () => uplink;
+    await host.engines.addEngine({ Name: "docker", Socket: host.socket });
+    const bridge = host.engine.networks.get(host.engine.idOf("docker_gwbridge"));
+    assert.equal(bridge?.Options?.["com.docker.network.driver.mtu"], expected);
+  });
