@@ -39,6 +39,10 @@ test("running containers follow the uplink's MTU and keep their interfaces", () 
         ["link set up0 mtu 9000", 1500],
         [`route replace default via ${outsideAddresses.ipv4} mtu 1200`, 1200],
         [`route replace default via ${outsideAddresses.ipv4}`, 1500],
+        [`route add default via ${outsideAddresses.ipv4} mtu 1280 table 52`, 1500],
+        ["link set up0 mtu 1450", 1450], // ensures that the new route has been handled
+        ["rule add lookup 52", 1280],
+        ["rule del lookup 52", 1450],
       ] as const) {
         ip(command);
         await until(`the MTU is ${mtu}`, async () =>

@@ -92,7 +92,7 @@ export type HostChange =
   | { readonly change: "links"; readonly links: readonly string[] }
   /**
    * Names of non-weft links that were added, removed, or changed in a way that affects their subinterfaces.
-   * Also includes links that gained or lost a default route.
+   * Also includes links that gained or lost a default route. Empty if only routing rules changed.
    */
   | { readonly change: "other links"; readonly links: readonly string[] }
   /**
@@ -114,6 +114,8 @@ const multicastGroups = [
   rtnetlink.RTNLGRP_IPV6_IFADDR,
   rtnetlink.RTNLGRP_IPV4_ROUTE,
   rtnetlink.RTNLGRP_IPV6_ROUTE,
+  rtnetlink.RTNLGRP_IPV4_RULE,
+  rtnetlink.RTNLGRP_IPV6_RULE,
   rtnetlink.RTNLGRP_NEIGH,
   rtnetlink.RTNLGRP_IPV4_NETCONF,
   rtnetlink.RTNLGRP_IPV6_NETCONF,
@@ -241,9 +243,10 @@ export class HostWatch {
         return [{ change: "unknown" }];
       }
     }
+    const rerouted = messagesOf(events).some((message) => rtnetlink.decodeRule(message) !== undefined);
     return [
       ...(links.size === 0 ? [] : [{ change: "links", links: [...links] } as const]),
-      ...(others.size === 0 ? [] : [{ change: "other links", links: [...others] } as const]),
+      ...(others.size === 0 && !rerouted ? [] : [{ change: "other links", links: [...others] } as const]),
       ...(entries.size === 0 ? [] : [{ change: "entries", entries: [...entries] } as const]),
       ...(forwardingOff ? [{ change: "forwarding" } as const] : []),
     ];

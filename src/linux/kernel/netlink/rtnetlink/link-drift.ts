@@ -18,16 +18,18 @@ import {
   RTM_NEWROUTE,
 } from "./protocol.ts";
 import { decodeRoute } from "./route.ts";
+import { decodeRule } from "./rule.ts";
 
 /**
  * Filter spec for events that may indicate drift in a group of links. The monitor must subscribe to the link,
- * address, route, neighbor and netconf multicast groups. An event is reported when:
+ * address, route, rule, neighbor and netconf multicast groups. An event is reported when:
  *
  * - A link in the group is deleted, goes down, leaves its bridge, loses an address or route, or changes its
  *   name, MTU, MAC address or group. Normal setup events and links in `deletionGroup` are ignored.
  * - A link outside the group is created or deleted, goes up or down, or changes its name, MTU or bridge,
  *   since it may be the parent of a link in the group.
  * - A link outside the group gains or loses a default route, which determines whether it is an uplink.
+ * - A routing rule is added or deleted, which may select another uplink.
  * - One of our neighbor or VXLAN FDB entries on a link in the group is deleted. The kernel's routine neighbor
  *   churn is ignored.
  * - Forwarding is disabled, globally or on a link.
@@ -113,7 +115,7 @@ export class LinkDriftFilter {
         return neighbor?.protocol === this.#filter.protocol && this.#isKnown(neighbor.link);
       }
       default:
-        return turnsForwardingOff(message);
+        return turnsForwardingOff(message) || decodeRule(message) !== undefined;
     }
   }
 
