@@ -187,6 +187,20 @@ test("weft drift summarizes a changed nftables table instead of printing the who
       Expected: { kind: "link", mtu: 1500 },
       Found: { kind: "link", mtu: 1400, alias: "x" },
     },
+    {
+      Drift: "changed" as const,
+      Object: "link host veth0",
+      UsedBy: ["sandbox web"],
+      Expected: { kind: "link", spec: { peer: "a" }, mtu: 1280, handedOver: true, movedPeer: {} },
+      Found: { kind: "link", spec: { peer: "eth0" }, mtu: 1500 },
+    },
+    {
+      Drift: "changed" as const,
+      Object: "nft-slots host",
+      UsedBy: ["service web"],
+      Expected: { kind: "nft-slots", list: { elements: [1, 2] } },
+      Found: { kind: "nft-slots", list: { elements: [1] } },
+    },
   ];
   const { stdout } = await weft(["drift"], { service: { drift } });
   assert.deepEqual(
@@ -196,6 +210,8 @@ test("weft drift summarizes a changed nftables table instead of printing the who
       "missing | nft-table host inet weft",
       "changed | nft-table host ip weft | sandbox web | definition differs",
       "changed | link host up0 | network lan | mtu is 1400, not 1500",
+      "changed | link host veth0 | sandbox web | mtu is 1500, not 1280",
+      "changed | nft-slots host | service web | load balancer backends differ",
       "",
     ],
   );

@@ -20,12 +20,13 @@ const listing: Listing<DriftItem> = {
 
 /** Summarizes the changed fields, such as `mtu is 1400, not 1500`. Long values are omitted. */
 function differenceText({ Expected, Found }: DriftItem): string {
-  const wanted = Object.entries(Expected ?? {}).map(
-    ([field, value]) => [field, JSON.stringify(value)] as const,
-  );
+  const wanted = new Map<string, unknown>(Object.entries(Expected ?? {}));
   const found = new Map(Object.entries(Found ?? {}).map(([field, value]) => [field, JSON.stringify(value)]));
-  if (found.size === 0) return "";
-  return wanted
+  if (wanted.size === 0 || found.size === 0) return "";
+  if (wanted.get("kind") === "nft-slots") return "load balancer backends differ";
+  const fields = wanted.has("handedOver") ? ["mtu"] : [...wanted.keys()]; // Docker manages the rest of its links
+  return fields
+    .map((field) => [field, JSON.stringify(wanted.get(field))] as const)
     .filter(([field, value]) => value !== undefined && value !== found.get(field))
     .map(([field, value]) => {
       const text = `${field} is ${found.get(field)}, not ${value}`;
