@@ -1,6 +1,7 @@
 import type { Duplex } from "node:stream";
 import type {
   Attach,
+  AttachResult,
   AuthConfig,
   Cluster,
   ClusterInit,
@@ -12,7 +13,6 @@ import type {
   Container,
   ContainerConsole,
   ContainerCreate,
-  ContainerEndpoint,
   ContainerProcess,
   ContainerStats,
   ContainerSummary,
@@ -336,7 +336,7 @@ export interface EngineOperations {
   addEngine(engine: EngineAdd): Promise<EngineChanges>;
   removeEngine(name: string): Promise<EngineChanges>;
   /** Connects an engine's container to a network, creating its sandbox if needed. */
-  createAttachment(request: Attach): Promise<ContainerEndpoint>;
+  createAttachment(request: Attach): Promise<AttachResult>;
   /** Disconnects an engine's container, and removes its sandbox if no networks remain. Idempotent. */
   removeAttachment(request: Detach): Promise<void>;
 }

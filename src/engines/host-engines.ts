@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { z } from "zod";
 import {
   type Attach,
-  type ContainerEndpoint,
+  type AttachResult,
   containerLabel,
   type Detach,
   type Engine,
@@ -14,9 +14,9 @@ import {
 } from "../api/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { endpointView, isPodmanNetns } from "../containers/index.ts";
-import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
+import { KeyedLock, localSearchDomain, messageOf, WeftError } from "../core/index.ts";
 import { recordOf, Table } from "../core/store/index.ts";
-import type { EngineDirs } from "../network/cnm/index.ts";
+import { type EngineDirs, searchDomains } from "../network/cnm/index.ts";
 import { DockerEngine, type DockerEngineInit, dockerSocket } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
 import { EngineNames } from "./engine-names.ts";
@@ -218,11 +218,14 @@ export class HostEngines implements EngineOperations {
     return { Changes: [...removePodmanFiles(this.#root)], Warnings: [] };
   }
 
-  async createAttachment(request: Attach): Promise<ContainerEndpoint> {
-    const { attachments, registry } = this.#init;
+  async createAttachment(request: Attach): Promise<AttachResult> {
+    const { attachments, controller, registry } = this.#init;
     const endpoint = (await attachments.attach(request)).record();
     void this.#fetchFromPodman(request); // awaiting would deadlock: Podman's API blocks until this attach returns
-    return endpointView(endpoint, registry.find(endpoint.join?.sandbox ?? request.Name));
+    const sandbox = endpoint.join?.sandbox ?? request.Name;
+    // Include the host's domains, because Podman 5.0 to 5.3 replaces them with this list.
+    const DnsSearch = [localSearchDomain, ...searchDomains(controller.sandbox(sandbox).info())];
+    return { ...endpointView(endpoint, registry.find(sandbox)), DnsSearch };
   }
 
   /** Copies a container's metadata from Podman's API to its sandbox. Never rejects. */

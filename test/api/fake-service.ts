@@ -519,7 +519,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     }),
     addEngine: async () => ({ Changes: [], Warnings: [] }),
     removeEngine: async () => ({ Changes: [], Warnings: [] }),
-    createAttachment: async () => sampleEndpoint,
+    createAttachment: async () => ({ ...sampleEndpoint, DnsSearch: [] }),
     removeAttachment: async () => {},
     trace: async () => sampleTrace,
     applyPolicies: async ({ Policies }) => ({

@@ -77,3 +77,9 @@ engineTest("a container cannot impersonate another with a label", async (fixture
   await fixture.engines.removeAttachment({ Container, Interface: "eth0" });
   assert.deepEqual(listed(fixture), ["own bridge"]);
 });
+
+engineTest("returns the host's search domains after weft's", async (fixture) => {
+  fixture.facts.resolvConf = () => "search corp.test\n";
+  await fixture.createNetwork("app");
+  assert.deepEqual((await attach(fixture, "app", "eth0")).DnsSearch, ["weft-search.internal", "corp.test"]);
+});

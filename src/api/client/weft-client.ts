@@ -483,7 +483,7 @@ export class WeftClient extends BaseClient {
   readonly removeEngine = (engine: string): Promise<api.EngineChanges> =>
     this.json("DELETE", "/v1/engines/{engine}", { reference: engine });
   /** Connects an engine-managed container to a network, creating its network sandbox if needed. */
-  readonly createAttachment = (body: z.input<typeof api.Attach>): Promise<api.ContainerEndpoint> =>
+  readonly createAttachment = (body: z.input<typeof api.Attach>): Promise<api.AttachResult> =>
     this.json("POST", "/v1/attachments", { body });
   /** Disconnects an engine-managed container from a network, and removes its network sandbox if no networks remain. */
   readonly removeAttachment = (body: z.input<typeof api.Detach>): Promise<void> =>

@@ -267,6 +267,11 @@ export const ContainerEndpoint = z
   .meta({ id: "ContainerEndpoint" });
 export type ContainerEndpoint = z.infer<typeof ContainerEndpoint>;
 
+export const AttachResult = ContainerEndpoint.extend({
+  DnsSearch: z.array(z.string()).describe("The search list for the container's resolv.conf."),
+}).meta({ id: "AttachResult" });
+export type AttachResult = z.infer<typeof AttachResult>;
+
 const PortBinding = z.strictObject({ HostIp: z.string(), HostPort: z.string() }).meta({ id: "PortBinding" });
 
 /** Full container details, as returned by inspect. */

@@ -1,5 +1,5 @@
-import type { ContainerEndpoint, EndpointConfig } from "../../api/index.ts";
-import { localSearchDomain, resolverAddress } from "../../core/index.ts";
+import type { AttachResult, EndpointConfig } from "../../api/index.ts";
+import { resolverAddress } from "../../core/index.ts";
 import { addressesOf, type ContainerConfig, publishedPort, staticAddresses } from "../attach-client.ts";
 import type { CniAttachment, CniConfig, CniResult, PortMapping } from "./cni-protocol.ts";
 
@@ -59,11 +59,11 @@ export function endpointRequest(
 export function resultOf(
   { cniVersion, prevResult = {}, runtimeConfig }: CniConfig,
   { ifname, netns }: CniAttachment,
-  endpoint: ContainerEndpoint,
+  endpoint: AttachResult,
 ): CniResult {
   const { interfaces = [], ips = [] } = prevResult;
-  const { searches = [], options } = runtimeConfig?.dns ?? {};
-  const search = [localSearchDomain, ...searches];
+  const { options } = runtimeConfig?.dns ?? {};
+  const search = endpoint.DnsSearch;
   const own = addressesOf(endpoint).map(({ version, ...address }) => ({
     ...(cniVersion.startsWith("0.") && { version }),
     ...address,

@@ -1,7 +1,7 @@
 import { text } from "node:stream/consumers";
 import { isWeftError, type WeftClient } from "../../api/client/index.ts";
 import type { ContainerEndpoint } from "../../api/index.ts";
-import { localSearchDomain, messageOf, resolverAddress, WeftError } from "../../core/index.ts";
+import { messageOf, resolverAddress, WeftError } from "../../core/index.ts";
 import { addressesOf, attachRequest, publishedPort, staticAddresses } from "../attach-client.ts";
 import type { PluginProcess } from "../plugin-process.ts";
 
@@ -152,7 +152,7 @@ async function setup(message: Setup, netns: string, client: WeftClient): Promise
   const endpoint = await client.createAttachment(request);
   return {
     dns_server_ips: [resolverAddress],
-    dns_search_domains: [localSearchDomain],
+    dns_search_domains: endpoint.DnsSearch,
     interfaces: { [ifname]: interfaceOf(endpoint) },
   };
 }

@@ -55,4 +55,5 @@ export { networkRuleSets } from "./rule-sets.ts";
 export { configuredHosts } from "./sandboxes/configured-hosts.ts";
 export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
 export { Sandbox } from "./sandboxes/sandbox.ts";
+export { searchDomains } from "./sandboxes/sandbox-files.ts";
 export { endpointOption } from "./sandboxes/sysctl-options.ts";

@@ -5,13 +5,13 @@ import { logLinesOf, type WeftClient } from "../../../src/api/client/index.ts";
 import { routes } from "../../../src/api/http/routes/index.ts";
 import {
   Attach,
+  AttachResult,
   Cluster,
   ClusterKeys,
   ClusterMembership,
   Container,
   ContainerConsole,
   ContainerCreate,
-  ContainerEndpoint,
   ContainerProcess,
   ContainerStats,
   ContainerSummary,
@@ -306,7 +306,7 @@ const cases: readonly Case[] = [
     operation: "createAttachment",
     ask: (client) => client.createAttachment(attach),
     call: ["createAttachment", Attach.parse(attach)],
-    answer: ContainerEndpoint,
+    answer: AttachResult,
   },
   {
     operation: "removeAttachment",

@@ -37,7 +37,10 @@ const sandbox: Container = {
   Networks: { app: endpoint },
 };
 
-const none: Partial<AllOperations> = { containers: () => [], createAttachment: async () => endpoint };
+const none: Partial<AllOperations> = {
+  containers: () => [],
+  createAttachment: async () => ({ ...endpoint, DnsSearch: ["weft-search.internal", "corp.test"] }),
+};
 const existing = (one: Container): Partial<AllOperations> => ({
   containers: () => [sampleSummary],
   container: async () => one,
@@ -150,7 +153,7 @@ for (const [engine, [request, { endpoint: own, ...expected }]] of Object.entries
 test("formats the result for the configured CNI version and appends it to prevResult", async () => {
   const resolver = {
     nameservers: ["127.0.0.11", "127.0.0.11", "127.0.0.11"],
-    search: ["weft-search.internal"],
+    search: ["weft-search.internal", "corp.test"],
   };
   const own = { name: "eth0", mac: "02:11:22:33:44:66", sandbox: netns };
   const four = { address: "10.55.0.50/24", gateway: "10.55.0.1" };

@@ -73,12 +73,14 @@ async function netavark(args: readonly string[], message: object, service: Parti
 }
 
 test("setup attaches the container, and teardown detaches it", async () => {
-  const service = { createAttachment: async () => endpoint };
+  const service = {
+    createAttachment: async () => ({ ...endpoint, DnsSearch: ["weft-search.internal", "corp.test"] }),
+  };
   const { status, answer, changes } = await netavark(["setup", netns], setup, service);
   assert.equal(status, 0);
   assert.deepEqual(answer, {
     dns_server_ips: ["127.0.0.11"],
-    dns_search_domains: ["weft-search.internal"],
+    dns_search_domains: ["weft-search.internal", "corp.test"],
     interfaces: {
       eth0: {
         mac_address: "02:11:22:33:44:66",

@@ -1,4 +1,4 @@
-import { Attach, ContainerEndpoint, Detach, Engine, EngineAdd, EngineChanges } from "../../schema/index.ts";
+import { Attach, AttachResult, Detach, Engine, EngineAdd, EngineChanges } from "../../schema/index.ts";
 import { type AnyRoute, route } from "../route.ts";
 
 export const engineRoutes: readonly AnyRoute[] = [
@@ -33,7 +33,7 @@ export const engineRoutes: readonly AnyRoute[] = [
     operation: "createAttachment",
     summary: "Connects an engine-managed container to a network, creating its network sandbox if needed.",
     body: Attach,
-    response: { kind: "json", status: 200, schema: ContainerEndpoint },
+    response: { kind: "json", status: 200, schema: AttachResult },
     run: ({ engines }, { body }) => engines.createAttachment(body),
   }),
   route({
