@@ -40,7 +40,7 @@ test("running containers follow the uplink's MTU and keep their interfaces", () 
         [`route replace default via ${outsideAddresses.ipv4} mtu 1200`, 1200],
         [`route replace default via ${outsideAddresses.ipv4}`, 1500],
         [`route add default via ${outsideAddresses.ipv4} mtu 1280 table 52`, 1500],
-        ["link set up0 mtu 1450", 1450], // ensures that the new route has been handled
+        ["link set up0 mtu 1450", 1450],
         ["rule add lookup 52", 1280],
         ["rule del lookup 52", 1450],
       ] as const) {

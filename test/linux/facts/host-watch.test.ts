@@ -378,3 +378,12 @@ test("reports default route changes on third-party links", () =>
       assert.deepEqual(namesIn(await reported()), expected, command);
     }
   }));
+
+test("reports routing rule changes, which may select another uplink", () =>
+  onHost([], async ({ host, reported }) => {
+    for (const family of ["-4", "-6"])
+      for (const action of ["add", "del"]) {
+        host.exec("ip", family, "rule", action, "lookup", "52");
+        assert.deepEqual(await reported(), [{ change: "other links", links: [] }], `${family} ${action}`);
+      }
+  }));
