@@ -126,7 +126,7 @@ export class TestNode extends LabNetns {
   /** Like {@link weft}, but asserts success and returns stdout. */
   async ok(...args: readonly string[]): Promise<string> {
     const { status, stdout, stderr } = await this.weft(...args);
-    assert.equal(status, 0, `weft ${args.join(" ")} on ${this.name}: ${stderr}`);
+    assert.equal(status, 0, `weft ${args.join(" ")} on ${this.name}: ${stderr}${stdout}`);
     return stdout.trim();
   }
 
