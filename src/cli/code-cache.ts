@@ -1,5 +1,6 @@
-import { existsSync, readFileSync } from "node:fs";
+import { chmodSync, existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { dirname } from "node:path";
 import { Script } from "node:vm";
 
 /**
@@ -31,9 +32,31 @@ export function loadBundle<Exports>(bundle: string): { readonly exports: Exports
   const loadIt = async (name: string): Promise<unknown> => {
     if (!name.endsWith(".cjs")) return import(name);
     const path = require.resolve(name);
-    if (!imported.has(path)) imported.set(path, loadBundle(path).exports);
+    if (!imported.has(path)) {
+      const { exports, script } = loadBundle(path);
+      imported.set(path, exports);
+      if (script.cachedDataRejected !== false) saveCache(path, script);
+    }
     return imported.get(path);
   };
   script.runInThisContext()(module, require, bundle, loadIt);
   return { exports: module.exports, script };
+}
+
+/**
+ * Adds a code cache to an npm installation that only root can modify. V8 checks only the length of the source, so
+ * this relies on npm replacing the whole directory on upgrade. dpkg and rpm would leave a stale cache behind.
+ */
+function saveCache(bundle: string, script: Script): void {
+  const { uid, mode } = statSync(dirname(bundle));
+  const isRootOnly = uid === 0 && (mode & 0o022) === 0;
+  if (!isRootOnly || process.geteuid?.() !== 0 || !bundle.includes("/node_modules/")) return;
+  const staging = `${cacheOf(bundle)}.${process.pid}`;
+  try {
+    writeFileSync(staging, script.createCachedData(), { mode: 0o600, flush: true });
+    chmodSync(staging, 0o644);
+    renameSync(staging, cacheOf(bundle));
+  } catch {
+    if (existsSync(staging)) rmSync(staging); // the disk is full or read-only, and the cache is optional
+  }
 }

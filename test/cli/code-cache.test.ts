@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
@@ -39,4 +39,24 @@ test("runs a bundle once, however often it is imported", async (t) => {
   const load = loadBundle<() => Promise<unknown>>(join(dir, "outer.cjs")).exports;
   assert.deepEqual(await load(), { loader: "function" });
   assert.equal(await load(), await load());
+});
+
+test("caches an imported bundle only in an npm installation that belongs to root", async (t) => {
+  const parent = mkdtempSync(join(tmpdir(), "weft-code-cache-"));
+  t.after(() => rmSync(parent, { recursive: true }));
+  for (const [name, owner, mode, isCached] of [
+    ["node_modules/weft", 0, 0o755, true],
+    ["node_modules/of-user", 1000, 0o755, false],
+    ["node_modules/shared", 0, 0o775, false],
+    ["lib/weft", 0, 0o755, false],
+  ] as const) {
+    const dir = join(parent, name);
+    mkdirSync(dir, { recursive: true });
+    chownSync(dir, owner, 0);
+    chmodSync(dir, mode);
+    writeFileSync(join(dir, "outer.cjs"), 'module.exports = loadIt("./inner.cjs")');
+    writeFileSync(join(dir, "inner.cjs"), "module.exports = 1");
+    assert.equal(await loadBundle(join(dir, "outer.cjs")).exports, 1);
+    assert.equal(loadBundle(join(dir, "inner.cjs")).script.cachedDataRejected === false, isCached, name);
+  }
 });
