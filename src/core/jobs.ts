@@ -135,7 +135,7 @@ export class Job {
 
   /** Triggers the next run immediately. Calls made during a run are coalesced into one more run. */
   wake(): void {
-    this.#wake.abort();
+    this.#wake.abort("woken"); // the default reason is an error, whose stack trace is costly
   }
 
   /** Schedules the next run at most `ms` after the current one. */

@@ -1,4 +1,4 @@
-import { type Clock, ConcurrencyLimit, KeyedLock } from "../../core/index.ts";
+import { type Clock, ConcurrencyLimit, type IpAddress, KeyedLock } from "../../core/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { ProbePath } from "../../linux/kernel/index.ts";
 import { linkMtuOf } from "../link-mtu.ts";
@@ -30,12 +30,15 @@ export interface PathsInit {
 /** How long a probe result stays valid. */
 const lifetimeMs = 5 * 60_000;
 const maxConcurrentChecks = 16;
+/** How long the link MTU is cached, since every record update checks the paths. */
+const linkTtlMs = 1000;
 
 /** Discovers the path MTU from this node to every other node. */
 export class Paths {
   readonly #init: PathsInit;
   readonly #lock = new KeyedLock();
   #results = new Map<string, PathResult>();
+  #link: { readonly address: IpAddress; readonly mtu: number; readonly time: number } | undefined;
 
   constructor(init: PathsInit) {
     this.#init = init;
@@ -43,10 +46,10 @@ export class Paths {
 
   /** Returns the paths to all other nodes. Empty until the first records arrive. */
   all(): readonly NodePath[] {
-    const { records, facts } = this.#init;
+    const { records } = this.#init;
     const own = records.member && records.node(records.member.node);
     if (own === undefined) return [];
-    const linkMtu = linkMtuOf(facts, own.vtep);
+    const linkMtu = this.#linkMtu(own.vtep);
     return records.nodes
       .filter(({ id }) => id !== own.id)
       .map((node) => {
@@ -74,6 +77,7 @@ export class Paths {
   ): Promise<boolean> {
     return this.#lock.run("check", async () => {
       const { clock, network } = this.#init;
+      if (again) this.#link = undefined;
       const all = this.all();
       this.#results = new Map(all.flatMap((path) => (path.result ? [[keyOf(path), path.result]] : [])));
       const isStale = ({ result }: NodePath) =>
@@ -88,6 +92,13 @@ export class Paths {
       await Promise.all(due.map((path) => limit.run(() => checkOne(path))));
       return due.length > 0;
     });
+  }
+
+  #linkMtu(address: IpAddress): number {
+    const time = this.#init.clock.monotonic();
+    if (this.#link?.address !== address || time - this.#link.time >= linkTtlMs)
+      this.#link = { address, time, mtu: linkMtuOf(this.#init.facts, address) };
+    return this.#link.mtu;
   }
 }
 
