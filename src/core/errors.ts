@@ -48,6 +48,7 @@ export function startFailureCode(error: unknown): 125 | 126 | 127 {
 export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
   if (!/"level": ?"error"/.test(log)) return undefined;
   if (/executable file .*not found|exec: .*no such file/.test(log)) return 127;
+  if (/the path `.* is not (executable|a regular file)/.test(log)) return 126;
   return /permission denied|exec format error|is a directory|open executable/i.test(log) ? 126 : 125;
 }
 

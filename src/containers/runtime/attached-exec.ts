@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { Socket } from "node:net";
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import {
@@ -13,21 +14,24 @@ import {
   UnnamedFile,
   waitUntil,
 } from "../../core/index.ts";
-import { closeFd, openPseudoTerminal, setTerminalSize } from "../../linux/kernel/index.ts";
+import { closeFd, openPseudoTerminal, setTerminalSize, sys } from "../../linux/kernel/index.ts";
 import type { ExecCall } from "./exec-process.ts";
 import { childGroups, hangUp, signalGroups } from "./hang-up.ts";
 import { PolledFile, writerOf } from "./open-file.ts";
 
 /** An exec process in a local container. */
 export interface ExecProcess extends AttachedProcess {
-  /** Returns the host PID. Undefined before the process starts, and possibly after it exits. */
+  /** Returns the host PID. Undefined before the process starts. */
   pid(): Promise<number | undefined>;
   /** Releases the daemon's resources for the process and discards unread output. */
   close(): Promise<void>;
 }
 
 /** The OCI runtime process and the streams through which it relays the exec process's stdio. */
-type Runtime = Pick<AttachedProcess, "input" | "output" | "resize"> & { readonly child: ChildProcess };
+type Runtime = Pick<AttachedProcess, "input" | "output" | "resize"> & {
+  readonly child: ChildProcess;
+  readonly outputPipes: readonly Socket[];
+};
 
 /** Maximum bytes per terminal read or write (N_TTY_BUF_SIZE in Linux's drivers/tty/n_tty.c). */
 const terminalBytes = 4096;
@@ -53,7 +57,10 @@ export function execAttached(
   const log = new UnnamedFile("");
   const dir = mkdtempSync(join(tmpdir(), "weft-exec-")); // the runtime renames its file into place
   const pidFile = join(dir, "pid");
+  let finalPid: number | undefined;
+  const pid = () => finalPid ?? pidIn(pidFile);
   const closeFiles = () => {
+    finalPid = pid();
     rmSync(dir, { recursive: true, force: true });
     processFile.close();
     log.close();
@@ -68,8 +75,8 @@ export function execAttached(
     closeFiles();
     throw error;
   }
-  const { child, ...streams } = runtime;
-  const groups = () => groupsOf(child, pidFile);
+  const { child, outputPipes, ...streams } = runtime;
+  const groups = () => groupsOf(runtime, pid());
   const status = exitCodeOf(child)
     .then((number) => startFailureIn(log.text()) ?? number)
     .finally(closeFiles);
@@ -78,20 +85,33 @@ export function execAttached(
     ...streams,
     exitStatus: () => status,
     kill: (signal) => void (signalGroups(groups(), signal) || child.kill(signal)), // the runtime queues it until startup
-    detach: () => stopProcess(child, groups, clock).finally(() => streams.input.destroy()),
-    pid: async () => pidIn(pidFile),
+    detach: () => stopProcess(runtime, groups, clock).finally(() => streams.input.destroy()),
+    pid: async () => pid(),
     async close() {
-      await stopProcess(child, groups, clock);
-      for (const pipe of child.stdio) pipe?.destroy();
+      await stopProcess(runtime, groups, clock);
+      for (const pipe of outputPipes) pipe.destroy();
     },
   };
 }
 
+/** crun passes its stdio on to the process, which couldn't open /dev/stdout if that were one of Node's sockets. */
 function withPipes(program: string, argv: readonly string[]): Runtime {
-  const child = spawn(program, argv, { cwd: "/", detached: true });
-  // Start reading immediately, because Node discards unread output when a child exits.
-  const output = mergedOutput(child.stdout, child.stderr);
-  return { child, input: child.stdin, output: () => output, resize: () => {} };
+  const pipes = { stdin: sys.pipe(), stdout: sys.pipe(), stderr: sys.pipe() };
+  const stdio = [pipes.stdin.read, pipes.stdout.write, pipes.stderr.write];
+  const input = new Socket({ fd: pipes.stdin.write, readable: false });
+  const stdout = new Socket({ fd: pipes.stdout.read, writable: false });
+  const stderr = new Socket({ fd: pipes.stderr.read, writable: false });
+  const output = mergedOutput(stdout, stderr);
+  try {
+    const child = spawn(program, argv, { cwd: "/", detached: true, stdio });
+    child.once("close", () => input.destroy());
+    return { child, outputPipes: [stdout, stderr], input, output: () => output, resize: () => {} };
+  } catch (error) {
+    input.destroy();
+    throw error;
+  } finally {
+    for (const fd of stdio) closeFd(fd);
+  }
 }
 
 /** The runtime allocates a TTY inside the container and relays between it and the PTY opened here. */
@@ -109,6 +129,7 @@ function withTerminal(program: string, argv: readonly string[], size: TerminalSi
   }
   return {
     child,
+    outputPipes: [],
     input: writerOf(file, terminalBytes, () => {}), // terminal input cannot be closed
     async *output() {
       try {
@@ -135,13 +156,19 @@ async function exitCodeOf(child: ChildProcess): Promise<number> {
   return child.exitCode ?? 128 + constants.signals[child.signalCode ?? "SIGKILL"];
 }
 
-/**
- * Returns the exec process's process group. The group can outlive its leader, and the runtime waits for every
- * process that holds the output open.
- */
-function groupsOf(runtime: ChildProcess, pidFile: string): readonly number[] {
-  const led = childGroups(runtime.pid);
-  const pid = pidIn(pidFile);
+function hasExited(child: ChildProcess): boolean {
+  return child.pid === undefined || child.exitCode !== null || child.signalCode !== null;
+}
+
+/** An exec lasts as long as any process holds its output open. runc waits for those processes, but crun doesn't. */
+function hasEnded({ child, outputPipes }: Runtime): boolean {
+  return hasExited(child) && outputPipes.every((pipe) => pipe.destroyed);
+}
+
+/** Returns the exec process's process group, which can outlive its leader. */
+function groupsOf(runtime: Runtime, pid: number | undefined): readonly number[] {
+  if (hasEnded(runtime)) return [];
+  const led = hasExited(runtime.child) ? [] : childGroups(runtime.child.pid);
   if (led.length > 0 || pid === undefined) return led;
   return existsSync(`/proc/${pid}`) ? [] : [pid]; // the PID may have been reused
 }
@@ -151,18 +178,17 @@ function pidIn(file: string): number | undefined {
 }
 
 /** Stops the exec process, then the runtime. Killing only the runtime would leave the process running. */
-async function stopProcess(
-  runtime: ChildProcess,
-  groups: () => readonly number[],
-  clock: Clock,
-): Promise<void> {
-  const hasExited = () =>
-    runtime.pid === undefined || runtime.exitCode !== null || runtime.signalCode !== null;
-  await waitUntil(clock, { timeoutMs: startMs, intervalMs: 100 }, () => hasExited() || groups().length > 0);
-  if (hasExited()) return;
+async function stopProcess(runtime: Runtime, groups: () => readonly number[], clock: Clock): Promise<void> {
+  const { child } = runtime;
+  await waitUntil(
+    clock,
+    { timeoutMs: startMs, intervalMs: 100 },
+    () => hasExited(child) || groups().length > 0,
+  );
+  if (hasEnded(runtime)) return;
   await hangUp(groups(), clock);
   // Give the runtime time to reap the process, but not indefinitely: it also waits for any other process that
   // holds the output open.
-  await waitUntil(clock, { timeoutMs: 1000, intervalMs: 50 }, hasExited);
-  runtime.kill("SIGKILL");
+  await waitUntil(clock, { timeoutMs: 1000, intervalMs: 50 }, () => hasExited(child));
+  child.kill("SIGKILL");
 }

@@ -6,7 +6,7 @@ const reasons: readonly (readonly [RegExp, ErrorCode])[] = [
   [/chdir to cwd|^chdir `/, "INVALID_COMMAND"],
   [/executable file .*not found|exec: .*no such file or directory/s, "COMMAND_NOT_FOUND"],
   [
-    /exec: .*(permission denied|is a directory|exec format error)|^open executable/is,
+    /exec: .*(permission denied|is a directory|exec format error)|^open executable|^the path `.* is not (executable|a regular file)/is,
     "COMMAND_NOT_EXECUTABLE",
   ],
 ];

@@ -34,7 +34,7 @@ test("an interactive exec relays stdio, terminal size and exit code", () =>
       const process = execAttached(call, terminal, clock);
       return { process, ...capture(process) };
     };
-    const piped = start(shell("cat; echo err >&2; exit 3"));
+    const piped = start(shell("cat; echo err >/dev/stderr; exit 3"));
     const missing = start(["no-such-program"]);
     const script =
       'stty size; read key; until [ "$(stty size)" = "50 100" ]; do sleep 0.02; done; echo got $key';
@@ -50,6 +50,7 @@ test("an interactive exec relays stdio, terminal size and exit code", () =>
     piped.process.input.end("in");
     assert.deepEqual([await piped.ended, piped.output], [3, { stdout: "in", stderr: "err\n" }]);
     assert.equal(await missing.ended, 127);
+    for (const path of ["/etc", "/etc/passwd"]) assert.equal(await start([path]).ended, 126);
     await tty.waitFor("30 90");
     tty.process.input.write("key\r");
     tty.process.resize({ columns: 100, rows: 50 });

@@ -57,7 +57,7 @@ const runcCases: readonly ErrorCase[] = [
   [runc("container does not exist"), "LAUNCH", "container does not exist"],
 ];
 
-/** Output of crun 1.8.1, from `crun create` and `crun exec`. Executing a directory gives EPERM. */
+/** Output of crun 1.8 to 1.28, from `crun create` and `crun exec`. Executing a directory gives EPERM. */
 const crunCases: readonly ErrorCase[] = [
   [
     "executable file `serve` not found in $PATH: No such file or directory",
@@ -70,6 +70,10 @@ const crunCases: readonly ErrorCase[] = [
     "COMMAND_NOT_EXECUTABLE",
     "open executable: Operation not permitted",
   ],
+  ...["exists but it is not executable", "is not a regular file"].map((reason): ErrorCase => {
+    const message = `the path \`/serve\` ${reason}: Operation not permitted`;
+    return [message, "COMMAND_NOT_EXECUTABLE", message];
+  }),
   ["chdir `/gone`: No such file or directory", "INVALID_COMMAND", "chdir `/gone`: No such file or directory"],
   ["chdir `/plain`: Not a directory", "INVALID_COMMAND", "chdir `/plain`: Not a directory"],
   [
