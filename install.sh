@@ -367,7 +367,7 @@ add_packages() {
 
 # Looks for binaries instead of packages: Docker CE's runc comes from containerd.io, which conflicts with `runc`.
 install_dependencies() {
-  has runc || has crun || add_dependency runc required
+  has runc || add_dependency runc required
   has conmon || add_dependency conmon required
   has skopeo || add_dependency skopeo "pulling images"
   if [ "$native_format" = deb ]; then

@@ -34,7 +34,7 @@ export function controlFile(architecture, libraries, kilobytes) {
     Maintainer: maintainer,
     "Installed-Size": kilobytes,
     // Never require a version of runc. Docker CE's containerd.io provides it without one, and conflicts with it.
-    Depends: [...libraryDependencies(libraries), "runc | crun (>= 1.4)", "conmon"].join(", "),
+    Depends: [...libraryDependencies(libraries), "runc | crun (>= 1.20)", "conmon"].join(", "),
     Recommends: "skopeo, ca-certificates, tini",
     Suggests: "etcd-server",
     Section: "net",

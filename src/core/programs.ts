@@ -26,9 +26,10 @@ const skopeo = {
 };
 
 export const programs = {
-  // Older runtimes silently ignore the `rro` option, which leaves the submounts of a read-only mount writable.
+  // Older releases silently ignore the `rro` option, which leaves the submounts of a read-only mount writable.
   runc: { ...runtime, binary: "runc", minimum: "1.1" },
-  crun: { ...runtime, binary: "crun", minimum: "1.4", advice: "Install or upgrade the crun package" },
+  // Older releases leave an exec process in crun's own process group on the host.
+  crun: { ...runtime, binary: "crun", minimum: "1.20", advice: "Install the runc package, or upgrade crun" },
   // The oldest release tested. weft depends on its --full-attach option.
   conmon: {
     binary: "conmon",
@@ -51,8 +52,8 @@ export const programs = {
 } as const satisfies Record<string, Program>;
 
 /**
- * Returns the OCI runtime for new containers. crun is faster, but it runs on fewer hosts and doesn't isolate
- * exec processes as well. See "OCI runtimes" in docs/reference/platforms.md.
+ * Returns the OCI runtime for new containers. crun is faster, but it runs on fewer hosts and can't deny
+ * access to the host's console. See "OCI runtimes" in docs/reference/platforms.md.
  */
 export function ociRuntime(): Program {
   return [programs.runc, programs.crun].find(({ binary }) => findBinary(binary)) ?? programs.runc;

@@ -23,7 +23,7 @@ for (const [name, output, state] of [
   ["runc", "runc version 1.0.0~rc93+ds1", "outdated"],
   ["runc", "runc version 1.1.0-0ubuntu1", "ok"],
   ["runc", "runc version unknown\nspec: 1.0.2", "ok"],
-  ["crun", "crun version 0.17", "outdated"],
+  ["crun", "crun version 1.14.1", "outdated"],
   ["crun", "crun version 1.21", "ok"],
   ["conmon", "conmon version 2.0.9", "outdated"],
   ["conmon", "conmon version 2.0.25", "ok"],

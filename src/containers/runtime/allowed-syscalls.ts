@@ -75,3 +75,12 @@ export function allowedSyscalls(capabilities: readonly string[]): readonly strin
   const lists = [...Object.values(byCategory), ...capabilities.flatMap((name) => byCapability[name] ?? [])];
   return [...new Set(lists.flatMap((list) => list.split(/\s+/)))];
 }
+
+/** System calls that no capability allows, other than those that Linux has removed. */
+const neverAllowed = `add_key request_key keyctl io_uring_setup io_uring_enter io_uring_register userfaultfd
+  pivot_root swapon swapoff kexec_load kexec_file_load migrate_pages move_pages sysfs ustat uselib`;
+
+/** Returns the known system calls that {@link allowedSyscalls} can omit. */
+export function restrictedSyscalls(): readonly string[] {
+  return [...new Set([neverAllowed, ...Object.values(byCapability)].flatMap((list) => list.split(/\s+/)))];
+}

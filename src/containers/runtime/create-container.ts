@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { defaultLabDir, findBinary, type KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { closeFd, openOwnerOfNetns } from "../../linux/kernel/index.ts";
 import { prepareAppArmor } from "./apparmor.ts";
@@ -100,7 +100,7 @@ async function prepareVolume(mount: VolumeInit, dir: string, lock: KeyedLock): P
 }
 
 async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
-  const config = ociConfig(monitor.init, facts);
+  const config = ociConfig(monitor.init, { ...facts, isCrun: basename(monitor.programs.runtime) === "crun" });
   const resolved = await resolveMounts(facts.rootPath, config.mounts);
   const pid = await guardRoot(facts.rootPath, resolved, (mounts) => {
     writeFileSync(join(monitor.dir, "config.json"), JSON.stringify({ ...config, mounts }), {

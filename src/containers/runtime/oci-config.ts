@@ -10,7 +10,7 @@ import type { FoundDevice } from "./devices.ts";
 import { layerOptions, mergedPath, type OverlayLayer } from "./layers.ts";
 import { lockedMountFlags } from "./mount-flags.ts";
 import { isReservedPath, type OciMount } from "./mount-targets.ts";
-import { defaultSeccomp, isKernelAtLeast, parseSeccomp } from "./seccomp.ts";
+import { crunSeccomp, defaultSeccomp, isKernelAtLeast, parseSeccomp } from "./seccomp.ts";
 
 /** Host-dependent inputs to {@link ociConfig}. */
 export interface ContainerFacts {
@@ -22,6 +22,8 @@ export interface ContainerFacts {
   readonly cgroup: string;
   /** Host path of the init binary, or undefined if the container runs without one. */
   readonly initProgram: string | undefined;
+  /** Whether the OCI runtime is crun instead of runc. */
+  readonly isCrun?: boolean;
   readonly devices?: readonly FoundDevice[];
   /** Absent if the container runs without an AppArmor profile. */
   readonly appArmorProfile?: string | undefined;
@@ -98,11 +100,14 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
   const { hostname: ownName, domainName } = init.sandbox.info();
   const hostname = ownName === "" ? os.hostname() : ownName;
   const privileged = init.privileged === true;
-  const { userNamespace, devices = [] } = facts;
+  const { userNamespace, devices = [], isCrun = false } = facts;
   const isShared = init.mounts?.some(
     (mount) => mount.type === "bind" && mount.propagation?.endsWith("shared"),
   );
-  const capabilities = privileged ? ownCapabilities() : capabilitiesOf(init.capabilities ?? {});
+  // crun allows the host's console (device 5:1) whatever the device rules say, so don't let containers create it.
+  const { add = [], drop = [] } = init.capabilities ?? {};
+  const requested = { add, drop: isCrun && !add.includes("ALL") ? [...drop, "MKNOD"] : drop };
+  const capabilities = privileged ? ownCapabilities() : capabilitiesOf(requested);
   return {
     ociVersion: "1.0.2",
     hostname,
@@ -136,7 +141,7 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
       readonlyPaths: privileged
         ? []
         : [...readonlyPaths, ...(userNamespace === undefined ? [] : hostDeviceFiles)],
-      ...seccompOf(init, capabilities),
+      ...seccompOf(init, capabilities, isCrun),
     },
   };
 }
@@ -326,11 +331,10 @@ export function deviceRules(privileged: boolean, devices: readonly FoundDevice[]
   ];
 }
 
-function seccompOf({ seccomp, privileged }: ContainerInit, capabilities: readonly string[]) {
+function seccompOf({ seccomp, privileged }: ContainerInit, capabilities: readonly string[], isCrun: boolean) {
   if (seccomp === "unconfined" || (privileged === true && seccomp === undefined)) return {};
-  return {
-    seccomp: seccomp === undefined ? defaultSeccomp(capabilities) : parseSeccomp(seccomp, capabilities),
-  };
+  if (seccomp !== undefined) return { seccomp: parseSeccomp(seccomp, capabilities) };
+  return { seccomp: isCrun ? crunSeccomp(capabilities) : defaultSeccomp(capabilities) };
 }
 
 /** Resource names from setrlimit(2). */

@@ -1,6 +1,6 @@
 import os from "node:os";
 import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
-import { allowedSyscalls } from "./allowed-syscalls.ts";
+import { allowedSyscalls, restrictedSyscalls } from "./allowed-syscalls.ts";
 
 /** A system call filter: `linux.seccomp` of the OCI runtime specification. */
 export interface SeccompFilter {
@@ -66,6 +66,18 @@ export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
       ...(capabilities.includes("SYS_ADMIN") ? [] : withoutNamespaces),
     ],
   };
+}
+
+/**
+ * Builds the default filter for crun. System calls that are newer than the filter must fail with ENOSYS, or libc
+ * won't fall back to older ones. runc adds that rule itself. For crun, ENOSYS is the default and EPERM is explicit.
+ */
+export function crunSeccomp(capabilities: readonly string[]): SeccompFilter {
+  const filter = defaultSeccomp(capabilities);
+  const listed = new Set(filter.syscalls.flatMap(({ names }) => names));
+  const names = restrictedSyscalls().filter((name) => !listed.has(name));
+  const denied = { names, action: "SCMP_ACT_ERRNO", errnoRet: EPERM };
+  return { ...filter, defaultErrnoRet: ENOSYS, syscalls: [...filter.syscalls, denied] };
 }
 
 function hostArchitectures(): Pick<SeccompFilter, "architectures"> {

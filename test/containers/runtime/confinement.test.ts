@@ -62,3 +62,16 @@ test("read-only mode also applies to submounts and /etc/hosts", () =>
     }
     sys.umount(join(source, "sub"), sys.MNT_DETACH);
   }));
+
+test("a container cannot reach the host's console by creating a device file", () =>
+  withLauncher(async (fixture) => {
+    const [, output] = await fixture.shell("mknod /dev/own c 5 1 && true </dev/own");
+    assert.match(output, /Operation not permitted/);
+  }));
+
+test("a denied syscall fails with EPERM, and one that is newer than the filter with ENOSYS", () =>
+  withLauncher(async (fixture) => {
+    const [ioUringSetup, fsopen, future] = [425, 430, 1000]; // the same on all architectures
+    const script = `perl -le 'for (${[ioUringSetup, fsopen, future]}) { syscall($_, 0, 0); print $! + 0 }'`;
+    assert.deepEqual(await fixture.shell(script), [0, "1\n1\n38"]);
+  }));

@@ -96,7 +96,8 @@ export class LauncherFixture {
       ...["begun", "exits", "oci", "runtimes", "tmp"].map((name) => join(this.root, "run", name)),
     ]
       .filter((dir) => existsSync(dir))
-      .flatMap((dir) => readdirSync(dir).map((name) => join(dir, name)));
+      .flatMap((dir) => readdirSync(dir).map((name) => join(dir, name)))
+      .filter((path) => !path.includes("/oci/.")); // crun's caches, which all containers share
     return [...files, ...this.#mounts(), ...cgroupsOf(this.#ids), ...this.#processes()];
   }
 

@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import os from "node:os";
 import { suite, test } from "node:test";
-import { defaultSeccomp, parseSeccomp, type SeccompFilter } from "../../../src/containers/runtime/seccomp.ts";
+import {
+  crunSeccomp,
+  defaultSeccomp,
+  parseSeccomp,
+  type SeccompFilter,
+} from "../../../src/containers/runtime/seccomp.ts";
 
 /** Returns the system calls that the default filter allows with any arguments. */
 function allowedWith(...capabilities: readonly string[]): readonly string[] {
@@ -36,6 +41,14 @@ suite("the default seccomp profile", () => {
           name,
         );
     }
+  });
+
+  test("for crun, allows the same syscalls and defaults to ENOSYS", () => {
+    const { defaultErrnoRet, syscalls } = crunSeccomp(["BPF"]);
+    assert.equal(defaultErrnoRet, os.constants.errno.ENOSYS);
+    assert.deepEqual(syscalls.slice(0, -1), defaultSeccomp(["BPF"]).syscalls);
+    const isDenied = (name: string) => syscalls.at(-1)?.names.includes(name);
+    assert.deepEqual(["mount", "keyctl", "bpf", "clone", "clone3"].filter(isDenied), ["mount", "keyctl"]);
   });
 
   test("denies unlisted syscalls regardless of capabilities", () => {

@@ -111,7 +111,7 @@ suite("attacks on the OCI runtime", () => {
         // Root in the container can kill an exec process even before it starts. `exec` must report the kill.
         for (const { status, stdout } of await runSome())
           assert.ok(
-            stdout === "ran\n" ? status === 7 : status === 125 || status === 138,
+            stdout === "ran\n" ? status === 7 : status === 125 || status === 138 || status === 255, // 255 is from crun
             `${status} ${stdout}`,
           );
         assert.equal((await daemon.weft("run", "--rm", ...options, ...program)).status, 7);
