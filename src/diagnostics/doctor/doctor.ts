@@ -156,6 +156,8 @@ function daemonChecks(
   const subnets = routedSubnets(controller.networks());
   const links = () => facts.hostSubnets().flatMap(({ link }) => link ?? []);
   return {
+    // Don't wait for the cluster check: it can lower the MTU, which counts as drift until it is applied.
+    drift: async () => driftFindings(await controller.drift()),
     programs: programFindings, // without a daemon, the CLI runs this check
     disk: () => diskFindings(root),
     cluster: () => cluster.then((health) => (health === undefined ? [] : clusterFindings(health))),
@@ -180,7 +182,6 @@ function daemonChecks(
         ),
     "published ports": () => portFindings(facts, controller.sandboxes()),
     underlay: () => underlayFindings(facts, underlayNetworksOf(controller)),
-    drift: async () => driftFindings(await controller.drift()),
   };
 }
 
