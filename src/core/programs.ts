@@ -51,10 +51,7 @@ export const programs = {
   },
 } as const satisfies Record<string, Program>;
 
-/**
- * Returns the OCI runtime for new containers. crun is faster, but it runs on fewer hosts and can't deny
- * access to the host's console. See "OCI runtimes" in docs/reference/platforms.md.
- */
+/** Returns the default OCI runtime. See "OCI runtimes" in docs/reference/platforms.md. */
 export function ociRuntime(): Program {
   return [programs.runc, programs.crun].find(({ binary }) => findBinary(binary)) ?? programs.runc;
 }

@@ -1,17 +1,29 @@
-import { accessSync, constants, existsSync, readdirSync, readFileSync } from "node:fs";
+import { accessSync, constants, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
+import { deviceFilter, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
 import type { RuntimeBinaries } from "./binaries.ts";
+import type { FoundDevice } from "./devices.ts";
 
 const cgroupDir = "/sys/fs/cgroup";
+const isUnified = (dir = cgroupDir) => existsSync(join(dir, "cgroup.controllers"));
+
+/** Revokes the access to the host's console (5:1) that crun always adds, except what `devices` grant. */
+export function denyConsole(cgroup: string, devices: readonly FoundDevice[], dir = cgroupDir): void {
+  const grants = devices.filter(({ type, major, minor }) => type === "c" && major === 5 && minor === 1);
+  const denied = ["r", "w"].filter((mode) => !grants.some(({ access }) => access.includes(mode)));
+  // If weft runs in a user namespace, it can't filter devices, but nothing can create device files either.
+  if (denied.length === 0 || runsInUserNamespace()) return;
+  if (isUnified(dir)) sys.attachDeviceFilter(join(dir, cgroup), deviceFilter(5, 1, denied));
+  else writeFileSync(join(dir, "devices", cgroup, "devices.deny"), `c 5:1 ${denied.join("")}`);
+}
 
 /** Diagnoses cgroup problems that would stop the OCI runtime from starting containers, if any. */
 export function cgroupProblem({ runtime }: RuntimeBinaries) {
-  const isUnified = existsSync(join(cgroupDir, "cgroup.controllers"));
-  const hierarchies = isUnified ? [cgroupDir] : hierarchiesIn(cgroupDir);
+  const hierarchies = isUnified() ? [cgroupDir] : hierarchiesIn(cgroupDir);
   if (hierarchies.length === 0) return { kind: "not-mounted" } as const;
   const readOnly = hierarchies.find((dir) => !isWritable(dir));
   if (readOnly !== undefined) return { kind: "read-only", path: readOnly } as const;
-  if (basename(runtime) !== "crun" || isUnified) return undefined;
+  if (basename(runtime) !== "crun" || isUnified()) return undefined;
   return { kind: "crun-v1" } as const;
 }
 

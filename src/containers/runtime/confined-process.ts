@@ -12,7 +12,7 @@ import {
   realpathSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { newId, systemRandom } from "../../core/index.ts";
 import { findRuntime } from "./binaries.ts";
 import { capabilitiesOf } from "./capabilities.ts";
@@ -54,9 +54,10 @@ export class ConfinedProcess {
    */
   constructor(confinement: Confinement, bundle: string) {
     const id = newId(systemRandom);
+    const runtime = findRuntime();
     this.#pidFile = join(bundle, "pid");
     mkdirSync(join(bundle, "root"), { recursive: true });
-    writeFileSync(join(bundle, "config.json"), JSON.stringify(configOf(confinement, id)));
+    writeFileSync(join(bundle, "config.json"), JSON.stringify(configOf(confinement, id, runtime)));
     const args = [
       "--root",
       join(bundle, "state"),
@@ -67,7 +68,7 @@ export class ConfinedProcess {
       this.#pidFile,
       id,
     ];
-    this.runtime = spawn(findRuntime(), args, { cwd: "/", detached: true, env: { PATH: process.env.PATH } });
+    this.runtime = spawn(runtime, args, { cwd: "/", detached: true, env: { PATH: process.env.PATH } });
   }
 
   /** The PID on the host. Undefined until the process has started. */
@@ -94,7 +95,7 @@ function mountPointOf(path: string, visible: ReadonlySet<string>): string {
   return isVisibleLink ? resolve(dirname(path), readlinkSync(path)) : path;
 }
 
-function configOf(confinement: Confinement, id: string) {
+function configOf(confinement: Confinement, id: string, runtime: string) {
   const {
     binary,
     args,
@@ -111,6 +112,9 @@ function configOf(confinement: Confinement, id: string) {
   );
   const names = capabilitiesOf({ drop: ["ALL"], add: confinement.capabilities }).map((name) => `CAP_${name}`);
   const heapBytes = Math.min(maxHeapBytes, hardLimit("data size") ?? maxHeapBytes);
+  // `crun run` allows the host's console, so device files work only in /dev, which is then read-only.
+  const isCrun = basename(runtime) === "crun";
+  const nodev = isCrun ? ["nodev"] : [];
   return {
     ociVersion: "1.0.2",
     root: { path: "root", readonly: true },
@@ -125,15 +129,19 @@ function configOf(confinement: Confinement, id: string) {
     },
     mounts: [
       { destination: "/proc", type: "proc", source: "proc", options: ["ro", "nosuid", "nodev", "noexec"] },
-      ...["/dev", "/tmp", "/var/tmp"].map((target) => tmpfs(target, ["nosuid", "size=16m"])),
-      ...Array.from(visible, (one) => bind(one, mountPointOf(one, visible), readOnlyOptions(one))),
-      ...writable.map((one) => bind(one, one, [])),
+      tmpfs("/dev", ["nosuid", "size=16m"]),
+      ...["/tmp", "/var/tmp"].map((target) => tmpfs(target, ["nosuid", "size=16m", ...nodev])),
+      ...Array.from(visible, (one) =>
+        bind(one, mountPointOf(one, visible), [...readOnlyOptions(one), ...nodev]),
+      ),
+      ...writable.map((one) => bind(one, one, nodev)),
       ...(inputFile === undefined ? [] : [bind(inputFile, confinedInput, ["ro"])]),
     ].map(withLockedFlags),
     linux: {
       namespaces: ["mount", "pid", "ipc", ...(isOffline ? ["network"] : [])].map((type) => ({
         type,
       })),
+      ...(isCrun && { readonlyPaths: ["/dev"] }),
       cgroupsPath: `/weft-${id}`,
       resources: { devices: deviceRules(false, []) },
     },

@@ -4,6 +4,7 @@ import { basename, join } from "node:path";
 import { defaultLabDir, findBinary, type KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { closeFd, openOwnerOfNetns } from "../../linux/kernel/index.ts";
 import { prepareAppArmor } from "./apparmor.ts";
+import { denyConsole } from "./cgroups.ts";
 import type { MountInit } from "./container-init.ts";
 import { closeStdin } from "./container-streams.ts";
 import { checkGroups, findUser, readUserFiles } from "./container-user.ts";
@@ -100,7 +101,8 @@ async function prepareVolume(mount: VolumeInit, dir: string, lock: KeyedLock): P
 }
 
 async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
-  const config = ociConfig(monitor.init, { ...facts, isCrun: basename(monitor.programs.runtime) === "crun" });
+  const isCrun = basename(monitor.programs.runtime) === "crun";
+  const config = ociConfig(monitor.init, { ...facts, isCrun });
   const resolved = await resolveMounts(facts.rootPath, config.mounts);
   const pid = await guardRoot(facts.rootPath, resolved, (mounts) => {
     writeFileSync(join(monitor.dir, "config.json"), JSON.stringify({ ...config, mounts }), {
@@ -108,6 +110,7 @@ async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<numb
     });
     return startMonitor(monitor);
   });
+  if (isCrun && monitor.init.privileged !== true) denyConsole(facts.cgroup, facts.devices ?? []);
   checkGroups(facts.user, pid);
   return pid;
 }

@@ -104,10 +104,7 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
   const isShared = init.mounts?.some(
     (mount) => mount.type === "bind" && mount.propagation?.endsWith("shared"),
   );
-  // crun allows the host's console (device 5:1) whatever the device rules say, so don't let containers create it.
-  const { add = [], drop = [] } = init.capabilities ?? {};
-  const requested = { add, drop: isCrun && !add.includes("ALL") ? [...drop, "MKNOD"] : drop };
-  const capabilities = privileged ? ownCapabilities() : capabilitiesOf(requested);
+  const capabilities = privileged ? ownCapabilities() : capabilitiesOf(init.capabilities ?? {});
   return {
     ociVersion: "1.0.2",
     hostname,

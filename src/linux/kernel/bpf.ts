@@ -19,3 +19,23 @@ export function encodeBpf(program: readonly BpfInstruction[]): Buffer {
   }
   return bytes;
 }
+
+/**
+ * Encodes an eBPF cgroup filter that denies reading ("r") or writing ("w") one device. eBPF fits the classic
+ * layout, with the registers in the opcode's high byte. r1 is a struct bpf_cgroup_dev_ctx (linux/bpf.h).
+ */
+export function deviceFilter(major: number, minor: number, denied: readonly string[]): Buffer {
+  const accessBits = ((denied.includes("r") ? 2 : 0) | (denied.includes("w") ? 4 : 0)) << 16;
+  return encodeBpf([
+    [0x00b7, 0, 0, 1], // r0 = allow
+    [0x1261, 4, 0, 0], // r2 = r1->major
+    [0x0255, 6, 0, major], // if r2 != major, go to the end
+    [0x1261, 8, 0, 0], // r2 = r1->minor
+    [0x0255, 4, 0, minor], // if r2 != minor, go to the end
+    [0x1261, 0, 0, 0], // r2 = r1->access_type
+    [0x0257, 0, 0, accessBits], // r2 &= accessBits
+    [0x0215, 1, 0, 0], // if r2 == 0, go to the end
+    [0x00b7, 0, 0, 0], // r0 = deny
+    [0x0095, 0, 0, 0], // return r0
+  ]);
+}

@@ -3,6 +3,7 @@
 // May import: core.
 
 export { renewBindMount } from "./bind-mount.ts";
+export { deviceFilter } from "./bpf.ts";
 export * from "./compare.ts";
 export { connectionState, segmentsOf } from "./connection-state.ts";
 export * from "./datagram-batch.ts";

@@ -664,6 +664,28 @@ function filterProgram(program: Uint8Array): Buffer {
   return header;
 }
 
+/** Adds an eBPF device filter to a v2 cgroup. Access needs every filter's approval. Throws KernelError. */
+export function attachDeviceFilter(cgroup: string, program: Uint8Array): void {
+  const SYS_bpf = process.arch === "x64" ? 321 : 280;
+  const [PROG_LOAD, PROG_ATTACH, PROG_TYPE_CGROUP_DEVICE, CGROUP_DEVICE, F_ALLOW_MULTI] = [5, 8, 15, 6, 2];
+  const bpf = (command: number, attr: ArrayBufferView, size: number) =>
+    check(Number(raw.syscall(SYS_bpf, "int", command, "void *", attr, "size_t", size)), "bpf", cgroup);
+  const attrBytes = 24; // union bpf_attr, followed here by the program and an empty license string
+  const { bytes, address } = pinnedMemory(attrBytes + program.length + 1);
+  bytes.writeUInt32LE(PROG_TYPE_CGROUP_DEVICE, 0);
+  bytes.writeUInt32LE(program.length / 8, 4);
+  bytes.writeBigUInt64LE(address + BigInt(attrBytes), 8);
+  bytes.writeBigUInt64LE(address + BigInt(attrBytes + program.length), 16);
+  bytes.set(program, attrBytes);
+  const fds = [open(cgroup, O_RDONLY)];
+  try {
+    fds.push(bpf(PROG_LOAD, bytes, attrBytes));
+    bpf(PROG_ATTACH, Uint32Array.of(...fds, CGROUP_DEVICE, F_ALLOW_MULTI), 16);
+  } finally {
+    for (const fd of fds) close(fd);
+  }
+}
+
 /** Sets an extended attribute on a file or directory. Throws KernelError. */
 export function setxattr(path: string, name: string, value: string): void {
   check(raw.setxattr(path, name, value, Buffer.byteLength(value), 0), "setxattr", path);

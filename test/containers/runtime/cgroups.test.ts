@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
+import { denyConsole } from "../../../src/containers/runtime/cgroups.ts";
 import { missingControllers, supportedLimits } from "../../../src/containers/runtime/index.ts";
+import { scratchDir } from "../../services/shipping/sample-image.ts";
 
 const requested = { Memory: 1, NanoCpus: 2, PidsLimit: 3 };
 
@@ -36,3 +38,13 @@ for (const [host, files, missing, dropped] of [
     assert.equal(warnings.length, missing.length);
     assert.deepEqual(supportedLimits(limits, dir).warnings, []);
   });
+
+test("denies the console on cgroup v1, and throws if it can't on either version", (t) => {
+  const dir = scratchDir(t);
+  assert.throws(() => denyConsole("/box", [], dir), { code: "ENOENT" });
+  mkdirSync(join(dir, "devices/box"), { recursive: true });
+  denyConsole("/box", [], dir);
+  assert.equal(readFileSync(join(dir, "devices/box/devices.deny"), "utf8"), "c 5:1 rw");
+  writeFileSync(join(dir, "cgroup.controllers"), "");
+  assert.throws(() => denyConsole("/devices", [], dir), /bpf/); // not a real cgroup
+});

@@ -23,7 +23,7 @@ function confine(t: TestContext, script: string) {
     readable: [at("ro"), at("ro/link")],
     writable: [at("rw")],
     inputFile: at("input"),
-    capabilities: ["DAC_OVERRIDE"],
+    capabilities: ["DAC_OVERRIDE", "MKNOD"],
   };
   const confined = new ConfinedProcess(confinement, at("bundle"));
   confined.runtime.stdin.end();
@@ -52,4 +52,10 @@ test("killing a sandboxed process during startup leaves no container behind", as
 
 test("a sandboxed process can read an allowed symlink that points outside the allowed paths", async (t) => {
   assert.deepEqual(await confine(t, "cat ro/link").ended, ["nameserver", [0, null]]);
+});
+
+test("a confined process cannot reach the host's console by creating a device file", async (t) => {
+  const attack = "for p in rw /tmp /var/tmp /dev; do mknod $p/own c 5 1 && true <$p/own && echo $p; done";
+  const [output] = await confine(t, `${attack}; [ -c rw/own ] && head -c 3 /dev/zero | wc -c`).ended;
+  assert.equal(output, "3\n");
 });

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { execProcess } from "../../../src/containers/runtime/exec-process.ts";
-import { sys } from "../../../src/linux/kernel/index.ts";
+import { createNetns, removeNetns, sys } from "../../../src/linux/kernel/index.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { shell, withLauncher } from "./launcher-fixture.ts";
 
@@ -66,7 +67,34 @@ test("read-only mode also applies to submounts and /etc/hosts", () =>
 test("a container cannot reach the host's console by creating a device file", () =>
   withLauncher(async (fixture) => {
     const [, output] = await fixture.shell("mknod /dev/own c 5 1 && true </dev/own");
-    assert.match(output, /Operation not permitted/);
+    assert.match(output, /can't open.*Operation not permitted/);
+  }));
+
+for (const userNamespace of [false, true])
+  test(`a container ${userNamespace ? "with" : "without"} a user namespace cannot open a console in its image`, () =>
+    withLauncher(async (fixture) => {
+      const rootfs = makeBusyboxRoot(fixture.dir);
+      execFileSync("mknod", [join(rootfs, "console"), "c", "5", "1"]);
+      execFileSync("mknod", [join(rootfs, "zero"), "c", "1", "5"]); // proves that the image's devices work
+      const key = join(fixture.dir, "netns");
+      createNetns(key, { userNamespace });
+      const sandbox = { key, files: [], info: () => ({ ...fixture.sandbox.info(), userNamespace }) };
+      const command = shell("true </zero && true </console");
+      const container = await fixture.launcher.run({ sandbox, rootfs, command });
+      await container.exited;
+      removeNetns(key);
+      assert.match(await fixture.logs(container), /console.*Operation not permitted/);
+    }));
+
+test("--device and --privileged grant access to the host's console", () =>
+  withLauncher(async (fixture) => {
+    // access(2) consults the device cgroup without opening the device.
+    const script = `perl -Mfiletest=access -le 'print -r $ARGV[0] ? "r" : "", -w $ARGV[0] ? "w" : ""'`;
+    for (const access of ["r", "w", "rw"]) {
+      const devices = [{ source: "/dev/console", target: "/dev/own", access }];
+      assert.deepEqual(await fixture.shell(`${script} /dev/own`, { devices }), [0, access]);
+    }
+    assert.deepEqual(await fixture.shell(`${script} /dev/console`, { privileged: true }), [0, "rw"]);
   }));
 
 test("a denied syscall fails with EPERM, and one that is newer than the filter with ENOSYS", () =>

@@ -14,17 +14,27 @@ const cgroupRoot = existsSync("/sys/fs/cgroup/unified") ? "/sys/fs/cgroup/unifie
 const files = [
   ["attached-exec"],
   ["confined-process"],
-  ["confinement"],
+  ["confinement"], // includes the attacks on the host's console and their controls
   ["launcher-attach"],
   ["launcher-cleanup"],
   ["run-check"],
-  ["../../e2e/daemon/attacks-runtime.full", "working directory|signal host processes"],
+  ["../../e2e/daemon/attacks-runtime.full", "working directory|signal host processes|keyrings"],
+  ["../../e2e/daemon/attacks-net-admin.full", "device nodes"],
 ] as const;
 
 const enterNamespaces = 'echo $$ > "$0/cgroup.procs"; exec unshare --mount --cgroup "$@"';
-/** A cgroup that holds processes can't delegate controllers, so the tests move into a child. */
+/**
+ * A cgroup that holds processes can't delegate controllers, so the tests move into a child. They get copies of
+ * the device files, because some releases of crun change their owner.
+ */
 const prepareHost = `
   umount --recursive --lazy /sys/fs/cgroup
+  mount -t tmpfs none /sys/fs/cgroup
+  for name in null zero full random urandom tty console; do
+    cp -a /dev/$name /sys/fs/cgroup
+    mount --bind /sys/fs/cgroup/$name /dev/$name
+  done
+  umount /sys/fs/cgroup
   mount -t cgroup2 none /sys/fs/cgroup
   chmod 755 /sys/fs/cgroup
   mkdir /sys/fs/cgroup/init
