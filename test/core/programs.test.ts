@@ -5,7 +5,7 @@ import { type TestContext, test } from "node:test";
 import { programFindings } from "../../src/api/index.ts";
 import { hasEtcd } from "../../src/cluster/etcd/etcd-process.ts";
 import { Skopeo } from "../../src/containers/images/skopeo.ts";
-import { checkVersions } from "../../src/containers/runtime/binaries.ts";
+import { chooseBinaries, suitsCrun } from "../../src/containers/runtime/binaries.ts";
 import { inspectProgram, programs, requireProgram, systemClock } from "../../src/core/index.ts";
 import { scratchDir } from "../services/shipping/sample-image.ts";
 
@@ -50,7 +50,7 @@ test("refuses unusable programs up front, and doctor rates them below a problem"
     etcd: "echo etcd Version: 3.3.25",
   });
   assert.equal(await hasEtcd(), false);
-  await assert.rejects(checkVersions(), /requires conmon .* missing library/);
+  await assert.rejects(chooseBinaries({}, false), /requires conmon .* missing library/);
   await assert.rejects(
     new Skopeo(dir, dir, systemClock).run({ args: ["copy"], signal: t.signal }),
     /requires skopeo 1\.4 or later, but \S+ is version 1\.2\.2/,
@@ -66,3 +66,22 @@ test("refuses unusable programs up front, and doctor rates them below a problem"
   );
   assert.equal(readFileSync(join(dir, "skopeo.log"), "utf8"), "--version\n");
 });
+
+test("crun suits containers without a custom seccomp profile or the host's /dev", () => {
+  const mounting = (target: string) => ({ mounts: [{ type: "bind", source: target, target }] }) as const;
+  for (const init of [{}, { seccomp: "unconfined" }, mounting("/dev/shm")]) assert.ok(suitsCrun(init));
+  for (const init of [{ seccomp: "{}" }, { privileged: true }, mounting("/dev/")])
+    assert.ok(!suitsCrun(init));
+});
+
+for (const [version, expected] of [
+  ["1.20", "crun"],
+  ["1.19.1", "runc"],
+] as const)
+  test(`prefers ${expected} if crun is version ${version}, which it checks once`, async (t) => {
+    const dir = install(t, { runc: "", conmon: "", crun: `echo crun version ${version}` });
+    for (const _ of [1, 2]) assert.equal((await chooseBinaries({}, true)).runtime, join(dir, expected));
+    assert.equal((await chooseBinaries({}, false)).runtime, join(dir, "runc"));
+    assert.equal((await chooseBinaries({ privileged: true }, true)).runtime, join(dir, "runc"));
+    assert.equal(readFileSync(join(dir, "crun.log"), "utf8"), "--version\n");
+  });

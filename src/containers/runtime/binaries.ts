@@ -1,11 +1,14 @@
+import { resolve } from "node:path";
 import {
   findBinary,
+  inspectProgram,
   ociRuntime,
   type Program,
   programError,
   programs,
   requireProgram,
 } from "../../core/index.ts";
+import type { ContainerInit } from "./container-init.ts";
 
 /** Paths of the binaries needed to run containers. */
 export interface RuntimeBinaries {
@@ -15,17 +18,27 @@ export interface RuntimeBinaries {
   readonly monitor: string;
 }
 
-/** Throws RUNTIME_MISSING unless the OCI runtime and conmon are recent enough to create containers. */
-export async function checkVersions(): Promise<void> {
-  await Promise.all([ociRuntime(), programs.conmon].map(requireProgram));
+type RuntimeNeeds = Pick<ContainerInit, "seccomp" | "privileged" | "mounts">;
+
+/** Whether crun, which is faster, can stand in for runc. See "OCI runtimes" in docs/reference/platforms.md. */
+export function suitsCrun({ seccomp = "unconfined", privileged, mounts = [] }: RuntimeNeeds): boolean {
+  const hasHostDev = privileged === true || mounts.some(({ target }) => resolve("/", target) === "/dev");
+  return seccomp === "unconfined" && !hasHostDev;
 }
 
-/** Locates the OCI runtime and conmon. Any version can manage existing containers. Throws RUNTIME_MISSING. */
+/** Chooses the binaries for a new container. Throws RUNTIME_MISSING unless they are recent enough. */
+export async function chooseBinaries(init: RuntimeNeeds, hostSuitsCrun: boolean): Promise<RuntimeBinaries> {
+  const useCrun = hostSuitsCrun && suitsCrun(init) && (await inspectProgram(programs.crun)).state === "ok";
+  const runtime = await requireProgram(useCrun ? programs.crun : ociRuntime());
+  return { runtime, monitor: await requireProgram(programs.conmon) };
+}
+
+/** Locates the default OCI runtime and conmon, whatever their versions. Throws RUNTIME_MISSING. */
 export function findBinaries(): RuntimeBinaries {
   return { runtime: findRuntime(), monitor: pathOf(programs.conmon) };
 }
 
-/** Returns the path of the named OCI runtime, or else of the one for new containers. Throws RUNTIME_MISSING. */
+/** Returns the path of the named OCI runtime, or else of the default one. Throws RUNTIME_MISSING. */
 export function findRuntime(name?: string): string {
   return pathOf(name === "runc" || name === "crun" ? programs[name] : ociRuntime());
 }

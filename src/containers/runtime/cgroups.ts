@@ -5,7 +5,7 @@ import type { RuntimeBinaries } from "./binaries.ts";
 import type { FoundDevice } from "./devices.ts";
 
 const cgroupDir = "/sys/fs/cgroup";
-const isUnified = (dir = cgroupDir) => existsSync(join(dir, "cgroup.controllers"));
+export const isUnified = (dir = cgroupDir) => existsSync(join(dir, "cgroup.controllers"));
 
 /** Revokes the access to the host's console (5:1) that crun always adds, except what `devices` grant. */
 export function denyConsole(cgroup: string, devices: readonly FoundDevice[], dir = cgroupDir): void {

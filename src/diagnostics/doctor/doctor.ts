@@ -54,7 +54,7 @@ const finding = defineFindings({
   "cgroups/crun-v1": () => [
     "problem",
     "version 1, which some releases of crun do not support",
-    "install runc, which weft prefers to crun",
+    "install runc, which weft prefers on cgroup v1",
   ],
   "cgroups/read-only": (a: { path: string }) => ["problem", `${a.path} is not writable`, cgroupAdvice],
   "apparmor/parser-missing": () => [

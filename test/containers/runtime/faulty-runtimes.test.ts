@@ -5,6 +5,7 @@ import { suite, test } from "node:test";
 import { findBinaries, Launcher } from "../../../src/containers/runtime/index.ts";
 import { type Clock, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { until } from "../../e2e/until.ts";
+import { hideCrun } from "../../support/peers/crun.ts";
 import { type LauncherFixture, sleeper, withLauncher } from "./launcher-fixture.ts";
 
 /**
@@ -20,6 +21,7 @@ async function withRuntime(
   const { PATH = "" } = process.env;
   const [binDir, { runtime }] = [join(dir, "bin"), findBinaries()];
   mkdirSync(binDir);
+  hideCrun(binDir);
   const lines = [
     "#!/bin/sh",
     `set -- '${runtime}' "$@"`,

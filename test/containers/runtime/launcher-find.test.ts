@@ -90,7 +90,8 @@ test("orphan cleanup removes only containers that the daemon has no record of", 
 test("a container keeps the runtime that created it until it is restarted", (t) =>
   withLauncher(async (fixture) => {
     const [runc, crun] = [findRuntime(), join(fixture.dir, "crun")];
-    writeFileSync(crun, `#!/bin/sh\necho "$3" >> "$0.log"\nexec ${runc} "$@"`, { mode: 0o755 });
+    const outdated = '[ "$1" = --version ] && exec echo crun version 1.0';
+    writeFileSync(crun, `#!/bin/sh\n${outdated}\necho "$3" >> "$0.log"\nexec ${runc} "$@"`, { mode: 0o755 });
     const { PATH } = process.env;
     process.env.PATH = `${fixture.dir}:${PATH}`;
     t.after(() => Object.assign(process.env, { PATH }));

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { findRuntime } from "../../../src/containers/runtime/binaries.ts";
 import { resolveMounts } from "../../../src/containers/runtime/mount-targets.ts";
 import { bind } from "../../../src/containers/runtime/oci-config.ts";
+import { hideCrun } from "../../support/peers/crun.ts";
 import { makeBusyboxRoot } from "./busybox-root.ts";
 import { shell, withLauncher } from "./launcher-fixture.ts";
 
@@ -80,6 +81,7 @@ test("replacing a validated mount target with a symlink cannot redirect the moun
     symlinkSync(at("host"), at("evil/dev"));
     mkdirSync(at("evil/data"));
     symlinkSync("/", at("evil/data/sub"));
+    hideCrun(at("bin"));
     writeFileSync(
       at("bin/runc"),
       `#!/bin/sh\ncase "$*" in *create*) mv ${at("link")} ${at("shared/sub")};; esac\nexec ${findRuntime()} "$@"`,

@@ -3,6 +3,7 @@ import { execFileSync, spawn } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { suite, test } from "node:test";
+import { hideCrun } from "../../support/peers/crun.ts";
 import { findProgram } from "../../support/peers/programs.ts";
 import { type Attacker, addLibraries, createAttacker, readShared } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
@@ -146,6 +147,7 @@ async function withRuntimeCopy(work: (daemon: TestDaemon, runtime: string) => Pr
   let runtime = "";
   const prepare = ({ dir }: TestDaemon) => {
     mkdirSync(join(dir, "bin"));
+    hideCrun(join(dir, "bin"));
     runtime = join(dir, "bin/runc");
     copyFileSync(findProgram("runc"), runtime);
     process.env.PATH = [join(dir, "bin"), PATH].join(delimiter);

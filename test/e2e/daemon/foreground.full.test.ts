@@ -88,7 +88,7 @@ suite("foreground containers", () => {
         "weft is loading": () => true,
         "the container is created": async () => (await daemon.client.containers()).length > 0,
         "conmon runs": runs("conmon"),
-        "the OCI runtime runs": runs("runc"),
+        "the OCI runtime runs": () => runs("runc")() || runs("crun")(),
         "the container is running": async () => (await daemon.client.containers())[0]?.State === "running",
       };
       for (const [stage, isReached] of Object.entries(stages)) {

@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { copyFileSync, readdirSync } from "node:fs";
+import { copyFileSync, readdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { cachedDir } from "../vm/cached-dir.ts";
 import { debianDir } from "./debian-suite.ts";
@@ -24,4 +24,9 @@ export function crunDir(suite: keyof typeof packages): string {
     copyFileSync(path.join(root, "usr/bin/crun"), crun);
     execFileSync(patchelf, ["--set-interpreter", loader, "--force-rpath", "--set-rpath", lib, crun]);
   });
+}
+
+/** Puts an outdated crun in `binDir`, so that weft uses runc while that directory is first on the PATH. */
+export function hideCrun(binDir: string): void {
+  writeFileSync(path.join(binDir, "crun"), "#!/bin/sh\necho crun version 1.0\n", { mode: 0o755 });
 }
