@@ -171,7 +171,7 @@ function weftDrop(
       verdict: `${ns.name} blocks container access to the cluster's manager, etcd and gossip ports.`,
       advice: "To query the cluster from a container, mount weft's Docker API socket.",
     };
-  if (chain === "overlay/input")
+  if (chain === "overlay/input-new")
     return {
       cause: "isolated",
       verdict: `Containers on an internal overlay network cannot connect to their host, ${ns.name}.`,
