@@ -3,6 +3,8 @@ import { execFileSync, spawn } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { suite, test } from "node:test";
+import { chooseBinaries } from "../../../src/containers/runtime/binaries.ts";
+import { isUnified } from "../../../src/containers/runtime/cgroups.ts";
 import { hideCrun } from "../../support/peers/crun.ts";
 import { findProgram } from "../../support/peers/programs.ts";
 import { type Attacker, addLibraries, createAttacker, readShared } from "./attacker.ts";
@@ -109,10 +111,12 @@ suite("attacks on the OCI runtime", () => {
         const runSome = () => Promise.all([1, 2, 3].map(() => daemon.weft("exec", "box", ...program)));
         for (const { status, stdout } of await runSome()) assert.deepEqual([status, stdout], [7, "ran\n"]);
         writeFileSync(join(shared, "deadly"), "");
+        const { runtime } = await chooseBinaries({}, isUnified());
+        const killedCodes = runtime.endsWith("/crun") ? [125, 138, 255] : [125, 138];
         // Root in the container can kill an exec process even before it starts. `exec` must report the kill.
         for (const { status, stdout } of await runSome())
           assert.ok(
-            stdout === "ran\n" ? status === 7 : status === 125 || status === 138 || status === 255, // 255 is from crun
+            stdout === "ran\n" ? status === 7 : killedCodes.some((code) => code === status),
             `${status} ${stdout}`,
           );
         assert.equal((await daemon.weft("run", "--rm", ...options, ...program)).status, 7);
