@@ -38,6 +38,10 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
   const { State } = report;
   const known = task.status;
   if (State === "orphaned") return undefined; // only managers may set this
+  // A node with stale records may try to start a canceled task, and be denied its secrets. That failure says
+  // nothing about the spec, so it must not pause an update.
+  if (State === "rejected" && task.spec.desiredState !== "running")
+    return statusAfter(task, { ...report, State: "shutdown", Message: "" }, now);
   const reported: TaskStatus = {
     ...known,
     state: State,
