@@ -19,6 +19,8 @@ export interface DaemonOptions extends Dirs {
 
 /** How long shutdown waits for in-flight requests. */
 const shutdownTimeoutMs = 10_000;
+/** How long the process may linger once everything is closed. */
+const exitTimeoutMs = 500;
 
 /** Changing a V8 flag invalidates the code cache of Node's own modules, so let the worker threads start first. */
 const v8FlagDelayMs = 2000;
@@ -38,9 +40,9 @@ function stopSignal(): Promise<NodeJS.Signals> {
 }
 
 /**
- * Runs the daemon until it receives one of {@link stopSignals}. Restores the stored state, reattaches to
- * running containers, and serves the API. If startup fails, closes whatever was opened and throws
- * INVALID_CONFIG, CONTROLLER_RUNNING, or another error.
+ * Runs the daemon until it receives one of {@link stopSignals}, after which the process exits. Restores the
+ * stored state, reattaches to running containers, and serves the API. If startup fails, closes whatever was
+ * opened and throws INVALID_CONFIG, CONTROLLER_RUNNING, or another error.
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
   const stopped = stopSignal();
@@ -71,6 +73,8 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
     log.info({ component: "daemon", signal }, "shutting down");
     await server.close(shutdownTimeoutMs, () => manager.abortWaits());
   } finally {
-    await open.close();
+    // Abandoned work, such as a container that was still starting, may open new handles and keep the process
+    // alive forever. The next daemon recovers that work, as it would after a crash.
+    await open.close().finally(() => setTimeout(() => process.exit(), exitTimeoutMs).unref());
   }
 }
