@@ -146,6 +146,7 @@ export class EtcdProcess {
     const kill = () => child.kill("SIGKILL");
     signal.addEventListener("abort", kill);
     await once(child, "close").finally(() => signal.removeEventListener("abort", kill));
+    if (child.signalCode !== null && !signal.aborted) this.#lastMessage = `killed by ${child.signalCode}`;
   }
 }
 
