@@ -1,4 +1,4 @@
-// Usage: npm run soak [-- --minutes 120 --starts 5000 --seed N]
+// Usage: npm run soak [-- --minutes 120 --starts 5000 --seed N --fault REGEXP]
 //
 // Three managers and a worker run PostgreSQL and a web tier under continuous writes. Each round injects a random
 // fault during a deploy, waits for the cluster to recover, and then deploys again, which must lose no request.
@@ -31,19 +31,25 @@ import { startLoad } from "../e2e/cluster/test-services.ts";
 import { postgresImage } from "../support/peers/debian-images.ts";
 import { seededBelow } from "../support/seeded-random.ts";
 import { checkRecords, trendsOf, type Usage } from "./checker.ts";
-import { daemonPid, faults } from "./faults.ts";
+import { daemonPid, type Fault, faults } from "./faults.ts";
 import { recordsDir, soakStack } from "./stack.ts";
 
 const count = z.coerce.number().int().nonnegative();
-const { minutes, starts, seed } = z
+const { minutes, starts, seed, ...only } = z
   .object({
     minutes: count.default(120),
     starts: count.default(5000),
     seed: count.default(randomInt(2 ** 31)),
+    fault: z.string().default(""),
   })
   .parse(
     parseArgs({
-      options: { minutes: { type: "string" }, starts: { type: "string" }, seed: { type: "string" } },
+      options: {
+        minutes: { type: "string" },
+        starts: { type: "string" },
+        seed: { type: "string" },
+        fault: { type: "string" },
+      },
     }).values,
   );
 const below = seededBelow(seed);
@@ -95,9 +101,12 @@ async function soak(user: ExampleUser): Promise<void> {
   };
   const problems = new Set<string>();
   const usage: (readonly Usage[])[] = [];
+  const deck: Fault[] = [];
   let records = readRecords();
   for (let round = 1; elapsedMinutes() < minutes || records.starts < starts; round++) {
-    const fault = pick(faults);
+    // Draw without replacement, so that even a short run covers every fault.
+    if (deck.length === 0) deck.push(...faults.filter(({ name }) => new RegExp(only.fault).test(name)));
+    const [fault = assert.fail(`no fault matches ${only.fault}`)] = deck.splice(below(deck.length), 1);
     const victim = pick(nodes.slice(fault.restartsDaemon ? 1 : 0));
     const [afterMs, durationMs] = [below(8000), 1000 + below(30_000)];
     console.log(
