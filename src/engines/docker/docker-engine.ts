@@ -40,6 +40,8 @@ export const dockerSocket = "/var/run/docker.sock";
 const reconnectMs = 1000;
 /** Poll interval for changes to weft's networks, which other cluster nodes can also add or remove. */
 const networksPollMs = 1000;
+/** A catch-up inspects every container, so it backs off further than other jobs. */
+const catchUpSchedule = { delayMs: 1000, maxDelayMs: 30_000 };
 
 /**
  * Integration with the local Docker Engine. Serves weft's network and IPAM plugins and watches Docker events,
@@ -60,6 +62,8 @@ export class DockerEngine {
   #synced: readonly Id[] | undefined;
   /** Errors from the last sync, keyed by network name. */
   #missing: ReadonlyMap<string, string> = new Map();
+  /** Whether an event may have been missed, or failed to be handled, since the last catch-up began. */
+  #isBehind = false;
 
   constructor(init: DockerEngineInit, socketPath: string) {
     this.#init = init;
@@ -82,8 +86,12 @@ export class DockerEngine {
     );
     this.#endpoints.resume();
     const events = this.#jobs.add("events");
+    const catchUp = this.#jobs.add("containers", { cause: events });
+    void catchUp.repeat(catchUpSchedule, async () => {
+      if (this.#isBehind || catchUp.failure !== undefined) await this.#catchUp();
+    });
     void events.repeat({ delayMs: reconnectMs, maxDelayMs: 2 * reconnectMs }, () =>
-      this.#watchEvents(events),
+      this.#watchEvents(events, catchUp),
     );
     void this.#jobs
       .add("networks", { cause: events })
@@ -140,8 +148,8 @@ export class DockerEngine {
     await this.#closePlugin();
   }
 
-  /** Watches Docker events, catching up on missed changes after each reconnect. */
-  async #watchEvents(job: Job): Promise<void> {
+  /** Watches Docker events, catching up on missed changes after each reconnect or failed event. */
+  async #watchEvents(job: Job, catchUp: Job): Promise<void> {
     const { signal } = this.#stop;
     const attempt = new AbortController();
     const cancel = () => attempt.abort();
@@ -152,26 +160,34 @@ export class DockerEngine {
         ["start", "die", "rename", "connect", "disconnect", "create", "destroy"],
         attempt.signal,
       );
-      await this.#catchUp();
       job.succeed();
-      for await (const event of events) this.#handle(event).catch((error: unknown) => this.#report(error));
+      this.#isBehind = true;
+      catchUp.wake();
+      for await (const event of events)
+        this.#handle(event).catch((error: unknown) => {
+          this.#isBehind = true;
+          this.#report(error);
+        });
     } finally {
       signal.removeEventListener("abort", cancel);
       cancel(); // otherwise each failure would leak a stream
     }
   }
 
-  /** Catches up on changes missed while disconnected from Docker's event stream. Throws ENGINE. */
+  /** Reconciles all networks and containers with Docker. One failed inspect doesn't block the rest. Throws ENGINE. */
   async #catchUp(): Promise<void> {
+    this.#isBehind = false;
     await this.sync();
     // Snapshot weft's endpoints before listing Docker's, so that a new one isn't mistaken for deleted.
     const joined = this.#endpoints.ids();
     const members = await listMembers(this.api);
     for (const id of joined)
       if (!members.some(({ endpoint }) => endpoint === id)) await this.#endpoints.delete(id);
+    const errors: unknown[] = [];
     for (const container of new Set(members.map(({ container }) => container)))
-      await this.#describe(container).catch((error: unknown) => this.#report(error));
+      await this.#describe(container).catch((error: unknown) => errors.push(error));
     await this.#names.refresh(this.api);
+    if (errors.length > 0) throw errors[0];
   }
 
   async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {

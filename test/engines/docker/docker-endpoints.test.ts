@@ -320,3 +320,16 @@ dockerTest("reports a Docker container whose endpoint is unknown to weft", async
     "container lost lost network connectivity because weft has no record of it. Run docker restart lost",
   ]);
 });
+
+for (const trigger of ["a start event", "a restart"])
+  dockerTest(`retries an inspect that fails after ${trigger}`, async (docker, host) => {
+    const { engine } = host;
+    const { ids } = await docker.connect();
+    engine.members.set("broken", "b".repeat(64)).set("c1", ids.EndpointID);
+    engine.containers.set("broken", {}).set("c1", {}); // invalid responses
+    if (trigger === "a restart") await host.crash();
+    else engine.emit("container", "start", "c1");
+    await host.until(() => engine.requests.includes("GET /containers/c1/json") && host.logged.length > 0);
+    engine.containers.set("c1", inspected("web"));
+    await host.until(() => host.containers.sandboxNames().includes("web"), { wake: true });
+  });
