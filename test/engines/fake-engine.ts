@@ -59,8 +59,8 @@ export class FakeEngine {
   }
 
   /** Calls a method of weft's plugin. Throws if the response contains an error. */
-  async plugin(method: string, message: object): Promise<Record<string, unknown>> {
-    const result = (await call(this.#pluginSocket, method, JSON.stringify(message))) as Record<
+  async plugin(method: string, message: object | undefined): Promise<Record<string, unknown>> {
+    const result = (await call(this.#pluginSocket, method, message ? JSON.stringify(message) : "")) as Record<
       string,
       unknown
     >; // our own JSON

@@ -27,7 +27,7 @@ const subnetsAhead = 32;
 
 export interface DockerIpamInit {
   readonly controller: Pick<Controller, "network" | "freeSubnet">;
-  readonly networks: Pick<DockerNetworks, "withSubnet">;
+  readonly networks: Pick<DockerNetworks, "withSubnet" | "removeUnfinished">;
   readonly clock: Clock;
   /** Cancels the reservation expiry timers. */
   readonly signal: AbortSignal;
@@ -55,7 +55,10 @@ export class DockerIpam {
       throw new WeftError("INVALID_IPAM_CONFIG", "a network without IPv4 needs Docker 28 or later");
     const wanted = Pool === "" ? defaultPrefix(V6 ? 6 : 4) : parsePrefix(Pool);
     const subnet = lengthOf(wanted) === 0 || isSizeOnly(wanted) ? await this.#offerSubnet(wanted) : wanted;
-    if (network === undefined) this.#offered.add(subnet);
+    if (network === undefined) {
+      this.#offered.add(subnet);
+      await this.#init.networks.removeUnfinished(subnet); // or requests for auxiliary addresses would wait for it
+    }
     const id: PoolId = { subnet, network };
     return { PoolID: JSON.stringify(id), Pool: subnet, Data: {} };
   }

@@ -38,7 +38,7 @@ export const EngineNetwork = z.object({
 export type EngineNetwork = z.infer<typeof EngineNetwork>;
 
 export interface DockerNetworksInit {
-  readonly controller: Pick<Controller, "network" | "dryRun">;
+  readonly controller: Pick<Controller, "network" | "networks" | "dryRun">;
   readonly hostNetworks: Pick<HostNetworks, "createNetwork" | "removeNetwork">;
   readonly records: AppRecords;
   readonly clock: Clock;
@@ -70,18 +70,26 @@ export class DockerNetworks {
         .createNetwork(request.Driver, request.Name, networkOptions(request))
         .finally(() => dryRun.close());
     }
-    // Clean up any unfinished creation with the same subnet, left behind by a Docker crash.
-    for (const [id, earlier] of (request.IPAM?.Config ?? []).flatMap(({ Subnet }) =>
-      this.#withSubnet(Subnet),
-    ))
-      if (earlier.network === undefined) await this.remove(id);
+    for (const { Subnet } of request.IPAM?.Config ?? []) await this.removeUnfinished(Subnet);
     await this.#put(message.NetworkID, { request });
+  }
+
+  /** Cleans up any unfinished creation with this subnet, left behind by a crash of Docker or weft. */
+  async removeUnfinished(subnet: string | undefined): Promise<void> {
+    for (const [id, { network }] of this.#withSubnet(subnet))
+      if (network === undefined) await this.remove(id);
   }
 
   /** Creates the weft network behind a new Docker network, now that its name is known. Idempotent. */
   async complete({ Id, Name, Labels, IPAM }: EngineNetwork): Promise<void> {
     const { network, request } = this.#record(Id) ?? {};
-    if (network !== undefined || request === undefined) return;
+    if (network !== undefined) return;
+    if (request === undefined) {
+      // After a crash, a sync can drop the record of a network that Docker is still creating for weft.
+      const labeled = Labels?.[networkOption];
+      if (labeled !== undefined) await this.#put(Id, { network: labeled });
+      return;
+    }
     // Take the IP range from the Docker API, since Docker doesn't pass it to network plugins.
     const Config = request.IPAM?.Config?.map((pool) => {
       const { IPRange = "" } = IPAM.Config?.find(({ Subnet }) => Subnet === pool.Subnet) ?? {};
@@ -89,13 +97,11 @@ export class DockerNetworks {
     });
     this.#failures.delete(Id);
     try {
-      const created = await this.#init.hostNetworks.createNetwork({
-        ...request,
-        Name,
-        Labels: Labels ?? {},
-        IPAM: { Config },
-      });
-      await this.#put(Id, { network: created.Id, request });
+      const named = { ...request, Name, Labels: Labels ?? {}, IPAM: { Config } };
+      // The network already exists if weft crashed between creating and recording it.
+      const existing = this.#init.controller.networks().find((one) => matchesRequest(one, named));
+      const id = existing?.id ?? (await this.#init.hostNetworks.createNetwork(named)).Id;
+      await this.#put(Id, { network: id, request });
     } catch (error) {
       this.#failures.set(Id, `cannot create a weft network for Docker network ${Name}: ${messageOf(error)}`);
       throw error;
@@ -177,6 +183,12 @@ export class DockerNetworks {
   async #put(id: string, record: DockerNetworkRecord): Promise<void> {
     await this.#init.records.transact((transaction) => networkTable.put(transaction, id, record));
   }
+}
+
+function matchesRequest(network: Network, { Name, Driver, IPAM }: NetworkCreate): boolean {
+  const { name, driver, pools } = network.info();
+  const hasSubnet = ({ Subnet }: IpamConfig) => pools.some(({ pool }) => pool === Subnet);
+  return name === Name && driver === Driver && (IPAM?.Config ?? []).every(hasSubnet);
 }
 
 function requestOf({ NetworkID, Options, IPv4Data, IPv6Data }: NetworkRequest): NetworkCreate {

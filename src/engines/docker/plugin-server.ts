@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { dirname } from "node:path";
 import { type ZodType, z } from "zod";
 import { claimSocketPath, listening, listenOnPath } from "../../api/index.ts";
-import { messageOf, readText } from "../../core/index.ts";
+import { messageOf, readText, WeftError } from "../../core/index.ts";
 
 /** A Docker plugin method: its request schema and handler. */
 export interface PluginMethod {
@@ -102,5 +102,9 @@ async function handle(
 }
 
 async function read(request: IncomingMessage, schema: ZodType): Promise<unknown> {
-  return schema.parse(JSON.parse((await readText(request, maxRequestBytes)) || "{}"));
+  const body = await readText(request, maxRequestBytes);
+  if (body !== "") return schema.parse(JSON.parse(body));
+  // Docker retries an interrupted request without its body. Defaults must not replace what the user asked for.
+  if (schema.safeParse(undefined).success) return undefined;
+  throw new WeftError("ENGINE", "weft restarted while handling Docker's request. Try again");
 }

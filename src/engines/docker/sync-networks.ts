@@ -44,17 +44,17 @@ export async function syncNetworks({
     });
 
   const inWeft = controller.networks();
-  const known = new Set<string>();
+  const known = new Map<string, string>(); // Docker's names, keyed by weft network ID
   for (const { Id, Name } of inDocker) {
     const id = networks.weftId(Id);
     if (id === undefined) continue;
-    known.add(id);
-    if (inWeft.some((network) => network.id === id)) continue;
+    // Docker 20.10 creates a network twice if weft repeats a request that was in flight when it crashed.
+    const isDuplicate = known.get(id) === Name;
+    known.set(id, Name);
+    if (!isDuplicate && inWeft.some((network) => network.id === id)) continue;
+    const state = isDuplicate ? "is a duplicate" : "was removed from weft";
     await api.delete(`/networks/${Id}`).catch((error: unknown) => {
-      problems.set(
-        Name,
-        `network ${Name} was removed from weft but cannot be removed from Docker: ${reasonOf(error)}`,
-      );
+      problems.set(Name, `network ${Name} ${state} but cannot be removed from Docker: ${reasonOf(error)}`);
     });
   }
 

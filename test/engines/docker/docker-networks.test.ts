@@ -238,3 +238,34 @@ for (const [uplink, expected] of [
     const bridge = host.engine.networks.get(host.engine.idOf("docker_gwbridge"));
     assert.equal(bridge?.Options?.["com.docker.network.driver.mtu"], expected);
   });
+
+for (const [Subnet, isAdopted] of [
+  ["10.77.0.0/16", true],
+  ["10.78.0.0/16", false],
+] as const)
+  dockerTest(
+    isAdopted
+      ? "adopts the network that it created for Docker just before a crash"
+      : "does not adopt a network with the same name but another subnet",
+    async (_docker, host) => {
+      await createByDocker(host, "mine");
+      await host.createNetwork("mine", { IPAM: { Config: [{ Subnet }] } });
+      await host.crash();
+      await host.engines.docker?.sync();
+      assert.equal((await problems(host)).length, isAdopted ? 0 : 1);
+    },
+  );
+
+for (const isDuplicate of [false, true])
+  dockerTest(
+    `${isDuplicate ? "removes a duplicate" : "recognizes a"} network that Docker finished creating after weft crashed`,
+    async (docker, host) => {
+      const { networks } = host.engine;
+      const id = host.engine.idOf("app");
+      networks.set(NetworkID, networks.get(id) ?? assert.fail());
+      if (!isDuplicate) networks.delete(id);
+      await host.engines.docker?.sync();
+      assert.deepEqual([await problems(host), namesInDocker(host)], [[], ["app", "docker_gwbridge"]]);
+      await docker.connect();
+    },
+  );
