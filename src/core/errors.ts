@@ -100,3 +100,8 @@ export function withErrorContext<T>(kind: string, name: string, work: () => T): 
       : cause;
   }
 }
+
+/** Whether `execFile` failed because its `timeout` expired. */
+export function isExecTimeout(error: unknown): boolean {
+  return error instanceof Error && "killed" in error && error.killed === true;
+}

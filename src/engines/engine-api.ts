@@ -17,6 +17,8 @@ const ErrorBody = z.object({ message: z.string() });
 
 /** Generous, because Docker blocks requests about a container while it is starting. */
 const requestTimeoutMs = 30_000;
+/** Generous, because Podman reports no progress while it unpacks a layer. */
+const idleTimeoutMs = 600_000;
 
 /** Docker Engine API client (docs.docker.com/reference/api/engine). All methods throw ENGINE. */
 export class EngineApi {
@@ -54,6 +56,21 @@ export class EngineApi {
   /** Returns the response body. `signal` overrides the default timeout. */
   post(path: string, body?: unknown, signal?: AbortSignal): Promise<string> {
     return this.#call("POST", path, body, signal);
+  }
+
+  /** Like {@link post}, but waits for as long as the engine keeps reporting progress. */
+  postWithProgress(path: string, signal: AbortSignal): Promise<string> {
+    const call = this.#request("POST", path, signal);
+    return new Promise((resolve, reject) => {
+      call.setTimeout(idleTimeoutMs, () => {
+        const reason = `${this.name} reported no progress for ${idleTimeoutMs / 1000}s`;
+        reject(new WeftError("ENGINE", reason, { details: { reason } }));
+        call.destroy();
+      });
+      this.#send(call)
+        .then(async (response) => text(await this.#checkStatus(response, `POST ${path}`)))
+        .then(resolve, reject);
+    });
   }
 
   /** Posts a tar archive and returns the response body. */

@@ -22,7 +22,7 @@ export async function pullImage(
     return new WeftError("ENGINE", `cannot pull image ${image}: ${reason}${needsAuth ? remedy : ""}`);
   };
   const progress = await withAuth(api, image, login)
-    .post(`/images/create?fromImage=${encodeURIComponent(wanted)}`, undefined, signal)
+    .postWithProgress(`/images/create?fromImage=${encodeURIComponent(wanted)}`, signal)
     .catch((error: unknown) => {
       throw isWeftError(error) && "reason" in error.details ? failure(String(error.details.reason)) : error;
     });

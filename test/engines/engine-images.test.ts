@@ -6,6 +6,7 @@ import { type TestContext, test } from "node:test";
 import { pullImage } from "../../src/engines/engine-images.ts";
 import { DockerImages, digestViaDocker, EngineApi } from "../../src/engines/index.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";
+import { expireNextTimer } from "../support/expire-timer.ts";
 
 const { signal } = new AbortController();
 
@@ -62,4 +63,20 @@ test("distinguishes locally built images from pulled ones", async (t) => {
   await assert.rejects(images.save("i1", signal), /was removed from Docker/);
   for (const path of ["/not/there", "/dev/null"])
     assert.equal(await new DockerImages(() => path).find("built"), undefined);
+});
+
+test("cancels a pull that stops reporting progress", async (t) => {
+  const server = createServer((_request, response) => response.write('{"status":"Downloading"}\n'));
+  const socket = join(temporaryDir(t), "docker.sock");
+  await once(server.listen(socket), "listening");
+  t.after(() => server.close().closeAllConnections());
+  const disconnected = new Promise((resolve) =>
+    server.once("connection", (one) => one.once("close", resolve)),
+  );
+  expireNextTimer(t, 600_000);
+  await assert.rejects(pullImage(new EngineApi(socket), "box", undefined, signal), {
+    code: "ENGINE",
+    message: "cannot pull image box: Docker reported no progress for 600s",
+  });
+  await disconnected;
 });

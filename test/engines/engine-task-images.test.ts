@@ -20,7 +20,7 @@ async function deletions(t: TestContext, before: Responses, after: Responses): P
     t.mock.method(api, method, async (path: string, schema: z.ZodType) =>
       schema.optional().parse(responses[path]),
     );
-  t.mock.method(api, "post", async () => {
+  t.mock.method(api, "postWithProgress", async () => {
     Object.assign(responses, { [`/images/${name}/json`]: image, "/images/sha256:a1/json": image });
     return "";
   });

@@ -11,11 +11,21 @@ import {
   execAttached,
   Launcher,
 } from "../../containers/runtime/index.ts";
-import { defaultDirs, socketPath, systemClock, type TerminalSize, WeftError } from "../../core/index.ts";
+import {
+  defaultDirs,
+  isExecTimeout,
+  socketPath,
+  systemClock,
+  type TerminalSize,
+  WeftError,
+} from "../../core/index.ts";
 import { lockHolder, mountPrivateDir, requireRoot, unmountPrivateDir } from "../../linux/kernel/index.ts";
 import { diskOf, hostsFileOf, type LabNode, newNode, startNode } from "./lab-node.ts";
 import { nodesFileOf, readNodes, writeNodes } from "./nodes-file.ts";
 import { connectNode, createSwitch, disconnectNode, heal, lossesOf, netnsDir, setLoss } from "./switch.ts";
+
+/** Generous, because all of a lab's daemons start concurrently on one machine. */
+const startTimeoutMs = 600_000;
 
 export interface LabInit {
   /** The lab directory. Must not exist yet, and must be disk-backed because the nodes run containers. */
@@ -136,8 +146,11 @@ export class Lab {
     const file = join(this.#dir, `${name}.json`);
     writeFileSync(file, JSON.stringify(process));
     try {
-      await promisify(execFile)(program, [...args, "--process", file, id]);
+      const options = { timeout: startTimeoutMs, killSignal: "SIGKILL" } as const;
+      await promisify(execFile)(program, [...args, "--process", file, id], options);
     } catch (error) {
+      if (isExecTimeout(error))
+        throw new WeftError("LAUNCH", `${name}: weft up timed out after ${startTimeoutMs / 1000}s`);
       const printed = error instanceof Error && "stderr" in error ? String(error.stderr).trim() : "";
       const reason = printed.replace(/^weft: /, "") || "the node exited before its daemon was ready";
       throw new WeftError("LAUNCH", `${name}: ${reason}`, { cause: error });

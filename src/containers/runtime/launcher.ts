@@ -7,6 +7,7 @@ import {
   type Clock,
   ConcurrencyLimit,
   type Id,
+  isExecTimeout,
   isId,
   KeyedLock,
   messageOf,
@@ -52,6 +53,8 @@ export type FoundContainer =
 
 /** How long to wait after a container exits before killing its conmon process. */
 const monitorTimeoutMs = 1000;
+/** Timeout for an OCI runtime call, not counting the time that it waits for its turn. */
+const callTimeoutMs = 120_000;
 const checkIntervalMs = 20;
 /** Limit on concurrent OCI runtime calls. More would only add contention and memory use. */
 const maxRuntimeCalls = 2 * availableParallelism();
@@ -351,8 +354,14 @@ export class Launcher {
     const runtime = this.#runtimeOf(id);
     try {
       const argv = [...this.#runtimeOptions(), ...args, id];
-      return (await this.#runtimeCalls.run(() => run(runtime, argv, { cwd: "/" }))).stdout;
+      const options = { cwd: "/", timeout: callTimeoutMs, killSignal: "SIGKILL" } as const;
+      return (await this.#runtimeCalls.run(() => run(runtime, argv, options))).stdout;
     } catch (error) {
+      if (isExecTimeout(error))
+        throw new WeftError(
+          "LAUNCH",
+          `${basename(runtime)} ${args[0]} timed out after ${callTimeoutMs / 1000}s`,
+        );
       throw startError(error instanceof Error && "stderr" in error ? String(error.stderr) : messageOf(error));
     }
   }

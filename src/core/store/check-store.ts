@@ -10,6 +10,8 @@ import { checkDataFile, dataFile, lockFile } from "./lmdb-files.ts";
 import type { LmdbStoreOptions } from "./lmdb-store.ts";
 import { checkSchema, migrationsFrom } from "./schema.ts";
 
+const timeoutMs = 600_000;
+
 /** Summary of a store that passed the integrity check. */
 export interface CheckedStore {
   /** The store's schema version. Older stores are migrated on open. */
@@ -23,7 +25,7 @@ export type CheckResult = CheckedStore | { readonly error: string };
 
 /**
  * Verifies a store by reading every entry. `path` is a store directory, which may be in use, or a backup
- * file. Throws SCHEMA_NEWER if a newer weft wrote it, or STORE if it is corrupt or not a store.
+ * file. Throws SCHEMA_NEWER if a newer weft wrote it, or STORE if it is corrupt or not a store, or on timeout.
  */
 export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
   checkSchema(schema);
@@ -58,12 +60,22 @@ async function readIsolated(path: string, file: string): Promise<CheckedStore> {
 async function runCheck(dir: string): Promise<CheckResult> {
   // Use the compiled .js name, since tsc does not rewrite extensions in URLs.
   const program = fileURLToPath(new URL("./check-program.js", import.meta.url));
-  const child = spawn(process.execPath, [program, dir], { stdio: ["ignore", "pipe", "ignore"] });
+  const child = spawn(process.execPath, [program, dir], {
+    stdio: ["ignore", "pipe", "ignore"],
+    timeout: timeoutMs,
+    killSignal: "SIGKILL",
+  });
   let output = "";
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;
   });
   await once(child, "close"); // rejects if the process fails to spawn
+  // A stalled disk can also cause a timeout, so don't report the store as corrupt.
+  if (child.killed)
+    throw new WeftError(
+      "STORE",
+      `the store's integrity check timed out after ${timeoutMs / 1000}s. Check the disk and try again`,
+    );
   if (child.signalCode !== null)
     return { error: `the integrity check was terminated by ${child.signalCode}` };
   if (!output.endsWith("\n")) return { error: `the integrity check exited with code ${child.exitCode}` };

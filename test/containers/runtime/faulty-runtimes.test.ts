@@ -5,6 +5,7 @@ import { suite, test } from "node:test";
 import { findBinaries, Launcher } from "../../../src/containers/runtime/index.ts";
 import { type Clock, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { until } from "../../e2e/until.ts";
+import { expireNextTimer } from "../../support/expire-timer.ts";
 import { hideCrun } from "../../support/peers/crun.ts";
 import { type LauncherFixture, sleeper, withLauncher } from "./launcher-fixture.ts";
 
@@ -58,6 +59,17 @@ suite("misbehaving OCI runtimes", () => {
         await launcher.close();
       });
     }));
+
+  test("kills a runtime that hangs while starting a container", (t) =>
+    withLauncher((fixture) =>
+      withRuntime(fixture, "start", "exec sleep 1000", async () => {
+        expireNextTimer(t, 120_000);
+        await assert.rejects(fixture.run(sleeper), {
+          code: "LAUNCH",
+          message: "runc start timed out after 120s",
+        });
+      }),
+    ));
 
   test("waits until the container's command is running even if runc start returns early", () =>
     withLauncher((fixture) =>

@@ -9,6 +9,7 @@ import {
   restoreStore,
   type Schema,
 } from "../../../src/core/store/index.ts";
+import { expireNextTimer } from "../../support/expire-timer.ts";
 import { atEnd } from "./cleanup.ts";
 import { smallDisk } from "./small-disk.ts";
 import { temporaryDir } from "./temporary-dir.ts";
@@ -88,6 +89,15 @@ describe("checkStore", () => {
     assert.deepEqual(await checkStore({ path: backup, schema }), expected);
     assert.deepEqual(readdirSync(path), before);
     await store.transact((tx) => tx.put("one more", 1));
+  });
+
+  test("an integrity check that times out does not report corruption", async (t) => {
+    const path = await filledStore(t, 1);
+    expireNextTimer(t, 600_000);
+    await assert.rejects(checkStore({ path, schema }), {
+      code: "STORE",
+      message: /^the store's integrity check timed out/,
+    });
   });
 
   test("an integrity check rejects a corrupt or incompatible database and suggests a fix", async (t) => {
