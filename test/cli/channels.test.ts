@@ -4,6 +4,7 @@ import { type AddressInfo, connect, createServer, type ListenOptions, Server, ty
 import type { Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import type { UpgradeHandler } from "../../src/api/index.ts";
 import { CliContext } from "../../src/cli/context.ts";
 import { ForwardTarget } from "../../src/cli/foreground/forward-target.ts";
 import { type ErrorCode, WeftError } from "../../src/core/index.ts";
@@ -85,6 +86,26 @@ test("exec, run and attach stream over the API when the daemon is remote", async
   );
   assert.deepEqual(starts, [true, false]);
 });
+
+for (const command of [["exec"], ["service", "exec"]])
+  test(`${command.join(" ")} fails if the daemon dies, even if the process then exits with 0`, async () => {
+    const fake = cat(0);
+    const { peer, take } = channelTo({ exec: async () => fake });
+    const dying: UpgradeHandler = {
+      peer,
+      take(connection) {
+        fake.input.once("data", () => {
+          connection.destroy();
+          fake.exit(0);
+        });
+        return take(connection);
+      },
+    };
+    const service = { containerStream: () => dying, taskStream: async () => dying };
+    const { status, stderr } = await weft([...command, "-i", "db", "cat"], { service, input: "half" });
+    assert.equal(status, 125);
+    assert.match(stderr, /lost connection/);
+  });
 
 test("exec into a local container does not require root", async () => {
   const service = { containerStream: () => channelTo({ exec: async () => cat(3) }) };
