@@ -82,6 +82,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/daemon/invalid-requests.full.test.ts",
     "test/e2e/etcd-guard.full.test.ts",
     "test/e2e/fast-path/paths.full.test.ts",
+    "test/network/fast-path/loader.full.test.ts",
     "test/e2e/dns-forwarding.full.test.ts",
     "test/e2e/isolation.full.test.ts",
     "test/e2e/lan-overlay.full.test.ts",

@@ -42,38 +42,18 @@ test("lan networks and packets to nodes take the normal path", () =>
     "ipv4",
     ({ hosts: [one, two], neighbor, outsider }) =>
       withConnections(async (connect) => {
+        const open = (from: string, to: string, address: string) => connect({ from, to, address, port: 81 });
         for (const family of families) {
+          const untilNewConnectionCached = async () =>
+            untilCached(await open(outsider.key, neighbor.path, neighborAddresses[family]), one.host);
           const lan = [
-            await connect({
-              from: one.sandbox.key,
-              to: two.sandbox.key,
-              address: sandboxOf(2)[family],
-              port: 81,
-            }),
-            await connect({
-              from: one.sandbox.key,
-              to: neighbor.path,
-              address: neighborAddresses[family],
-              port: 81,
-            }),
+            await open(one.sandbox.key, two.sandbox.key, sandboxOf(2)[family]),
+            await open(one.sandbox.key, neighbor.path, neighborAddresses[family]),
           ];
-          const toNode = await connect({
-            from: outsider.key,
-            to: two.host.netns.path,
-            address: underlayOf(2).ipv4,
-            port: 81,
-          });
+          const toNode = await open(outsider.key, two.host.netns.path, underlayOf(2).ipv4);
           for (const connection of [...lan, toNode]) await roundTrips(connection, 40);
           // Once a later connection is cached, the earlier ones would have been too.
-          await untilCached(
-            await connect({
-              from: outsider.key,
-              to: neighbor.path,
-              address: neighborAddresses[family],
-              port: 81,
-            }),
-            one.host,
-          );
+          await untilNewConnectionCached();
           const before = hitsOf(one.host);
           for (const connection of lan) await roundTrips(connection, 100);
           assert.ok(hitsOf(one.host) - before < 5); // allow for delayed ACKs on other connections
@@ -82,15 +62,7 @@ test("lan networks and packets to nodes take the normal path", () =>
             "nft",
             `table ip count { chain forward { type filter hook forward priority 0; ip daddr ${underlayOf(2).ipv4} counter; }; }`,
           );
-          await untilCached(
-            await connect({
-              from: outsider.key,
-              to: neighbor.path,
-              address: neighborAddresses[family],
-              port: 81,
-            }),
-            one.host,
-          );
+          await untilNewConnectionCached();
           for (let sent = 0; sent < 100; sent++) await transfer(toNode.client, toNode.server, 10);
           assert.match(one.host.netns.exec("nft", "list table ip count"), /packets 1\d\d /);
           one.host.netns.exec("nft", "delete table ip count");
