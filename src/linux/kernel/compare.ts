@@ -103,8 +103,7 @@ function sameIfWanted<T>(wanted: T | undefined, found: T | undefined): boolean {
  * ignored:
  *
  * - the rules in those chains;
- * - sets and chains that weft did not define, because user rules may depend on them;
- * - the table comment, which the kernel can't change on an existing table.
+ * - sets and chains that weft did not define, because user rules may depend on them.
  */
 function sameTable(wanted: TableDefinition, found: TableDefinition): boolean {
   if (deepEqual(wanted, found)) return true;

@@ -106,7 +106,7 @@ function onlyLogs({ expressions }: nftables.Rule): boolean {
 
 const words = (text: string, prefix = "") => text.split(" ").map((word) => prefix + word);
 const constantExpressions = new Set([
-  ...words("cmp range mask shift byteorder immediate lookup jhash symhash fib rt xfrm"),
+  ...words("cmp range mask bitwise byteorder immediate lookup jhash hash fib rt xfrm"),
   ...words("verdict reject counter log notrack meta-set ct-set payload-set"),
   ...words("tcp multiport iprange addrtype set mac physdev pkttype devgroup rpfilter policy", "match "),
   ...words("conntrack state connmark comment dscp tos ttl hl rt frag hbh dst ipv6header", "match "),

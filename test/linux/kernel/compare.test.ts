@@ -93,7 +93,7 @@ test("decides whether a kernel resource is up to date, can be updated in place o
     ["in-place", route("eth0", "10.0.0.1"), route("eth0", "10.0.0.2")],
     ["rebuild", table(hostNetns, "a"), table(hostNetns, "b")],
     ["none", element("a"), element("a")],
-    ["recreate", element("a"), { ...element("a"), element: { key: ["a"], comment: "b" } }],
+    ["recreate", element("a"), { ...element("a"), element: { key: ["a"], data: ["b"] } }],
     ["none", mapped("FD00::2", 80), mapped("fd00::2", 80)],
     ["recreate", mapped("fd00::2", 80), mapped("fd00::3", 80)],
     ["recreate", mapped("fd00::2", 80), mapped("fd00::2", 81)],

@@ -39,13 +39,13 @@ const sets = {
   foreign: { key: ["nf_proto"], data: "verdict" },
 } as const;
 
-export const table = (netns: string, comment: string): NftTableObject => ({
+export const table = (netns: string, version: string): NftTableObject => ({
   kind: "nft-table",
   netns,
-  definition: { family: "inet", table: tableName, comment, sets, chains: {} },
+  definition: { family: "inet", table: tableName, sets, chains: { [version]: { rules: [] } } },
 });
 /** A host table whose forward chain first jumps to a `user` chain that survives table rebuilds. */
-export const sharedTable = (comment: string): NftTableObject => ({
+export const sharedTable = (version: string): NftTableObject => ({
   kind: "nft-table",
   netns: hostNetns,
   definition: {
@@ -57,10 +57,14 @@ export const sharedTable = (comment: string): NftTableObject => ({
         hook: { type: "filter", hook: "forward", priority: 0, policy: "accept" },
         rules: [
           nftables.rule("inet", [nftables.jump("user")]),
-          nftables.rule("inet", [nftables.jump("inner")], comment),
+          nftables.rule("inet", [nftables.jump("inner")]),
         ],
       },
-      inner: { rules: [nftables.rule("inet", [nftables.accept], comment)] },
+      inner: {
+        rules: [
+          nftables.rule("inet", [nftables.match(nftables.meta("iifname"), "==", version), nftables.accept]),
+        ],
+      },
       user: { rules: [], kept: true },
     },
   },

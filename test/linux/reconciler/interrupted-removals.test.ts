@@ -128,7 +128,7 @@ test("crash recovery keeps a port rule that was due for deletion but is needed a
 test("crash recovery replaces a stale port rule when the port has been reassigned", async () => {
   const plan: Changes = new Map([["a", [{ object: table() }, port]]]);
   const world = await afterCrash(plan);
-  const other: NftElementObject = { ...element("p53"), element: { key: ["p53"], comment: "elsewhere" } };
+  const other: NftElementObject = { ...element("p53"), element: { key: ["p53"], data: ["elsewhere"] } };
   world.reconciler.stage(changeOf("b", table(), other));
   await resume(world, plan);
   assert.deepEqual(world.kernel.effects, [deleteFlows]);

@@ -158,10 +158,15 @@ export const file = (name: string, content: string): KernelObject => ({
 
 const setType = { key: ["ifname"] } as const;
 
-export const table = (ns: NetnsRef = hostNetns, comment = "first"): NftTableObject => ({
+export const table = (ns: NetnsRef = hostNetns, version = "first"): NftTableObject => ({
   kind: "nft-table",
   netns: ns,
-  definition: { family: "inet", table: tableName, comment, sets: { icc: setType }, chains: {} },
+  definition: {
+    family: "inet",
+    table: tableName,
+    sets: { icc: setType },
+    chains: { [version]: { rules: [] } },
+  },
 });
 
 export const element = (name: string, ns: NetnsRef = hostNetns): NftElementObject => ({

@@ -34,7 +34,10 @@ const table = (version: string): NftTableObject => ({
     chains: {
       forward: {
         hook: { type: "filter", hook: "forward", priority: 0, policy: "accept" },
-        rules: [rule("inet", [jump("user")], version)],
+        rules: [
+          rule("inet", [jump("user")]),
+          rule("inet", [nftables.match(nftables.meta("iifname"), "==", version)]),
+        ],
       },
       user: { rules: [], kept: true },
     },

@@ -64,7 +64,7 @@ test("flushes a shared port's conntrack entries only when its last user is remov
 test("replacing a port rule flushes the old rule's conntrack entries", async () => {
   const world = newWorld();
   await world.reconciler.change(owned(1));
-  const object: NftElementObject = { ...element("p1"), element: { key: ["p1"], comment: "elsewhere" } };
+  const object: NftElementObject = { ...element("p1"), element: { key: ["p1"], data: ["elsewhere"] } };
   const replaced = [
     { object: table() },
     { object, effects: [deleteFlows(7)], effectsWhenGone: [deleteFlows(8)] },

@@ -1,4 +1,3 @@
-import { compact } from "../../../core/index.ts";
 import {
   alsoProvides,
   type Identity,
@@ -361,10 +360,8 @@ function rebuilt(object: NftTableObject, previous: NftTableObject): NftTableObje
   if (kept.length === 0) return object;
   const inner = Object.entries(previous.definition.chains).filter(([, { hook }]) => hook === undefined);
   const retained = inner.filter(([chain]) => chains[chain] === undefined || kept.includes(chain));
-  const { comment: _comment, ...wanted } = object.definition;
   const definition = {
-    ...wanted,
-    ...compact({ comment: previous.definition.comment }), // the kernel cannot change it
+    ...object.definition,
     sets: { ...previous.definition.sets, ...sets },
     chains: { ...chains, ...Object.fromEntries(retained) },
   };

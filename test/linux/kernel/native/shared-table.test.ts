@@ -13,7 +13,6 @@ const forward = { type: "filter", hook: "forward", priority: 0, policy: "accept"
 const first: Definition = {
   family: "inet",
   table: "weft",
-  comment: "first",
   sets: {
     ifs: { key: ["ifname"] },
     nets: { key: ["ipv4_addr"] },
@@ -36,7 +35,6 @@ const first: Definition = {
 /** The table as another weft version might define it, with different sets, chains and priorities. */
 const second: Definition = {
   ...first,
-  comment: "second",
   sets: {
     ifs: { key: ["ifname"] },
     nets: { key: ["ipv6_addr"], interval: true },
@@ -48,8 +46,8 @@ const second: Definition = {
       hook: { ...forward, priority: 5 },
       rules: [rule("inet", [jump("user")]), rule("inet", [jump("other")])],
     },
-    other: { rules: [rule("inet", [drop])], comment: "new" },
-    inner: { rules: [rule("inet", [accept])], comment: "another" },
+    other: { rules: [rule("inet", [drop])] },
+    inner: { rules: [rule("inet", [accept])] },
     user: { rules: [], kept: true },
     output: { hook: { ...forward, hook: "output" }, rules: [] },
   },

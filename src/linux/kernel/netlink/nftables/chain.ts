@@ -1,10 +1,9 @@
 import { compact } from "../../../../core/index.ts";
 import { attribute, attributeList, attributes, nested } from "../attributes.ts";
 import { NLM_F_CREATE } from "../message.ts";
-import { bytes, type Codec, text, u32be } from "../wire.ts";
+import { type Codec, text, u32be } from "../wire.ts";
 import type { Change } from "./commit.ts";
 import { describe, request, type TableFamily, type TableName } from "./protocol.ts";
-import { commentOf, commentUserdata } from "./userdata.ts";
 
 const inet = { prerouting: 0, input: 1, forward: 2, output: 3, postrouting: 4, ingress: 5 } as const;
 const arp = { input: 0, output: 1, forward: 2 } as const;
@@ -29,7 +28,6 @@ export const priorities = {
   mangle: -150,
   dstnat: -100,
   filter: 0,
-  security: 50,
   srcnat: 100,
 } as const;
 
@@ -93,7 +91,6 @@ export interface ChainName extends TableName {
 export interface Chain extends ChainName {
   /** Absent for regular chains, which are only reachable through a jump. */
   readonly hook?: ChainHook;
-  readonly comment?: string;
 }
 
 /** NF_DROP and NF_ACCEPT. */
@@ -106,7 +103,6 @@ export const chainAttributes = attributes({
   hook: nested(4, hookAttributes),
   policy: attribute(5, u32be),
   type: attribute(7, text),
-  userdata: attribute(12, bytes),
 });
 
 type Wire = typeof chainAttributes extends Codec<infer T> ? T : never;
@@ -117,7 +113,7 @@ export function chainFromWire(family: TableFamily, wire: Wire): Chain {
     family,
     table: wire.table ?? "",
     chain: wire.name ?? "",
-    ...compact({ hook: hookOf(family, wire), comment: commentOf(wire.userdata) }),
+    ...compact({ hook: hookOf(family, wire) }),
   };
 }
 
@@ -148,7 +144,6 @@ export function addChain(chain: Chain): readonly Change[] {
         hook: hook && hookToWire(chain.family, hook),
         policy: hook && policies[hook.policy],
         type: hook?.type,
-        userdata: commentUserdata(chain.comment),
       },
     }),
   ];

@@ -26,7 +26,6 @@ import {
 import { type Bounds, boundsOf, type KeyPart, partOf, predecessor, successor } from "./interval.ts";
 import { describe, type MessageName, request } from "./protocol.ts";
 import { hasKeyEnds, type SetName, type SetType } from "./set.ts";
-import { commentOf, commentUserdata } from "./userdata.ts";
 
 /** An element of a set, map or verdict map. */
 export interface SetElement {
@@ -34,11 +33,10 @@ export interface SetElement {
   readonly key: readonly KeyPart[] | "*";
   /** Maps only: one value per data field, or a verdict. */
   readonly data?: readonly FieldValue[] | Verdict;
-  /** Lifetime in milliseconds. */
+  /** Lifetime in milliseconds. Only present in elements that were read from the kernel. */
   readonly timeoutMs?: number;
   /** Remaining lifetime in milliseconds. Only present in elements that were read from the kernel. */
   readonly expiresInMs?: number;
-  readonly comment?: string;
   /** The element's packet counter. Only present on dynamic set elements read from the kernel. */
   readonly packets?: number;
 }
@@ -62,7 +60,6 @@ const elementAttributes = attributes({
   data: nested(dataNumber, elementData),
   timeout: attribute(4, u64be),
   expiration: attribute(5, u64be),
-  userdata: attribute(6, bytes),
   expression: attribute(7, bytes),
 });
 
@@ -75,11 +72,7 @@ export type ElementWire = typeof elementAttributes extends Codec<infer T> ? T : 
  * type.
  */
 export function elementToWire(type: SetType, element: SetElement): readonly ElementWire[] {
-  const rest = {
-    ...dataToWire(type, element),
-    timeout: element.timeoutMs === undefined ? undefined : BigInt(element.timeoutMs),
-    userdata: commentUserdata(element.comment),
-  };
+  const rest = dataToWire(type, element);
   if (element.key === "*") return [{ flags: NFT_SET_ELEM_CATCHALL, ...rest }];
   if (!type.interval) return [{ key: { value: encodeFields(type.key, singles(element.key)) }, ...rest }];
   const bounds = boundsOfKey(type.key, element.key);
@@ -92,8 +85,8 @@ export function elementToWire(type: SetType, element: SetElement): readonly Elem
 
 /** Appends an element to a list, with the same encoding and errors as {@link elementToWire}. */
 function writeElement(writer: Writer, type: SetType, element: SetElement): void {
-  const { key, data, comment, timeoutMs } = element;
-  const isPlain = key !== "*" && type.interval !== true && comment === undefined && timeoutMs === undefined;
+  const { key, data } = element;
+  const isPlain = key !== "*" && type.interval !== true;
   if (isPlain && (data === undefined || isList(data))) {
     // Fast path for simple elements, which can number in the thousands: skip the intermediate objects.
     const start = beginAttribute(writer, listEntry, true);
@@ -212,7 +205,6 @@ function restOf(type: SetType, wire: ElementWire): Omit<SetElement, "key"> {
     data: dataFromWire(type, wire.data),
     timeoutMs: wire.timeout === undefined ? undefined : Number(wire.timeout),
     expiresInMs: wire.expiration === undefined ? undefined : Number(wire.expiration),
-    comment: commentOf(wire.userdata),
     packets: type.dynamic && wire.expression && packetsOf(wire.expression),
   });
 }

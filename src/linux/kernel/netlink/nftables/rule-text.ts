@@ -31,7 +31,10 @@ export function ruleText(
 ): string {
   const registers = new Map<Register, Loaded>();
   const tokens = expressions.flatMap((expression) => {
-    if (expression.kind === "unknown") return iptablesText(expression, ipsetName);
+    if (expression.kind === "unknown") {
+      registers.clear(); // it may have loaded the value that the next expression compares
+      return iptablesText(expression, ipsetName);
+    }
     const loaded = load(expression, registers);
     if (loaded === undefined) return tokensOf(expression, registers, elementsOf);
     // A load into register 0 starts a new key; loads into later registers extend a concatenation.
@@ -147,7 +150,6 @@ function tokensOf(
     }
     case "reject":
     case "masquerade":
-    case "log":
       return [expression.kind];
     default:
       return [`<${expression.kind}>`];
@@ -202,6 +204,9 @@ function setText(elements: readonly SetElement[]): string {
 /** NFTA_MATCH_* and NFTA_TARGET_* from include/uapi/linux/netfilter/nf_tables_compat.h. */
 const extensionAttributes = attributes({ name: attribute(1, text), info: attribute(3, bytes) });
 
+/** NFTA_EXTHDR_SREG, which is present if the rule overwrites an option, such as the TCP MSS. */
+const optionAttributes = attributes({ source: attribute(7, bytes) });
+
 /** The nftables statements and iptables targets that change a packet or its connection tracking. */
 const effects = {
   nat: ["nat", "masquerade", "redir", "DNAT", "SNAT", "MASQUERADE", "REDIRECT", "NETMAP"],
@@ -213,9 +218,9 @@ const effects = {
 export function ruleEffect({ expressions }: Pick<Rule, "expressions">): keyof typeof effects | undefined {
   const names = expressions.map((one) => {
     if (one.kind !== "unknown") return one.kind;
-    return one.name === "target"
-      ? extensionAttributes.read(Buffer.from(one.bytes ?? "", "hex")).name
-      : one.name;
+    const data = Buffer.from(one.bytes ?? "", "hex");
+    if (one.name === "exthdr" && optionAttributes.read(data).source !== undefined) return "exthdr-set";
+    return one.name === "target" ? extensionAttributes.read(data).name : one.name;
   });
   return (["nat", "conntrack", "mangle"] as const).find((effect) =>
     effects[effect].some((name) => names.includes(name)),
@@ -227,6 +232,7 @@ function iptablesText(
   { name: kind, bytes: hex = "" }: UnknownExpression,
   ipsetName: (index: number) => string,
 ): string {
+  if (kind === "log") return kind;
   if (kind !== "match" && kind !== "target") return `<${kind}>`;
   const { name = "", info = [] } = extensionAttributes.read(Buffer.from(hex, "hex"));
   const data = Buffer.from(info);

@@ -9,7 +9,7 @@ import { addElements, type SetElement } from "./element.ts";
 import { type Expression, expressionList } from "./expressions/index.ts";
 import { describe, request, type TableFamily, type TableName } from "./protocol.ts";
 import { type SetType, setRequest } from "./set.ts";
-import { commentOf, commentUserdata } from "./userdata.ts";
+import { commentOf } from "./userdata.ts";
 
 /** A lookup in an anonymous set, as in `tcp dport { 80, 443 }`. The set is deleted with its rule. */
 export interface AnonymousLookup {
@@ -25,10 +25,9 @@ export interface AnonymousLookup {
 
 export type RuleStep = Expression | AnonymousLookup;
 
-/** A rule's steps and comment, without the kernel-assigned handle. */
+/** A rule's steps, without its comment or kernel-assigned handle. */
 export interface RuleDefinition {
   readonly steps: readonly RuleStep[];
-  readonly comment?: string;
 }
 
 /** A rule as the kernel reports it. */
@@ -73,14 +72,13 @@ const describeRule = (name: RuleName) => describe("rule", name, name.chain, `han
 export function addRule(chain: ChainName, rule: RuleDefinition, before?: bigint): readonly Change[] {
   const sets: Change[] = [];
   const expressions = rule.steps.map((step) => lowerStep(chain, step, sets));
-  const userdata = commentUserdata(rule.comment);
   const change = request({
     call: "NFT_MSG_NEWRULE",
     family: chain.family,
     flags: before === undefined ? NLM_F_CREATE | NLM_F_APPEND : NLM_F_CREATE,
     object: describeRules(chain),
     codec: ruleAttributes,
-    value: { position: before, table: chain.table, chain: chain.chain, expressions, userdata },
+    value: { position: before, table: chain.table, chain: chain.chain, expressions },
   });
   return [...sets, change];
 }

@@ -17,8 +17,6 @@ import { describe, request, type TableFamily, type TableName } from "./protocol.
 import { decodeTypeof, encodeTypeof, integerOf, type TypeofField } from "./typeof.ts";
 import {
   readUserdata,
-  textEntry,
-  textValue,
   type UserdataEntry,
   u32Entry,
   u32Value,
@@ -36,8 +34,6 @@ export interface SetType {
   readonly interval?: true;
   /** Enables element timeouts. A number sets the default timeout; `true` enables them with no default. */
   readonly timeoutMs?: number | true;
-  /** How often the kernel removes expired elements, in milliseconds. */
-  readonly gcIntervalMs?: number;
   /**
    * Allows rules to add elements. `size` must also be set, because otherwise the kernel fills in a default
    * size, which would be reported as drift.
@@ -47,13 +43,8 @@ export interface SetType {
   readonly constant?: true;
   /** Maximum number of elements. */
   readonly size?: number;
-  /** Optimizes the set implementation for memory rather than speed. */
-  readonly policy?: "memory";
-  /** Makes the nft tool merge adjacent intervals. The kernel ignores this. */
-  readonly autoMerge?: true;
   /** nft `typeof` declaration. Required to read back the size of integers in a concatenated key. */
   readonly typeof?: { readonly key: readonly TypeofField[]; readonly data?: readonly TypeofField[] };
-  readonly comment?: string;
 }
 
 export interface SetName extends TableName {
@@ -78,16 +69,13 @@ const setFlags = {
   concatenated: 0x80,
 } as const;
 const NFT_DATA_VERDICT = 0xffffff00;
-const NFT_SET_POL_MEMORY = 1;
 
 /** Userdata entry types that nft stores on sets (NFTNL_UDATA_SET_* in include/libnftnl/udata.h). */
 const userdataTypes = {
   keyOrder: 0,
   dataOrder: 1,
-  mergeElements: 2,
   keyTypeof: 3,
   dataTypeof: 4,
-  comment: 7,
 } as const;
 /** Byte orders in userdata (nftables: include/datatype.h, enum byteorder). A concatenation has none. */
 const orders = { none: 0, host: 1, network: 2 } as const;
@@ -107,11 +95,9 @@ export const setAttributes = attributes({
   keyLength: attribute(5, u32be),
   dataType: attribute(6, u32be),
   dataLength: attribute(7, u32be),
-  policy: attribute(8, u32be),
   id: attribute(10, u32be),
   description: nested(9, description),
   timeout: attribute(11, u64be),
-  gcInterval: attribute(12, u32be),
   userdata: attribute(13, bytes),
 });
 
@@ -141,10 +127,8 @@ export function setTypeToWire(type: SetType, anonymous: boolean): Wire {
     keyType: typeIdOf(type.key),
     keyLength: lengthOfFields(type.key),
     ...dataToWire(type.data),
-    policy: type.policy === "memory" ? NFT_SET_POL_MEMORY : undefined,
     description: describeKey(type),
     timeout: typeof type.timeoutMs === "number" ? BigInt(type.timeoutMs) : undefined,
-    gcInterval: type.gcIntervalMs,
     userdata: writeUserdata(setUserdata(type)),
   };
 }
@@ -180,11 +164,9 @@ function setUserdata(type: SetType): readonly UserdataEntry[] {
   const entries = [u32Entry(userdataTypes.keyOrder, orderOf(type.key))];
   if (type.data !== undefined && type.data !== "verdict")
     entries.push(u32Entry(userdataTypes.dataOrder, orderOf(type.data)));
-  if (type.autoMerge) entries.push(u32Entry(userdataTypes.mergeElements, 1));
   const { key, data } = type.typeof ?? {};
   if (key !== undefined) entries.push({ type: userdataTypes.keyTypeof, value: encodeTypeof(key) });
   if (data !== undefined) entries.push({ type: userdataTypes.dataTypeof, value: encodeTypeof(data) });
-  if (type.comment !== undefined) entries.push(textEntry(userdataTypes.comment, type.comment));
   return entries;
 }
 
@@ -216,15 +198,10 @@ function setTypeFromWire(wire: Wire): SetType {
       data: dataOf(wire, dataTypeof, orderFrom(userdataValue(userdata, userdataTypes.dataOrder))),
       interval: has("interval"),
       timeoutMs: has("timeout") && (timeout ?? (true as const)),
-      gcIntervalMs: wire.gcInterval === 0 ? undefined : wire.gcInterval,
       dynamic: has("dynamic"),
       constant: has("anonymous") ? undefined : has("constant"),
       size: wire.description?.size,
-      policy: wire.policy === NFT_SET_POL_MEMORY ? ("memory" as const) : undefined,
-      autoMerge:
-        u32Value(userdataValue(userdata, userdataTypes.mergeElements)) === 1 ? (true as const) : undefined,
       typeof: keyTypeof === undefined ? undefined : { key: keyTypeof, ...compact({ data: dataTypeof }) },
-      comment: textValue(userdataValue(userdata, userdataTypes.comment)),
     }),
   };
 }

@@ -8,7 +8,7 @@ import { flushSet, sortElements } from "./element.ts";
 import type { Expression } from "./expressions/index.ts";
 import { getGeneration } from "./generation.ts";
 import type { TableName } from "./protocol.ts";
-import { addRule, flushChain, type Rule, type RuleDefinition, type RuleStep } from "./rule.ts";
+import { addRule, flushChain, type RuleDefinition, type RuleStep } from "./rule.ts";
 import { addSet, deleteSet, type NftSet, type SetType } from "./set.ts";
 import { addTable, deleteTable, type Table, type TableFlag } from "./table.ts";
 
@@ -16,7 +16,6 @@ export interface ChainDefinition {
   /** Absent for regular chains, which are only reachable through a jump. */
   readonly hook?: ChainHook;
   readonly rules: readonly RuleDefinition[];
-  readonly comment?: string;
   /**
    * Marks the chain's rules as managed by the administrator or another tool, so {@link rebuildTable} leaves
    * an existing chain untouched. This flag is not stored in the kernel.
@@ -26,12 +25,11 @@ export interface ChainDefinition {
 
 /**
  * An entire table as plain data, either desired or read from the kernel. Two definitions describe the same
- * ruleset if and only if they are deeply equal. Handles, counter values and the elements of named sets are
- * excluded, and the order of chains and sets is not significant.
+ * ruleset if and only if they are deeply equal. Handles, comments, counter values and the elements of named
+ * sets are excluded, and the order of chains and sets is not significant.
  */
 export interface TableDefinition extends TableName {
   readonly flags?: readonly TableFlag[];
-  readonly comment?: string;
   readonly sets: Readonly<Record<string, SetType>>;
   readonly chains: Readonly<Record<string, ChainDefinition>>;
 }
@@ -42,11 +40,7 @@ export interface TableDefinition extends TableName {
  * {@link rebuildTable} to replace a table.
  */
 export function createTable(definition: TableDefinition, options?: CreateOptions): readonly Change[] {
-  const { family, table, flags, comment } = definition;
-  return [
-    ...addTable({ family, table, ...compact({ flags, comment }) }, options),
-    ...addContents(definition),
-  ];
+  return [...addTable(definition, options), ...addContents(definition)];
 }
 
 /** Builds the changes that add a definition's sets, chains and rules to an existing table. */
@@ -56,9 +50,7 @@ export function addContents(definition: TableDefinition): readonly Change[] {
   const entries = Object.entries(chains);
   return [
     ...Object.entries(definition.sets).flatMap(([set, type]) => addSet({ ...name, set }, type)),
-    ...entries.flatMap(([chain, { hook, comment }]) =>
-      addChain({ ...name, chain, ...compact({ hook, comment }) }),
-    ),
+    ...entries.flatMap(([chain, { hook }]) => addChain({ ...name, chain, ...compact({ hook }) })),
     ...entries.flatMap(([chain, { rules }]) => rules.flatMap((rule) => addRule({ ...name, chain }, rule))),
   ];
 }
@@ -97,38 +89,25 @@ function consistentRead<T>(socket: NetlinkSocket, object: string, read: () => T)
   throw new KernelError({ errno: EAGAIN, call: "NFT_MSG_GETTABLE", object });
 }
 
-function definitionOf(socket: NetlinkSocket, { family, table, flags, comment }: Table): TableDefinition {
+function definitionOf(socket: NetlinkSocket, { family, table, flags }: Table): TableDefinition {
   const name = { family, table };
   const chains = listChains(socket, name);
   const rules = listRules(socket, name);
   const sets = listSets(socket, name);
   const anonymous = new Map(sets.filter((one) => one.anonymous).map((one) => [one.set, one]));
   const named = sets.filter((one) => !one.anonymous);
-  const chainEntries = chains.map(({ chain, hook, comment: chainComment }): [string, ChainDefinition] => {
-    const own = rules.filter((rule) => rule.chain === chain);
-    return [
-      chain,
-      {
-        rules: own.map((rule) => toRuleDefinition(socket, rule, anonymous)),
-        ...compact({ hook, comment: chainComment }),
-      },
-    ];
+  const chainEntries = chains.map(({ chain, hook }): [string, ChainDefinition] => {
+    const own = rules
+      .filter((rule) => rule.chain === chain)
+      .map(({ expressions }) => ({ steps: expressions.map((one) => toRuleStep(socket, one, anonymous)) }));
+    return [chain, { rules: own, ...compact({ hook }) }];
   });
   return {
     ...name,
-    ...compact({ flags, comment }),
+    ...compact({ flags }),
     sets: Object.fromEntries(named.map((one) => [one.set, one.type])),
     chains: Object.fromEntries(chainEntries),
   };
-}
-
-function toRuleDefinition(
-  socket: NetlinkSocket,
-  rule: Rule,
-  anonymous: ReadonlyMap<string, NftSet>,
-): RuleDefinition {
-  const steps = rule.expressions.map((one) => toRuleStep(socket, one, anonymous));
-  return { steps, ...compact({ comment: rule.comment }) };
 }
 
 /** Normalizes an expression read from the kernel: strips counter values and inlines anonymous sets. */
@@ -155,7 +134,7 @@ const EAGAIN = 11;
  *
  * If the definition marks an existing chain as `kept`, that chain and its rules are preserved, along with any
  * sets and regular chains not in the definition, since those rules may use them. Unknown base chains are
- * deleted. The table's flags are updated, but its comment is not, because the kernel can't change it.
+ * deleted. The table's flags are updated.
  *
  * `isDeleted` names the chains that the same transaction has already deleted.
  *
@@ -199,8 +178,8 @@ function rebuildInPlace(
     ...typed.flatMap(({ set, found, same }) => (found === undefined || same ? [] : deleteSet(set))),
     ...addTable({ ...name, flags: definition.flags ?? [] }), // changes only the flags
     ...typed.flatMap(({ set, type, same }) => (same ? [] : addSet(set, type))),
-    ...written.flatMap(([chain, { hook, comment }]) =>
-      retained.has(chain) ? [] : addChain({ ...name, chain, ...compact({ hook, comment }) }),
+    ...written.flatMap(([chain, { hook }]) =>
+      retained.has(chain) ? [] : addChain({ ...name, chain, ...compact({ hook }) }),
     ),
     ...written.flatMap(([chain, { rules, kept }]) =>
       kept && retained.has(chain) ? [] : rules.flatMap((rule) => addRule({ ...name, chain }, rule)),
@@ -209,10 +188,10 @@ function rebuildInPlace(
 }
 
 /**
- * Whether an existing chain's hook and comment match its definition. If not, it must be recreated, because
+ * Whether an existing chain's hook matches its definition. If not, it must be recreated, because
  * the kernel can only change a chain's policy in place.
  */
-function isAsDefined({ chain, hook, comment }: Chain, { chains }: TableDefinition): boolean {
+function isAsDefined({ chain, hook }: Chain, { chains }: TableDefinition): boolean {
   const defined = chains[chain];
-  return defined !== undefined && deepEqual(defined.hook, hook) && defined.comment === comment;
+  return defined !== undefined && deepEqual(defined.hook, hook);
 }

@@ -1,11 +1,10 @@
 import { compact } from "../../../../core/index.ts";
 import { attribute, attributes } from "../attributes.ts";
 import { NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
-import { bytes, type Codec, text, u32be } from "../wire.ts";
+import { type Codec, text, u32be } from "../wire.ts";
 import { flagBits, flagNames } from "./codecs.ts";
 import type { Change, CreateOptions } from "./commit.ts";
 import { describe, request, type TableFamily, type TableName } from "./protocol.ts";
-import { commentOf, commentUserdata } from "./userdata.ts";
 
 /**
  * NFT_TABLE_F_* flags. A dormant table sees no packets. An owned table is deleted when its owner's netlink
@@ -18,14 +17,12 @@ export type TableFlag = keyof typeof tableFlags;
 /** A table's properties, without its contents. */
 export interface Table extends TableName {
   readonly flags?: readonly TableFlag[];
-  readonly comment?: string;
 }
 
 /** Codec for the NFTA_TABLE_* attributes. */
 export const tableAttributes = attributes({
   name: attribute(1, text),
   flags: attribute(2, u32be),
-  userdata: attribute(6, bytes),
 });
 
 type Wire = typeof tableAttributes extends Codec<infer T> ? T : never;
@@ -36,7 +33,7 @@ export function tableFromWire(family: TableFamily, wire: Wire): Table {
   return {
     family,
     table: wire.name ?? "",
-    ...compact({ flags: names.length === 0 ? undefined : names, comment: commentOf(wire.userdata) }),
+    ...compact({ flags: names.length === 0 ? undefined : names }),
   };
 }
 
@@ -48,11 +45,7 @@ export function addTable(table: Table, options?: CreateOptions): readonly Change
       flags: options?.exclusive ? NLM_F_CREATE | NLM_F_EXCL : NLM_F_CREATE,
       object: describe("table", table),
       codec: tableAttributes,
-      value: {
-        name: table.table,
-        flags: flagBits(tableFlags, table.flags),
-        userdata: commentUserdata(table.comment),
-      },
+      value: { name: table.table, flags: flagBits(tableFlags, table.flags) },
     }),
   ];
 }

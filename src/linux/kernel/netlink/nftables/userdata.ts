@@ -60,22 +60,8 @@ export function u32Value(value: Uint8Array | undefined): number | undefined {
   return value?.length === u32.size ? u32.read(Buffer.from(value)) : undefined;
 }
 
-/** Returns an entry containing a NUL-terminated string, as nft expects. */
-export function textEntry(type: number, text: string): UserdataEntry {
-  return { type, value: Buffer.from(`${text}\0`) };
-}
-
-/** Decodes an entry's value as a NUL-terminated string. */
-export function textValue(value: Uint8Array | undefined): string | undefined {
-  return value && cString.read(Buffer.from(value));
-}
-
-/** Encodes a comment (entry type 0) as userdata for a table, chain, rule or element. */
-export function commentUserdata(comment: string | undefined): Uint8Array | undefined {
-  return comment === undefined ? undefined : writeUserdata([textEntry(0, comment)]);
-}
-
-/** Returns the comment in the userdata of a table, chain, rule or element. */
+/** Returns the comment in the userdata of a rule. */
 export function commentOf(userdata: Uint8Array | undefined): string | undefined {
-  return textValue(userdataValue(readUserdata(userdata), 0));
+  const value = userdataValue(readUserdata(userdata), 0);
+  return value && cString.read(Buffer.from(value));
 }

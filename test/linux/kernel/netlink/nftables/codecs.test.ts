@@ -96,14 +96,6 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
     xor: hex(4, 4),
   }),
   record({
-    kind: fc.constant("shift" as const),
-    direction: fc.constantFrom("left", "right"),
-    from: slot,
-    into: slot,
-    length: fc.constant(4),
-    by: hex(4, 4),
-  }),
-  record({
     kind: fc.constant("byteorder" as const),
     to: fc.constantFrom("host", "network"),
     from: slot,
@@ -167,7 +159,6 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
       kind: fc.constant("numgen" as const),
       mode: fc.constantFrom("inc" as const, "random" as const),
       modulus: u32,
-      offset: fc.integer({ min: 1, max: 99 }),
       into: slot,
     },
     ["kind", "mode", "modulus", "into"],
@@ -179,12 +170,10 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
       length: fc.nat(64),
       modulus: u32,
       seed: u32,
-      offset: fc.integer({ min: 1, max: 99 }),
       into: slot,
     },
     ["kind", "from", "length", "modulus", "into"],
   ),
-  record({ kind: fc.constant("symhash" as const), modulus: u32, into: slot }),
   optional(
     {
       kind: fc.constant("counter" as const),
@@ -204,36 +193,12 @@ const expressions: fc.Arbitrary<Expression> = fc.oneof(
     },
     ["kind", "of", "rate", "perSeconds", "burst"],
   ),
-  optional(
-    {
-      kind: fc.constant("log" as const),
-      prefix: name,
-      level: fc.nat(3),
-      group: fc.nat(65535),
-      snaplen: fc.integer({ min: 1, max: 99 }),
-    },
-    ["kind"],
-  ),
   record({
     kind: fc.constant("reject" as const),
     with: fc.constantFrom("icmp", "tcp-reset", "icmpx"),
     code: fc.nat(13),
   }),
   record({ kind: fc.constant("rt" as const), key: fc.constantFrom("tcp-mss", "ipsec"), into: slot }),
-  record({
-    kind: fc.constant("xfrm" as const),
-    key: fc.constantFrom("reqid", "spi", "saddr4"),
-    direction: fc.constantFrom("in", "out"),
-    into: slot,
-  }),
-  record({
-    kind: fc.constant("exthdr-set" as const),
-    of: fc.constant("tcpopt" as const),
-    type: fc.constant(2),
-    offset: fc.constant(2),
-    length: fc.constant(2),
-    from: slot,
-  }),
   record({ kind: fc.constant("unknown" as const), name: fc.constant("quota"), bytes: hex(0, 40) }),
 );
 
@@ -402,12 +367,8 @@ const setTypes: fc.Arbitrary<SetType> = optional(
     data: fc.oneof(fc.constant("verdict" as const), fc.constant(["ipv6_addr", "mark"] as const)),
     interval: fc.constant(true as const),
     timeoutMs: fc.oneof(fc.constant(true as const), fc.integer({ min: 1, max: 1e9 })),
-    gcIntervalMs: fc.integer({ min: 1, max: 1e6 }),
     constant: fc.constant(true as const),
     size: fc.integer({ min: 1, max: 1e6 }),
-    policy: fc.constant("memory" as const),
-    autoMerge: fc.constant(true as const),
-    comment: name,
   },
   ["key"],
 );

@@ -69,13 +69,13 @@ class Reader {
     const family = familyFromNumber(header.family);
     switch (name) {
       case "NFT_MSG_NEWTABLE": {
-        const { table, flags, comment } = tableFromWire(family, tableAttributes.read(attributes));
-        this.#table = { family, table, ...compact({ flags, comment }) };
+        const { table, flags } = tableFromWire(family, tableAttributes.read(attributes));
+        this.#table = { family, table, ...compact({ flags }) };
         break;
       }
       case "NFT_MSG_NEWCHAIN": {
-        const { chain, hook, comment } = chainFromWire(family, chainAttributes.read(attributes));
-        this.#chains.set(chain, { rules: [], ...compact({ hook, comment }) });
+        const { chain, hook } = chainFromWire(family, chainAttributes.read(attributes));
+        this.#chains.set(chain, { rules: [], ...compact({ hook }) });
         break;
       }
       case "NFT_MSG_NEWSET": {
@@ -105,7 +105,7 @@ class Reader {
   }
 
   #readRule(family: TableFamily, attributes: Buffer): void {
-    const { chain, expressions, comment } = ruleFromWire(family, ruleAttributes.read(attributes));
+    const { chain, expressions } = ruleFromWire(family, ruleAttributes.read(attributes));
     const steps = expressions.map((expression): RuleStep => {
       if (expression.kind !== "lookup") return expression;
       const { setId, set, ...lookup } = expression;
@@ -117,7 +117,7 @@ class Reader {
       return { ...lookup, kind: "lookup-anonymous", type, elements };
     });
     const before = this.#chains.get(chain) ?? { rules: [] };
-    this.#chains.set(chain, { ...before, rules: [...before.rules, { steps, ...compact({ comment }) }] });
+    this.#chains.set(chain, { ...before, rules: [...before.rules, { steps }] });
   }
 
   result(): DecodedBatch {

@@ -6,7 +6,6 @@ import {
   ct,
   dnat,
   drop,
-  expressionClause,
   fib,
   jhash,
   jump,
@@ -186,10 +185,6 @@ export const slots: TableDefinition = {
           ),
         ],
         [setMeta("mark", withBits(meta("mark"), 0x5, 0xffff))],
-        [
-          expressionClause({ kind: "symhash", modulus: 4, offset: 10, into: 0 }),
-          expressionClause({ kind: "meta-set", key: "mark", from: 0 }),
-        ],
       ]),
     },
     forwarding: {

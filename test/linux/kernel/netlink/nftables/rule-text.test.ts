@@ -17,6 +17,7 @@ const nftRules = [
   ["ip daddr != 10.1.2.3 reject"],
   ["ip saddr @blocked drop"],
   ["jump other"],
+  ['log prefix "seen" drop', "log drop"],
   ["limit rate over 5/minute drop"],
 ] as const;
 
@@ -52,4 +53,14 @@ test("formats nft and iptables rules in nft syntax", () =>
       [...textsOf("mine", "one"), ...textsOf("filter", "FORWARD")],
       [...nftRules, ...iptablesRules].map((row) => row.at(-1)),
     );
+  }));
+
+test("distinguishes rules that rewrite a TCP option from rules that match one", () =>
+  withNetns(1, ([host]) => {
+    host.exec(
+      "nft",
+      "table ip mine { chain one { tcp option maxseg size set 1400; tcp option maxseg size 500 drop; }; }",
+    );
+    const rules = nftables.listRules(host.netlink(NETLINK_NETFILTER), { family: "ip", table: "mine" });
+    assert.deepEqual(rules.map(nftables.ruleEffect), ["mangle", undefined]);
   }));

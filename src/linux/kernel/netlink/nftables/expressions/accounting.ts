@@ -1,6 +1,6 @@
 import { compact } from "../../../../../core/index.ts";
 import { attribute } from "../../attributes.ts";
-import { text, u16be, u32be, u64be } from "../../wire.ts";
+import { u32be, u64be } from "../../wire.ts";
 import { exactly, expressionCodec, flagBits, nonDefault, required, symbol } from "../codecs.ts";
 
 /** Counts packets and bytes. The values are only present in rules read from the kernel. */
@@ -63,47 +63,5 @@ export const limitCodec = expressionCodec(
     perSeconds: required(wire.unit, "NFTA_LIMIT_UNIT"),
     burst: wire.burst ?? 0,
     ...compact({ over: wire.flags === NFT_LIMIT_F_INV ? (true as const) : undefined }),
-  }),
-);
-
-/** Logs the packet to the kernel log or, if `group` is set, to that nflog group's userspace listener. */
-export interface Log {
-  readonly kind: "log";
-  readonly prefix?: string;
-  /** A LOGLEVEL_* value. Defaults to 4 (warning). */
-  readonly level?: number;
-  /** NF_LOG_* flags: the parts of the packet to log. */
-  readonly flags?: number;
-  readonly group?: number;
-  /** Number of bytes of each packet to copy to the listener. */
-  readonly snaplen?: number;
-  /** Number of packets the kernel batches before sending them to the listener. */
-  readonly queueThreshold?: number;
-}
-
-const LOGLEVEL_WARNING = 4;
-
-/** Codec for the NFTA_LOG_* attributes. */
-export const logCodec = expressionCodec(
-  "log",
-  exactly({
-    group: attribute(1, u16be),
-    prefix: attribute(2, text),
-    snaplen: attribute(3, u32be),
-    queueThreshold: attribute(4, u16be),
-    level: attribute(5, u32be),
-    flags: attribute(6, u32be),
-  }),
-  (e: Log) => e,
-  (wire): Log => ({
-    kind: "log",
-    ...compact({
-      prefix: wire.prefix,
-      level: nonDefault(wire.level, LOGLEVEL_WARNING),
-      flags: nonDefault(wire.flags, 0),
-      group: wire.group,
-      snaplen: nonDefault(wire.snaplen, 0),
-      queueThreshold: nonDefault(wire.queueThreshold, 0),
-    }),
   }),
 );

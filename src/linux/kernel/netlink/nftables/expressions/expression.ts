@@ -1,7 +1,7 @@
 import { attribute, attributeList, attributes, nested } from "../../attributes.ts";
 import { bytes, type Codec, text } from "../../wire.ts";
 import { type ExpressionCodec, type Hex, required } from "../codecs.ts";
-import { type Counter, counterCodec, type Limit, type Log, limitCodec, logCodec } from "./accounting.ts";
+import { type Counter, counterCodec, type Limit, limitCodec } from "./accounting.ts";
 import {
   type ByteOrder,
   bitwiseCodec,
@@ -11,23 +11,14 @@ import {
   type Mask,
   type Numgen,
   numgenCodec,
-  type Shift,
-  type SymmetricHash,
 } from "./arithmetic.ts";
 import { type Compare, compareCodec, type Range, rangeCodec } from "./compare.ts";
 import { type CtLoad, type CtSet, conntrackCodec } from "./conntrack.ts";
 import { type Dynset, dynsetCodec } from "./dynset.ts";
 import { type MetaLoad, type MetaSet, metaCodec } from "./meta.ts";
 import { type Masquerade, masqueradeCodec, type Nat, natCodec } from "./nat.ts";
-import {
-  type ExtensionHeaderLoad,
-  type ExtensionHeaderSet,
-  extensionHeaderCodec,
-  type PayloadLoad,
-  type PayloadSet,
-  payloadCodec,
-} from "./payload.ts";
-import { type Fib, fibCodec, type RouteLoad, routeCodec, type Xfrm, xfrmCodec } from "./routing.ts";
+import { type PayloadLoad, type PayloadSet, payloadCodec } from "./payload.ts";
+import { type Fib, fibCodec, type RouteLoad, routeCodec } from "./routing.ts";
 import { lookupCodec, type SetLookup } from "./sets.ts";
 import { type Immediate, immediateCodec, type Reject, rejectCodec, type VerdictExpr } from "./verdicts.ts";
 
@@ -49,13 +40,10 @@ export type Expression =
   | CtSet
   | VerdictExpr
   | Dynset
-  | ExtensionHeaderLoad
-  | ExtensionHeaderSet
   | Fib
   | Immediate
   | JenkinsHash
   | Limit
-  | Log
   | SetLookup
   | Mask
   | Masquerade
@@ -68,10 +56,7 @@ export type Expression =
   | Range
   | Reject
   | RouteLoad
-  | Shift
-  | SymmetricHash
-  | UnknownExpression
-  | Xfrm;
+  | UnknownExpression;
 
 type KnownKind = Exclude<Expression["kind"], "unknown">;
 
@@ -83,13 +68,10 @@ const codecs = {
   ct: conntrackCodec,
   "ct-set": conntrackCodec,
   dynset: dynsetCodec,
-  exthdr: extensionHeaderCodec,
-  "exthdr-set": extensionHeaderCodec,
   fib: fibCodec,
   immediate: immediateCodec,
   jhash: hashCodec,
   limit: limitCodec,
-  log: logCodec,
   lookup: lookupCodec,
   mask: bitwiseCodec,
   masquerade: masqueradeCodec,
@@ -102,10 +84,7 @@ const codecs = {
   range: rangeCodec,
   reject: rejectCodec,
   rt: routeCodec,
-  shift: bitwiseCodec,
-  symhash: hashCodec,
   verdict: immediateCodec,
-  xfrm: xfrmCodec,
 } as const satisfies Readonly<Record<KnownKind, { readonly name: string }>>;
 
 // TypeScript can't tell that each codec only receives its own expression kind, so widen the type.

@@ -1,16 +1,5 @@
-import { compact } from "../../../../../core/index.ts";
 import { attribute } from "../../attributes.ts";
-import { u8, u32be } from "../../wire.ts";
-import {
-  exactly,
-  expressionCodec,
-  flags,
-  nonDefault,
-  type Register,
-  register,
-  required,
-  symbol,
-} from "../codecs.ts";
+import { exactly, expressionCodec, flags, type Register, register, required, symbol } from "../codecs.ts";
 
 /** Route lookup inputs (enum nft_fib_flags). */
 const fibFlags = { saddr: 1, daddr: 2, mark: 4, iif: 8, oif: 16, present: 32 } as const;
@@ -50,23 +39,11 @@ export const fibCodec = expressionCodec(
 
 /** Properties of a route: enum nft_rt_keys. */
 const routeKeys = { classid: 0, nexthop4: 1, nexthop6: 2, "tcp-mss": 3, ipsec: 4 } as const;
-/** Properties of an IPsec state: enum nft_xfrm_keys. */
-const xfrmKeys = { daddr4: 1, daddr6: 2, saddr4: 3, saddr6: 4, reqid: 5, spi: 6 } as const;
 
 /** Loads a property of the packet's route, such as its next hop, TCP MSS, or whether it uses IPsec. */
 export interface RouteLoad {
   readonly kind: "rt";
   readonly key: keyof typeof routeKeys;
-  readonly into: Register;
-}
-
-/** Loads a property of the IPsec state that decrypted the packet ("in") or will encrypt it ("out"). */
-export interface Xfrm {
-  readonly kind: "xfrm";
-  readonly key: keyof typeof xfrmKeys;
-  readonly direction: "in" | "out";
-  /** Which IPsec state to use if several are nested. 0 is the outermost. */
-  readonly nesting?: number;
   readonly into: Register;
 }
 
@@ -79,32 +56,5 @@ export const routeCodec = expressionCodec(
     kind: "rt",
     key: required(wire.key, "NFTA_RT_KEY"),
     into: required(wire.dreg, "NFTA_RT_DREG"),
-  }),
-);
-
-const XFRM_POLICY_IN = 0;
-const XFRM_POLICY_OUT = 1;
-
-/** Codec for the NFTA_XFRM_* attributes. */
-export const xfrmCodec = expressionCodec(
-  "xfrm",
-  exactly({
-    dreg: attribute(1, register),
-    key: attribute(2, symbol(xfrmKeys)),
-    direction: attribute(3, u8),
-    nesting: attribute(4, u32be),
-  }),
-  (e: Xfrm) => ({
-    dreg: e.into,
-    key: e.key,
-    direction: e.direction === "in" ? XFRM_POLICY_IN : XFRM_POLICY_OUT,
-    nesting: e.nesting,
-  }),
-  (wire): Xfrm => ({
-    kind: "xfrm",
-    key: required(wire.key, "NFTA_XFRM_KEY"),
-    direction: required(wire.direction, "NFTA_XFRM_DIR") === XFRM_POLICY_IN ? "in" : "out",
-    into: required(wire.dreg, "NFTA_XFRM_DREG"),
-    ...compact({ nesting: nonDefault(wire.nesting, 0) }),
   }),
 );

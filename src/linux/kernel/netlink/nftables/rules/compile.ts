@@ -1,4 +1,3 @@
-import { compact } from "../../../../../core/index.ts";
 import { slotsOf } from "../codecs.ts";
 import type { FieldValue } from "../datatypes.ts";
 import type { Expression } from "../expressions/index.ts";
@@ -16,10 +15,10 @@ import type { MapTerm, Term } from "./term.ts";
  * checks: in an inet table, `ip daddr` is preceded by `meta nfproto ipv4`. Throws RangeError, INVALID_ADDRESS
  * or INVALID_PREFIX for an invalid clause.
  */
-export function rule(family: TableFamily, clauses: readonly Clause[], comment?: string): RuleDefinition {
+export function rule(family: TableFamily, clauses: readonly Clause[]): RuleDefinition {
   const known = new KnownProtocols(family);
   const steps = clauses.flatMap((clause) => compile(clause, known));
-  return { steps, ...compact({ comment }) };
+  return { steps };
 }
 
 /** Compiles each list of clauses into a rule. Throws the same errors as {@link rule}. */
