@@ -6,10 +6,10 @@ import {
   interfaceAddress,
   lengthOf,
 } from "../../../../core/index.ts";
-import { type Attributes, attribute, attributes } from "../attributes.ts";
+import { attribute, attributes } from "../attributes.ts";
 import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
-import { ipAddress, struct, u8, u32, type Value } from "../wire.ts";
+import { ipAddress, struct, u8, u32 } from "../wire.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
 import {
   addressFamily,
@@ -97,14 +97,7 @@ export function decodeAddress(message: NetlinkMessage): LinkAddress | undefined 
   const found = addressAttributes.read(message.payload.subarray(ifaddrmsg.size));
   // For IPv6, the kernel sends IFA_LOCAL only if the address has a peer.
   const local = found.local ?? found.address;
-  return local === undefined ? undefined : addressFrom(header, local, found);
-}
-
-function addressFrom(
-  header: Value<typeof ifaddrmsg>,
-  local: IpAddress,
-  found: Attributes<typeof addressAttributes>,
-): LinkAddress {
+  if (local === undefined) return undefined;
   return compact({
     link: header.index,
     address: interfaceAddress(local, header.prefixLength),
@@ -142,11 +135,5 @@ function addressDump({ family, link = 0 }: AddressFilter): NetlinkRequest {
 
 /** Returns the addresses in the socket's namespace. Throws KernelError. */
 export function listAddresses(socket: NetlinkSocket, filter: AddressFilter = {}): LinkAddress[] {
-  const wide = addressDump({ family: filter.family });
-  return dumpFiltered(socket, {
-    narrow: filter.link === undefined ? wide : addressDump(filter),
-    wide,
-    decode: decodeAddress,
-    wanted: (one) => filter.link === undefined || one.link === filter.link,
-  });
+  return dumpFiltered(socket, addressDump(filter), decodeAddress);
 }

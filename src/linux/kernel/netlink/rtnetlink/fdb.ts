@@ -119,13 +119,9 @@ function fdbDump({ link, master }: FdbFilter): NetlinkRequest {
 
 /** Returns the FDB entries in the socket's namespace. Throws KernelError. */
 export function listFdb(socket: NetlinkSocket, filter: FdbFilter = {}): FdbEntry[] {
-  const { link, master } = filter;
-  return dumpFiltered(socket, {
-    narrow: fdbDump(filter),
-    wide: fdbDump({}),
-    decode: decodeFdbEntry,
-    wanted: (one) =>
-      (link === undefined || one.link === link) &&
-      (master === undefined || one.master === master || one.link === master),
-  });
+  const { master } = filter;
+  // The kernel also returns the entries that the bridge's ports hold themselves.
+  return dumpFiltered(socket, fdbDump(filter), decodeFdbEntry).filter(
+    (one) => master === undefined || one.master === master || one.link === master,
+  );
 }

@@ -221,10 +221,6 @@ export function decodeLink(message: NetlinkMessage): Link | undefined {
   const header = ifinfomsg.read(payload);
   if (header.family !== AF_UNSPEC) return undefined;
   const found = linkAttributes.read(payload.subarray(ifinfomsg.size));
-  return linkFrom(header, found);
-}
-
-function linkFrom(header: Value<typeof ifinfomsg>, found: Attributes<typeof linkAttributes>): Link {
   return compact({
     index: header.index,
     name: found.name ?? "",
@@ -290,16 +286,10 @@ function query(index: number, name: string | undefined, filter: LinkFilter, obje
 
 /** Returns the links in the socket's namespace. Throws KernelError. */
 export function listLinks(socket: NetlinkSocket, filter: LinkFilter = {}): Link[] {
-  const wide = query(0, undefined, { netnsId: filter.netnsId }, "links");
-  const narrowed = filter.master !== undefined || filter.kind !== undefined;
-  return dumpFiltered(socket, {
-    narrow: narrowed ? query(0, undefined, filter, "links") : wide,
-    wide,
-    decode: decodeLink,
-    wanted: (link) =>
-      (filter.master === undefined || link.master === filter.master) &&
-      (filter.kind === undefined || (link.kind !== undefined && kindName(link.kind) === filter.kind)),
-  });
+  // The kernel ignores the kind if its module isn't loaded.
+  return dumpFiltered(socket, query(0, undefined, filter, "links"), decodeLink).filter(
+    ({ kind }) => filter.kind === undefined || (kind !== undefined && kindName(kind) === filter.kind),
+  );
 }
 
 /** Returns a link, or undefined if it doesn't exist. Throws KernelError. */

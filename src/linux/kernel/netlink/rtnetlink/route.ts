@@ -10,7 +10,7 @@ import {
   type Prefix,
   prefixOf,
 } from "../../../../core/index.ts";
-import { type Attributes, attribute, attributes, nested } from "../attributes.ts";
+import { attribute, attributes, nested } from "../attributes.ts";
 import type { PacketFlow } from "../flow.ts";
 import {
   type NetlinkMessage,
@@ -250,14 +250,7 @@ export function decodeRoute(message: NetlinkMessage): Route | undefined {
   const header = rtmsg.read(message.payload);
   const family = familyFromNumber(header.family);
   if (family === undefined) return undefined;
-  return routeFrom(header, family, routeAttributes.read(message.payload.subarray(rtmsg.size)));
-}
-
-function routeFrom(
-  header: Value<typeof rtmsg>,
-  family: Family,
-  found: Attributes<typeof routeAttributes>,
-): Route {
+  const found = routeAttributes.read(message.payload.subarray(rtmsg.size));
   const { destination, source, metrics, table, priority, ...rest } = found;
   return compact({
     ...rest,
@@ -311,20 +304,10 @@ export function routeQuery(filter: RouteFilter, to?: IpAddress, flags = 0): Netl
 
 /** Returns the routes in the socket's namespace, excluding cached routes. Throws KernelError. */
 export function listRoutes(socket: NetlinkSocket, filter: RouteFilter = {}): Route[] {
-  const { family, table, protocol } = filter;
+  const { family } = filter;
   // Dump IPv4 and IPv6 separately: a combined dump stops early if one of them doesn't have the table.
   const families: readonly Family[] = family === undefined ? [4, 6] : [family];
-  return families.flatMap((one) =>
-    dumpFiltered(socket, {
-      narrow: routeQuery({ ...filter, family: one }),
-      wide: routeQuery({ family: one }),
-      decode: decodeRoute,
-      wanted: (route) =>
-        ((route.flags ?? 0) & RTM_F_CLONED) === 0 &&
-        (table === undefined || route.table === table) &&
-        (protocol === undefined || route.protocol === protocol),
-    }),
-  );
+  return families.flatMap((one) => dumpFiltered(socket, routeQuery({ ...filter, family: one }), decodeRoute));
 }
 
 /** Errors that a lookup returns if there is no route or the route rejects traffic. */

@@ -1,5 +1,5 @@
 import { compact, type Family, type IpAddress, type Prefix, prefixOf } from "../../../../core/index.ts";
-import { type Attributes, attribute, attributes } from "../attributes.ts";
+import { attribute, attributes } from "../attributes.ts";
 import type { NetlinkMessage, NetlinkRequest } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { enumerated, ipAddress, padding, struct, text, u8, u16, u32, type Value } from "../wire.ts";
@@ -93,14 +93,7 @@ export function decodeRule(message: NetlinkMessage): RoutingRule | undefined {
   const header = fibRuleHeader.read(message.payload);
   const family = familyFromNumber(header.family);
   if (family === undefined) return undefined;
-  return ruleFrom(header, family, ruleAttributes.read(message.payload.subarray(fibRuleHeader.size)));
-}
-
-function ruleFrom(
-  header: Value<typeof fibRuleHeader>,
-  family: Family,
-  found: Attributes<typeof ruleAttributes>,
-): RoutingRule {
+  const found = ruleAttributes.read(message.payload.subarray(fibRuleHeader.size));
   const { from, to, table, suppressPrefixLength: suppress, ...rest } = found;
   const prefix = (address: IpAddress | undefined, length: number) =>
     address === undefined && length === 0
