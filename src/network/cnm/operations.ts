@@ -140,42 +140,27 @@ export class Background {
   }
 }
 
-/** Histogram bucket upper bounds, in ms. An overflow bucket counts anything longer. */
-export const durationBounds: readonly number[] = [
-  1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000,
-];
-
-/** A histogram of durations. All counters are monotonic. */
+/** Totals for one kind of operation. All counters are monotonic. */
 export interface Durations {
   readonly count: number;
   /** The number of operations that failed. */
   readonly failures: number;
   /** The sum of all durations, in ms. */
   readonly totalMs: number;
-  /** Per-bucket counts (not cumulative). The bounds in {@link durationBounds} are inclusive. */
-  readonly buckets: readonly number[];
 }
 
 export class DurationCounter {
   #count = 0;
   #failures = 0;
   #totalMs = 0;
-  readonly #buckets = new Array<number>(durationBounds.length + 1).fill(0);
 
   add(ms: number, failed: boolean): void {
     this.#count++;
     if (failed) this.#failures++;
     this.#totalMs += ms;
-    let index = 0;
-    for (const bound of durationBounds) {
-      if (ms <= bound) break;
-      index++;
-    }
-    this.#buckets[index] = (this.#buckets[index] ?? 0) + 1;
   }
 
   get stats(): Durations {
-    const buckets = [...this.#buckets];
-    return { count: this.#count, failures: this.#failures, totalMs: this.#totalMs, buckets };
+    return { count: this.#count, failures: this.#failures, totalMs: this.#totalMs };
   }
 }

@@ -10,7 +10,7 @@ import {
 import { type DnsCounters, newCounters } from "./counters.ts";
 import { FairShare } from "./fair-share.ts";
 import { discardFd } from "./fd.ts";
-import { defaultForwardLimits, Forwarder, type ForwardStats } from "./forward/forwarder.ts";
+import { defaultForwardLimits, Forwarder } from "./forward/forwarder.ts";
 import { linuxSockets } from "./forward/linux-sockets.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
 import { NameFilter, type NameFilterInit, type NameRules } from "./name-filter.ts";
@@ -24,10 +24,9 @@ import { systemTimer } from "./timers.ts";
 
 export interface DnsStats {
   readonly sandboxes: number;
-  readonly networks: number;
-  readonly endpoints: number;
   readonly counters: DnsCounters;
-  readonly forwarding: ForwardStats;
+  /** The number of upstream lookups in flight. */
+  readonly lookups: number;
 }
 
 /** Maximum TCP connections across all sandboxes. There is also a per-sandbox limit. */
@@ -50,7 +49,6 @@ export class DnsHost {
     random: systemRandom,
     now: systemClock.monotonic,
     startTimer: systemTimer,
-    counters: this.#counters,
     limits: defaultForwardLimits,
     filterOf: (sandbox) => this.#filters.get(sandbox),
   });
@@ -161,12 +159,7 @@ export class DnsHost {
   stats(): DnsStats {
     let sandboxes = 0;
     for (const { server } of this.#sandboxes.values()) if (server !== undefined) sandboxes++;
-    return {
-      sandboxes,
-      ...this.#table.size,
-      counters: this.#counters,
-      forwarding: this.#forwarder.stats(),
-    };
+    return { sandboxes, counters: this.#counters, lookups: this.#forwarder.lookups };
   }
 
   /** Stops serving all sandboxes, even if some fail, then throws any errors. */

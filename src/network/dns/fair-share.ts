@@ -14,10 +14,6 @@ export class FairShare<Client> {
     this.#slots = slots;
   }
 
-  get taken(): number {
-    return this.#total;
-  }
-
   get free(): number {
     return this.#slots - this.#total;
   }

@@ -114,13 +114,6 @@ export class NameTable {
     return undefined;
   }
 
-  /** Number of non-empty networks and total number of endpoints. */
-  get size(): { readonly networks: number; readonly endpoints: number } {
-    let endpoints = 0;
-    for (const record of this.#networks.values()) endpoints += record.endpoints.size;
-    return { networks: this.#networks.size, endpoints };
-  }
-
   #add(network: Id): NetworkRecord {
     const record: NetworkRecord = {
       names: new Map(),

@@ -66,7 +66,6 @@ class TcpConnections {
       socket.destroy();
       return;
     }
-    counters.connections++;
     this.#sockets.add(socket);
     const connection = new TcpConnection(socket, {
       ...this.#init,

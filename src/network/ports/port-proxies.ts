@@ -35,19 +35,10 @@ export interface ProxyCounters {
   connections: number;
   /** TCP connections to a target that were refused, timed out, or failed for lack of file descriptors. */
   connectionFailures: number;
-  /**
-   * How often a port stopped accepting connections because it hit a connection limit or the process ran out
-   * of descriptors or memory.
-   */
-  heldBack: number;
   /** UDP sessions created. */
   sessions: number;
   /** UDP sessions that failed to start or were refused by the target. */
   sessionFailures: number;
-  /** UDP sessions closed early to make room for newer ones. */
-  sessionsEvicted: number;
-  /** Datagrams that could not be forwarded. */
-  datagramsDropped: number;
   /** Bytes forwarded from clients to targets. */
   bytesIn: number;
   /** Bytes forwarded from targets to clients. */
@@ -58,11 +49,8 @@ export function newProxyCounters(): ProxyCounters {
   return {
     connections: 0,
     connectionFailures: 0,
-    heldBack: 0,
     sessions: 0,
     sessionFailures: 0,
-    sessionsEvicted: 0,
-    datagramsDropped: 0,
     bytesIn: 0,
     bytesOut: 0,
   };

@@ -111,7 +111,6 @@ export class TcpProxy {
   }
 
   #pause(): void {
-    this.#shared.context.counters.heldBack++;
     this.#shared.paused.add(this);
     this.#shared.context.poller.change(this.#fd, 0);
   }

@@ -68,7 +68,7 @@ export class UdpProxy {
   }
 
   #receive(): void {
-    const { context, datagram } = this.#shared;
+    const { datagram } = this.#shared;
     for (let i = 0; i < maxDatagrams; i++) {
       try {
         const length = datagram.receive(this.#fd);
@@ -76,7 +76,7 @@ export class UdpProxy {
         this.#forward(datagram.originKey(), length);
       } catch (error) {
         if (!isKernelError(error)) throw error;
-        context.counters.datagramsDropped++; // a network error, which the kernel reports once
+        // The kernel reports a network error only once, so keep reading.
       }
     }
   }
@@ -84,18 +84,12 @@ export class UdpProxy {
   #forward(key: string, length: number): void {
     const { context, datagram } = this.#shared;
     const session = this.#sessions.get(key) ?? this.#startSession(datagram.origin(key));
-    if (session === undefined) {
-      context.counters.datagramsDropped++;
-      return;
-    }
+    if (session === undefined) return;
     this.#markUsed(session);
     try {
-      if (sys.sendNow(session.fd, datagram.payload, length) === undefined)
-        context.counters.datagramsDropped++;
-      else context.counters.bytesIn += length;
+      if (sys.sendNow(session.fd, datagram.payload, length) !== undefined) context.counters.bytesIn += length;
     } catch (error) {
       this.#handleError(session, error);
-      context.counters.datagramsDropped++;
     }
   }
 
@@ -118,10 +112,9 @@ export class UdpProxy {
     const { counters } = this.#shared.context;
     try {
       if (this.#shared.datagram.reply(this.#fd, origin, length)) counters.bytesOut += length;
-      else counters.datagramsDropped++;
     } catch (error) {
       if (!isKernelError(error)) throw error;
-      counters.datagramsDropped++; // the client is unreachable now
+      // The client is unreachable now, so the reply is dropped.
     }
   }
 
@@ -177,7 +170,6 @@ export class UdpProxy {
     const full = this.#sessions.size >= context.limits.maxSessionsPerPort;
     const [oldest] = full ? this.#sessions.values() : sessions;
     if (oldest === undefined || (!full && sessions.size < context.limits.maxSessions)) return;
-    context.counters.sessionsEvicted++;
     oldest.port.closeSession(oldest);
   }
 

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
+import { rcode } from "../../../src/network/dns/protocol.ts";
 import { until } from "../../e2e/until.ts";
 import type { TestNetns } from "../../support/netns-fixture.ts";
 import { openFdCount } from "./bound-sockets.ts";
@@ -59,14 +60,14 @@ suite("resolver under attack from a sandbox", () => {
         for (let i = 0; i < 40; i++) {
           for (let j = 0; j < 100; j++) flooder.send(queryFor(`n${i}-${j}.bad.test`));
           await calm.checkDns(`n${i}.good.test`, goodAddress);
-          const { forwarding } = await service.stats();
-          assert.ok(forwarding.lookups <= 1024, `${forwarding.lookups} lookups`);
+          const { lookups } = await service.stats();
+          assert.ok(lookups <= 1024, `${lookups} lookups`);
           assert.ok(openFdCount() - before <= 1024 + 8, `${openFdCount() - before} descriptors`);
         }
-        const { counters, forwarding } = await service.stats();
-        assert.ok(counters.limited > 1000, `${counters.limited} were rejected`);
-        assert.equal(forwarding.upstreams[0]?.state, "up");
-        await until("all lookups finish", async () => (await service.stats()).forwarding.lookups === 0);
+        const { counters } = await service.stats();
+        const rejected = counters.replies[rcode.SERVFAIL] ?? 0;
+        assert.ok(rejected > 1000, `${rejected} were rejected`);
+        await until("all lookups finish", async () => (await service.stats()).lookups === 0);
       } finally {
         flooder.close();
       }
@@ -99,7 +100,6 @@ suite("resolver under attack from a sandbox", () => {
       const grown = (await measureMemory()).external - memory.external;
       assert.ok(grown < 16 << 20, `memory grew by ${grown} bytes`);
       const { counters } = await service.stats();
-      assert.ok(counters.connections > 10_000);
       assert.ok(counters.connectionsCut >= 10_000 - 64, `${counters.connectionsCut} cut`);
       neighbor.close();
       crowd.kill("SIGKILL");

@@ -16,7 +16,6 @@ test("a single client gets at most half of the remaining capacity", () => {
   assert.equal(takeAll(slots, "b"), 24);
   assert.equal(takeAll(slots, "c"), 12);
   assert.equal(slots.takenBy("a"), 48);
-  assert.equal(slots.taken, 84);
 });
 
 test("competing clients converge to equal shares", () => {
@@ -41,8 +40,8 @@ test("existing clients always leave capacity for a new client", () => {
         if (take) slots.take(who);
         else slots.release(who);
         const sum = ["a", "b", "c", "d"].reduce((all, one) => all + slots.takenBy(one), 0);
-        assert.equal(slots.taken, sum);
-        assert.ok(slots.taken < total);
+        assert.equal(slots.free, total - sum);
+        assert.ok(slots.free > 0);
       }
       assert.equal(slots.take("new"), true);
     }),

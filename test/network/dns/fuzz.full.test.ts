@@ -110,11 +110,7 @@ async function attackWith(attackers: readonly Attacker[], count: number, rig: Re
   await pumpUntil(attackers, "all connections are closed", () =>
     attackers.every(({ openConnections }) => openConnections === 0),
   );
-  await pumpUntil(
-    attackers,
-    "every lookup ends",
-    async () => (await service.stats()).forwarding.lookups === 0,
-  );
+  await pumpUntil(attackers, "every lookup ends", async () => (await service.stats()).lookups === 0);
 }
 
 function sum(numbers: readonly number[]): number {

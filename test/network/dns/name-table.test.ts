@@ -26,7 +26,6 @@ test("a name shared by several endpoints resolves to all their addresses", () =>
   assert.equal(lookup(table, net1, "first", 4), undefined);
   table.withdraw(net1, web2);
   assert.equal(lookup(table, net1, "web", 4), undefined);
-  assert.deepEqual(table.size, { networks: 0, endpoints: 0 });
 });
 
 test("registering an endpoint again replaces its previous names and addresses", () => {

@@ -105,11 +105,15 @@ test("restores every container's DNS records and settings after a worker thread 
     const before = openFdCount();
     await rig.crash();
     timers.advance(0);
-    const { sandboxes, endpoints, forwarding } = await resolver.stats();
-    assert.deepEqual([sandboxes, endpoints, forwarding.upstreams.length], [2, 1, 1]);
+    assert.equal((await resolver.stats()).sandboxes, 2);
     for (const name of ["web", "web.net", "db"]) {
       assert.deepEqual(dataOf(await rig.ask(sandbox, name)), ["10.0.0.1"], name);
     }
+    assert.equal(
+      (await rig.ask(sandbox, "unknown")).rcode,
+      "SERVFAIL",
+      "forwarded to an unreachable upstream",
+    );
     assert.equal((await rig.ask(other, "web")).rcode, "NXDOMAIN");
     assert.equal(openFdCount(), before);
     assert.match(rig.events.join(), /^worker thread weft-dns exited unexpectedly: worker test crash$/);

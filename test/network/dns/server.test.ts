@@ -72,7 +72,7 @@ test("delivers delayed responses only while the server is open", async () => {
 });
 
 test("handles fragmented and coalesced TCP messages", async () => {
-  await withServer(reverse, {}, async ({ tcpPort, counters }) => {
+  await withServer(reverse, {}, async ({ tcpPort }) => {
     const client = await TcpClient.open(tcpPort);
     client.socket.setNoDelay(true);
     for (const byte of framed(Buffer.from("slow"))) {
@@ -89,7 +89,6 @@ test("handles fragmented and coalesced TCP messages", async () => {
       replies.map((reply) => Buffer.from(reply).reverse().toString()),
       many.map(String),
     );
-    assert.equal(counters.connections, 1);
     await client.close();
   });
 });
@@ -149,8 +148,8 @@ test("evicts the connection that has been idle longest when the connection limit
     const fifth = await TcpClient.open(tcpPort);
     await oldest.closed;
     for (const client of [fifth, third, fourth]) await ask(client);
-    const { connections, connectionsCut, connectionsRefused } = counters;
-    assert.deepEqual([connections, connectionsCut, connectionsRefused], [5, 2, 0]);
+    const { connectionsCut, connectionsRefused } = counters;
+    assert.deepEqual([connectionsCut, connectionsRefused], [2, 0]);
     await Promise.all([third, fourth, fifth].map((client) => client.close()));
   });
 });
@@ -196,8 +195,8 @@ test("one container cannot evict another container's TCP connection at the globa
   await first.closed;
   const refused = await TcpClient.open(other.tcpPort);
   await refused.closed;
-  const { connections, connectionsCut, connectionsRefused } = counters;
-  assert.deepEqual([connections, connectionsCut, connectionsRefused], [2, 1, 1]);
+  const { connectionsCut, connectionsRefused } = counters;
+  assert.deepEqual([connectionsCut, connectionsRefused], [1, 1]);
   await next.close();
   while (left === 0) await nextTurn();
   const after = await TcpClient.open(other.tcpPort);

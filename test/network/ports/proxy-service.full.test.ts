@@ -264,7 +264,7 @@ test("sends UDP replies from the address that the client sent to", async () => {
       await Promise.all([closed(one), closed(other)]);
     }
     const { counters, openSessions } = await fixture.service.stats();
-    assert.deepEqual([counters.sessions, openSessions, counters.datagramsDropped], [14, 14, 0]);
+    assert.deepEqual([counters.sessions, openSessions], [14, 14]);
     await closed(server);
   });
 });

@@ -7,10 +7,6 @@ import type { CountedKernel, KernelStats } from "./counted-kernel.ts";
 
 /** Controller metrics since startup. */
 export interface ControllerStats {
-  /** Current object counts, including networks, endpoints and sandboxes being deleted. */
-  readonly networks: number;
-  readonly endpoints: number;
-  readonly sandboxes: number;
   /** Durations per operation type. Types that never ran are omitted. */
   readonly operations: Readonly<Partial<Record<Verb, Durations>>>;
   /** The number of operations in progress. */
@@ -46,12 +42,9 @@ export async function statsOf(
   repairs: RepairCounters,
 ): Promise<ControllerStats> {
   const [dns, proxies] = await Promise.all([tryFetch(threads.dns), tryFetch(threads.proxies)]);
-  const { tables, operations, background, hostPorts, lostPorts } = context;
+  const { operations, background, hostPorts, lostPorts } = context;
   const lost = [...lostPorts.values()].reduce((sum, ports) => sum + ports.size, 0);
   return {
-    networks: tables.networks.size,
-    endpoints: tables.endpoints.size,
-    sandboxes: tables.sandboxes.size,
     operations: operations.stats,
     running: operations.running,
     background: background.size,

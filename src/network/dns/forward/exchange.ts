@@ -1,5 +1,4 @@
 import type { Random } from "../../../core/index.ts";
-import type { DnsCounters } from "../counters.ts";
 import { rcode } from "../protocol.ts";
 import type { ServerSlots } from "./socket-slots.ts";
 import type { Upstream } from "./upstream.ts";
@@ -48,7 +47,6 @@ export interface ExchangeDeps {
   readonly random: Random;
   /** Returns the time in ms from a monotonic clock. */
   readonly now: () => number;
-  readonly counters: DnsCounters;
   /** Limits the number of open sockets, per server and per sandbox. */
   readonly slots: ServerSlots<Upstream>;
 }
@@ -104,7 +102,6 @@ export class Exchange {
       this.#send("udp");
       return;
     }
-    this.#deps.counters.limited++;
     this.#done({ kind: "no-socket" });
   }
 
@@ -118,7 +115,7 @@ export class Exchange {
 
   /** Sends the query from a new socket with a new ID. */
   #send(transport: "udp" | "tcp"): void {
-    const { sockets, counters, random } = this.#deps;
+    const { sockets, random } = this.#deps;
     this.#socket?.close();
     this.#socket = undefined;
     this.#transport = transport;
@@ -133,11 +130,7 @@ export class Exchange {
     } catch {
       // The namespace is gone, there is no route, or we're out of descriptors. The client gets SERVFAIL.
       this.#finish(this.#truncated ?? { kind: "not-sent" });
-      return;
     }
-    this.#upstream.recordQuery();
-    counters.upstreamQueries++;
-    if (transport === "tcp") counters.upstreamOverTcp++;
   }
 
   #handleReply(reply: UpstreamReply): void {
@@ -165,7 +158,6 @@ export class Exchange {
   }
 
   #handleStray(): void {
-    this.#deps.counters.strayAnswers++;
     if (++this.#strays < maxStrayMessages) return;
     this.#strays = 0;
     if (this.#transport === "udp") this.#send("tcp");

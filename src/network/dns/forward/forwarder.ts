@@ -11,7 +11,7 @@ import { Lookup, type LookupDeps, type LookupResult } from "./lookup.ts";
 import { Probes } from "./probes.ts";
 import { withSearch } from "./search.ts";
 import { SocketSlots } from "./socket-slots.ts";
-import type { Upstream, UpstreamStatus } from "./upstream.ts";
+import type { Upstream } from "./upstream.ts";
 import { type UpstreamQuestion, upstreamQuestion } from "./upstream-question.ts";
 import { type Forwarding, usableServers } from "./upstream-server.ts";
 import { type UpstreamSet, UpstreamSets } from "./upstream-sets.ts";
@@ -43,15 +43,6 @@ export interface ForwarderInit extends Omit<LookupDeps, "slots"> {
   readonly limits: ForwardLimits;
   /** Returns the filter for every name that a sandbox sends upstream, including those in search domains. */
   readonly filterOf?: (sandbox: Id) => NameFilter | undefined;
-}
-
-export interface ForwardStats {
-  /** All upstream servers in use. */
-  readonly upstreams: readonly UpstreamStatus[];
-  readonly cacheEntries: number;
-  readonly cacheBytes: number;
-  /** The number of in-flight lookups. */
-  readonly lookups: number;
 }
 
 interface SandboxForwarding {
@@ -151,14 +142,9 @@ export class Forwarder {
     this.#cache.clear();
   }
 
-  stats(): ForwardStats {
-    const { entries, bytes } = this.#cache.size;
-    return {
-      upstreams: this.#sets.statuses(),
-      cacheEntries: entries,
-      cacheBytes: bytes,
-      lookups: this.#lookups.size,
-    };
+  /** The number of lookups in flight. */
+  get lookups(): number {
+    return this.#lookups.size;
   }
 
   /** Removes all sandboxes and closes all sockets. */
@@ -173,30 +159,23 @@ export class Forwarder {
 
   #forward(entry: SandboxForwarding, { query, transport }: ForwardRequest): Reply | Promise<Reply> {
     const { sandbox, set } = entry;
-    const { counters, now } = this.#init;
-    counters.forwarded++;
     if (isRefusedType(query.question.type)) return encodeErrorReply(query, rcode.REFUSED);
     const question = upstreamQuestion(query);
     const key = `${set.id} ${question.key}`;
     const limit = answerLimit(query, transport);
-    const time = now();
+    const time = this.#init.now();
     const cached = this.#cache.get(key, time, sandbox);
     if (cached !== undefined) {
-      counters.cacheHits++;
       return encodeResult(query, cached.result, Math.floor((time - cached.storedAt) / 1000), limit);
     }
     if (!this.#tryAcquire(sandbox, key)) {
-      counters.limited++;
       return encodeErrorReply(query, rcode.SERVFAIL); // fail fast instead of letting the client time out
     }
     return new Promise((resolve) => {
       const waiter = { sandbox, query: copyQuery(query), limit, resolve };
       const pending = this.#lookups.get(key);
       if (pending === undefined) this.#start(key, entry, question, waiter);
-      else {
-        counters.deduplicated++;
-        pending.waiters.push(waiter);
-      }
+      else pending.waiters.push(waiter);
     });
   }
 

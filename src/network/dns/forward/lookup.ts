@@ -148,7 +148,6 @@ export class Lookup {
 
   #handleTimeout(attempt: Attempt): void {
     attempt.state = "silent";
-    this.#deps.counters.upstreamTimeouts++;
     attempt.upstream.recordTimeout(attempt.startedAt);
     this.#anyQuerySent = true;
     this.#finishIfNegative();

@@ -66,14 +66,11 @@ export class Probes {
   }
 
   #probe(upstream: Upstream, current: UpstreamQuestion | undefined): void {
-    const { now, startTimer, counters } = this.#deps;
+    const { now, startTimer } = this.#deps;
     const probe: Probe = { exchanges: [], startedAt: now(), timer: undefined };
     this.#running.set(upstream, probe);
     probe.timer = startTimer(attemptTimeoutMs / 2, () => {
-      probe.timer = startTimer(attemptTimeoutMs / 2, () => {
-        counters.upstreamTimeouts++;
-        this.#failed(upstream, probe);
-      });
+      probe.timer = startTimer(attemptTimeoutMs / 2, () => this.#failed(upstream, probe));
       this.#query(upstream, probe, rootServers, true); // the first query may be lost, or EDNS unsupported
     });
     if (current !== undefined) this.#query(upstream, probe, current, false);
@@ -103,7 +100,7 @@ export class Probes {
   }
 
   #failed(upstream: Upstream, probe: Probe): void {
-    if (upstream.recordProbeFailure(probe.startedAt, this.#deps.now())) this.#deps.counters.serversDown++;
+    upstream.recordProbeFailure(probe.startedAt, this.#deps.now());
     this.cancel(upstream);
   }
 

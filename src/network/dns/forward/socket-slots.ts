@@ -20,10 +20,6 @@ export class SocketSlots<Server, User> {
     this.#servers = new FairShare(slots);
   }
 
-  get taken(): number {
-    return this.#servers.taken;
-  }
-
   /** Returns a handle that acquires slots on behalf of `user`. */
   of(user: User): ServerSlots<Server> {
     return { take: (server) => this.#take(server, user), release: (server) => this.#release(server, user) };

@@ -1,4 +1,4 @@
-import { Upstream, type UpstreamStatus } from "./upstream.ts";
+import { Upstream } from "./upstream.ts";
 import { serverKey, type UpstreamServer } from "./upstream-server.ts";
 
 /** A list of upstream servers, shared by all sandboxes that use the same servers in the same order. */
@@ -45,10 +45,6 @@ export class UpstreamSets {
     if (shared === undefined || --shared.refs > 0) return;
     this.#sets.delete(key);
     for (const upstream of set.upstreams) this.#releaseUpstream(upstream);
-  }
-
-  statuses(): readonly UpstreamStatus[] {
-    return [...this.#upstreams.values()].map(({ value }) => value.status);
   }
 
   #upstream(server: UpstreamServer): Upstream {

@@ -1,26 +1,4 @@
-import type { IpAddress } from "../../../core/index.ts";
-import { portOf, type UpstreamServer } from "./upstream-server.ts";
-
-/** Health and query counters for an upstream server. */
-export interface UpstreamStatus {
-  readonly address: IpAddress;
-  readonly port: number;
-  /** Path of the network namespace that queries are sent from. */
-  readonly netns: string;
-  /**
-   * A server is "down" after several consecutive failures followed by a failed health probe. It is queried
-   * last until it responds again.
-   */
-  readonly state: "up" | "down";
-  /** Smoothed response time in ms. Absent before the first answer. */
-  readonly rttMs?: number;
-  /** Number of queries sent. */
-  readonly queries: number;
-  /** Number of usable answers. */
-  readonly answered: number;
-  /** Number of queries that timed out, were too slow, or couldn't reach the server. */
-  readonly failed: number;
-}
+import type { UpstreamServer } from "./upstream-server.ts";
 
 /** Number of consecutive failures that triggers a health probe. */
 const failuresUntilSuspect = 3;
@@ -42,9 +20,6 @@ const rttWeight = 1 / 8;
 export class Upstream {
   readonly server: UpstreamServer;
   #rttMs: number | undefined;
-  #queries = 0;
-  #answered = 0;
-  #failed = 0;
   #failureStreak = 0;
   #lastAnswerAt = Number.NEGATIVE_INFINITY;
   #down: { until: number; retryMs: number } | undefined;
@@ -55,14 +30,9 @@ export class Upstream {
     this.server = server;
   }
 
-  recordQuery(): void {
-    this.#queries++;
-  }
-
   /** Records a usable answer, its round-trip time if known, and whether the query used EDNS. */
   recordAnswer(now: number, rttMs: number | undefined, edns: boolean): void {
     this.markAlive(now);
-    this.#answered++;
     if (edns) this.#supportsEdns = true;
     if (rttMs === undefined) return;
     this.#rttMs = this.#rttMs === undefined ? rttMs : this.#rttMs + (rttMs - this.#rttMs) * rttWeight;
@@ -77,7 +47,6 @@ export class Upstream {
 
   /** Records that the server could not be reached or sent a malformed answer. */
   recordFailure(): void {
-    this.#failed++;
     this.#failureStreak++;
   }
 
@@ -86,22 +55,20 @@ export class Upstream {
    * server has answered another query since then.
    */
   recordTimeout(sentAt: number): void {
-    this.#failed++;
     if (this.#lastAnswerAt <= sentAt) this.#failureStreak++;
   }
 
   /**
-   * Records the failure of a probe started at `sentAt`. Returns true if this marked the server down.
+   * Records the failure of a probe started at `sentAt`.
    *
    * Only a failed probe can mark a server down. Failed lookups aren't enough, because any sandbox can query
    * names that make a healthy server time out.
    */
-  recordProbeFailure(sentAt: number, now: number): boolean {
-    if (this.#lastAnswerAt > sentAt) return false;
+  recordProbeFailure(sentAt: number, now: number): void {
+    if (this.#lastAnswerAt > sentAt) return;
     const before = this.#down;
     const retryMs = before === undefined ? firstRetryMs : Math.min(before.retryMs * 2, maxRetryMs);
     this.#down = { until: now + retryMs, retryMs };
-    return before === undefined;
   }
 
   /** Whether the server has had enough consecutive failures to need a health probe. */
@@ -137,20 +104,6 @@ export class Upstream {
     if (this.isDown) return downFallbackMs;
     if (this.#rttMs === undefined) return unknownFallbackMs;
     return Math.min(Math.max(this.#rttMs * fallbackFactor, minFallbackMs), maxFallbackMs);
-  }
-
-  get status(): UpstreamStatus {
-    const { address, netns } = this.server;
-    return {
-      address,
-      port: portOf(this.server),
-      netns,
-      state: this.isDown ? "down" : "up",
-      ...(this.#rttMs === undefined ? {} : { rttMs: this.#rttMs }),
-      queries: this.#queries,
-      answered: this.#answered,
-      failed: this.#failed,
-    };
   }
 }
 

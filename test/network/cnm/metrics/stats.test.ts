@@ -1,21 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Controller } from "../../../../src/network/cnm/index.ts";
-import { DurationCounter, durationBounds } from "../../../../src/network/cnm/operations.ts";
 import { temporaryDir } from "../../../core/store/temporary-dir.ts";
 import { withNetns } from "../../../support/netns-fixture.ts";
 import { onBoth } from "../world.ts";
 
-test("counts each duration in the first bucket that fits", () => {
-  const counter = new DurationCounter();
-  for (const ms of [0, 1, 1.5, 2.5, 10_000, 10_001]) counter.add(ms, ms > 10_000);
-  const { count, failures, totalMs, buckets } = counter.stats;
-  assert.deepEqual([count, failures, totalMs], [6, 1, 20_006]);
-  assert.equal(buckets.length, durationBounds.length + 1);
-  assert.deepEqual([buckets[0], buckets[1], buckets.at(-2), buckets.at(-1)], [2, 2, 1, 1]);
-});
-
-onBoth("stats() reports operation, failure and object counts", async (world) => {
+onBoth("stats() reports operation and failure counts", async (world) => {
   const { controller } = world;
   const network = await controller.createNetwork("bridge", "net");
   await assert.rejects(controller.createNetwork("bridge", "net"));
@@ -40,13 +30,13 @@ onBoth("stats() reports operation, failure and object counts", async (world) => 
   ]);
   assert.deepEqual(ports, { published: 2, lost: 0 });
   const repairs = { repairs: 0, repairedObjects: 0 };
-  assert.deepEqual(rest, { networks: 1, endpoints: 1, sandboxes: 1, running: 0, background: 0, repairs });
+  assert.deepEqual(rest, { running: 0, background: 0, repairs });
   assert.equal(kernel.batches.failures, 0);
   assert.equal(kernel.rejected, 0);
   assert.ok(kernel.changes > kernel.batches.count && kernel.batches.count > 0);
   assert.equal(kernel.reads.count > 0, true);
   await controller.close();
-  assert.equal((await controller.stats()).sandboxes, 1);
+  assert.equal((await controller.stats()).running, 0);
   await world.open();
 });
 

@@ -1,5 +1,4 @@
 import { type Id, systemRandom } from "../../../../src/core/index.ts";
-import { newCounters } from "../../../../src/network/dns/counters.ts";
 import {
   defaultForwardLimits,
   Forwarder,
@@ -18,7 +17,6 @@ export const sandbox = idOf(101);
 export class ForwardRig {
   readonly sockets = new ManualSockets();
   readonly timers = new ManualTimers();
-  readonly counters = newCounters();
   readonly filters = new Map<Id, NameFilter>();
   readonly forwarder: Forwarder;
 
@@ -29,7 +27,6 @@ export class ForwardRig {
       random: systemRandom,
       now: this.timers.now,
       startTimer: this.timers.start,
-      counters: this.counters,
       limits: { ...defaultForwardLimits, ...limits },
       filterOf: (id) => this.filters.get(id),
     });

@@ -55,8 +55,7 @@ test("answers identical concurrent queries with a single upstream request", asyn
     [2, "WWW.example.org", "192.0.2.1", 1],
     [3, "www.EXAMPLE.org", "192.0.2.1", 0],
   ]);
-  const { forwarded, deduplicated, upstreamQueries, cacheHits } = rig.counters;
-  assert.deepEqual([forwarded, deduplicated, upstreamQueries, cacheHits], [3, 2, 1, 0]);
+  assert.equal(rig.sockets.sent.length, 1);
 });
 
 test("a pending query survives reuse of its receive buffer", async () => {
@@ -79,7 +78,7 @@ test("cached answers count down their TTLs and expire", async () => {
   assert.ok(reply instanceof Uint8Array, "cache hits are synchronous");
   const [record] = decodeResponse(reply).answers ?? [];
   assert.equal(record !== undefined && "ttl" in record ? record.ttl : 0, 40);
-  assert.deepEqual([rig.counters.cacheHits, rig.sockets.sent.length], [1, 1]);
+  assert.equal(rig.sockets.sent.length, 1);
   rig.timers.advance(39_001);
   const again = rig.ask();
   assert.equal(rig.sockets.sent.length, 2);
@@ -134,7 +133,7 @@ test("retries a truncated response over TCP and caches the full answer", async (
   rig.sockets.last.answer({ answers: many });
   assert.equal((await reply).answers?.length, 60);
   const small = await rig.ask();
-  assert.deepEqual([small.flag_tc, rig.sockets.sent.length, rig.counters.upstreamOverTcp], [true, 2, 1]);
+  assert.deepEqual([small.flag_tc, rig.sockets.log], [true, [`${a} udp`, `${a} tcp`]]);
   assert.equal((await rig.ask(query, "tcp")).answers?.length, 60);
 });
 
@@ -146,9 +145,9 @@ test("returns the truncated response without caching it if the TCP retry fails",
     rig.sockets.last.answer({ flags: 0x0200 });
     rig.sockets.last.fail();
     const { flag_tc, rcode } = await reply;
-    assert.deepEqual([flag_tc, rcode, rig.forwarder.stats().cacheEntries], [true, "NOERROR", 0], fail);
+    assert.deepEqual([flag_tc, rcode], [true, "NOERROR"], fail);
   }
-  assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
+  assert.equal((await rig.ask()).rcode, "SERVFAIL", "nothing was cached");
 });
 
 test("switches to TCP after too many spoofed UDP responses", async () => {
@@ -162,7 +161,7 @@ test("switches to TCP after too many spoofed UDP responses", async () => {
     forged.writeUInt16BE((right + guess) & 0xffff, 0);
     sent.deliver(forged);
   }
-  assert.deepEqual([rig.counters.strayAnswers, rig.sockets.log.at(-1)], [16, `${a} tcp`]);
+  assert.equal(rig.sockets.log.at(-1), `${a} tcp`);
   rig.sockets.last.answer(found);
   assert.deepEqual(dataOf(await reply), ["192.0.2.1"]);
 });
@@ -200,13 +199,8 @@ test("changing the upstream server does not interrupt in-flight lookups", async 
   rig.sockets.sent[1]?.answer({ answers: aRecords("www.example.org", 60, "192.0.2.9") });
   assert.deepEqual([dataOf(await before), dataOf(await after)], [["192.0.2.1"], ["192.0.2.9"]]);
   assert.deepEqual(dataOf(await rig.ask()), ["192.0.2.9"], "the old upstream's answer is not reused");
-  assert.deepEqual(
-    rig.forwarder.stats().upstreams.map(({ address }) => address),
-    ["10.0.0.9"],
-  );
   rig.forwarder.set(sandbox, { servers: [] });
   assert.equal(rig.forwarder.upstreamsOf(sandbox), undefined);
-  assert.deepEqual(rig.forwarder.stats().upstreams, []);
 });
 
 test("removing a container cancels only the lookups that no other container is waiting for", async () => {
@@ -224,7 +218,7 @@ test("removing a container cancels only the lookups that no other container is w
   const last = rig.raw(queryFor("last.example.org"), "udp", neighbor);
   rig.forwarder.close();
   assert.equal(await last, undefined);
-  assert.deepEqual([rig.sockets.open, rig.timers.running, rig.forwarder.stats().lookups], [0, 0, 0]);
+  assert.deepEqual([rig.sockets.open, rig.timers.running, rig.forwarder.lookups], [0, 0, 0]);
   assert.equal(rig.forwarder.upstreamsOf(neighbor), undefined);
 });
 
@@ -233,7 +227,6 @@ test("returns SERVFAIL only to the container that has too many pending lookups",
   rig.forwarder.set(neighbor, { servers: servers(a) });
   const flood = Array.from({ length: 100 }, (_, i) => rig.ask(queryFor(`n${i}.example.org`)));
   assert.equal(rig.sockets.open, 32);
-  assert.equal(rig.counters.limited, 68);
   const served = rig.ask(query, "udp", neighbor);
   rig.sockets.last.answer(found);
   assert.equal((await served).rcode, "NOERROR");
@@ -278,7 +271,7 @@ test("limits how many duplicate queries can wait for one upstream response", asy
   rig.sockets.last.answer(found);
   const codes = (await Promise.all(replies)).map(({ rcode }) => rcode);
   assert.equal(codes.filter((code) => code === "NOERROR").length, 10);
-  assert.equal(rig.counters.limited, 20);
+  assert.equal(codes.filter((code) => code === "SERVFAIL").length, 20);
 });
 
 test("an unresponsive upstream cannot exhaust the socket pool", async () => {
@@ -316,7 +309,6 @@ test("a sandbox that queries many names evicts only its own cache entries", asyn
     rig.sockets.last.answer({ answers: aRecords(`n${i}.example.org`, 60, "192.0.2.1") });
     await reply;
   }
-  assert.equal(rig.forwarder.stats().cacheEntries, 50);
   const before = rig.sockets.sent.length;
   assert.deepEqual(dataOf(await rig.ask(query, "udp", neighbor)), ["192.0.2.1"]);
   assert.equal(rig.sockets.sent.length, before);

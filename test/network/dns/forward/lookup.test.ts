@@ -131,7 +131,7 @@ test("treats a CNAME with no record of the requested type as a negative answer",
 });
 
 test("retries unresponsive upstreams and gives up before the client times out", async () => {
-  const { sockets, timers, counters, ask } = rig(a);
+  const { sockets, timers, ask } = rig(a);
   const reply = ask();
   const when: number[] = [];
   for (let ms = 0; ms < 4500; ms += 100) {
@@ -140,7 +140,7 @@ test("retries unresponsive upstreams and gives up before the client times out", 
   }
   assert.deepEqual(when, [0, 1500, 3000]);
   assert.equal((await reply).rcode, "SERVFAIL");
-  assert.deepEqual([sockets.open, timers.running, counters.upstreamTimeouts], [0, 0, 2]);
+  assert.deepEqual([sockets.open, timers.running], [0, 0]);
   const ids = new Set(sockets.sent.map(({ query }) => Buffer.from(query).readUInt16BE(0)));
   assert.ok(ids.size > 1, "each retry uses a new ID");
 });
@@ -169,7 +169,6 @@ function rig(...addresses: readonly string[]) {
   return {
     sockets: inner.sockets,
     timers: inner.timers,
-    counters: inner.counters,
     forwarder: inner.forwarder,
     ask,
   };

@@ -67,7 +67,7 @@ async function withResolver(
 const query = queryFor("www.example.org");
 
 test("queries each upstream from its configured network namespace", async () => {
-  await withResolver(async ({ host, sandbox, service, forward, open }) => {
+  await withResolver(async ({ host, sandbox, forward, open }) => {
     assert.equal((await askInside(sandbox, port, query)).rcode, "SERVFAIL", "no upstreams configured");
     await open(host, "127.0.0.53", answerWith("192.0.2.1"));
     await open(sandbox, "127.0.0.53", answerWith("192.0.2.2"));
@@ -81,12 +81,6 @@ test("queries each upstream from its configured network namespace", async () => 
       await forward({ servers: [from] });
       assert.deepEqual(dataOf(await askInside(sandbox, port, query)), [address]);
     }
-    const { forwarding, counters } = await service.stats();
-    assert.deepEqual(
-      forwarding.upstreams.map(({ address, state, answered }) => [address, state, answered]),
-      [["::1", "up", 1]],
-    );
-    assert.deepEqual([counters.forwarded, counters.upstreamQueries], [3, 3]);
   });
 });
 
@@ -104,7 +98,7 @@ test("fetches a large answer over TCP and caches it", async () => {
     service.flushCache();
     await service.flush();
     assert.equal((await askInside(sandbox, port, large)).answers?.length, 70);
-    assert.equal((await service.stats()).counters.upstreamOverTcp, 2);
+    assert.deepEqual(upstream.asked, ["udp", "tcp", "udp", "tcp"]);
   });
 });
 

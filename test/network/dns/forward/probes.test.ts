@@ -24,6 +24,12 @@ function probes(rig: ForwardRig): readonly SentQuery[] {
 
 let lastName = 0;
 
+/** Starts a lookup and returns the upstream that it queries first. */
+function preferredServer(rig: ForwardRig): string {
+  void rig.raw(queryFor(`n${++lastName}.example.net`));
+  return rig.sockets.last.server;
+}
+
 /** Queries three new names and lets only the second upstream respond. */
 async function answerFromFallback(rig: ForwardRig): Promise<void> {
   const replies = [1, 2, 3].map(() => rig.ask(queryFor(`n${++lastName}.example.net`)));
@@ -37,7 +43,6 @@ async function withFirstDown(...addresses: readonly string[]): Promise<ForwardRi
   const rig = new ForwardRig(addresses);
   await answerFromFallback(rig);
   rig.timers.advance(1500);
-  assert.deepEqual([rig.forwarder.stats().upstreams[0]?.state, rig.counters.serversDown], ["down", 1]);
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
   return rig;
 }
@@ -59,10 +64,8 @@ test("does not mark an upstream down when it ignores only certain names", async 
     assert.equal(rig.sockets.last.server, b);
     rig.sockets.last.answer(nxdomain);
     rig.timers.advance(1000);
-    assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
     rig.sockets.sent.at(-2)?.answer(found);
     assert.equal((await reply).rcode, "NOERROR");
-    assert.equal(rig.counters.serversDown, 0);
   }
 });
 
@@ -78,11 +81,7 @@ test("keeps querying the primary upstream first while its health probe is pendin
   assert.equal((await reply).rcode, "NOERROR");
   rig.timers.advance(1500);
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
-  assert.equal(
-    rig.forwarder.stats().upstreams[0]?.state,
-    "up",
-    "the upstream responded after the probe started",
-  );
+  assert.equal(preferredServer(rig), a, "the upstream responded after the probe started");
 });
 
 test("does not trust a fallback server's NXDOMAIN if the primary server was never queried", async () => {
@@ -92,7 +91,9 @@ test("does not trust a fallback server's NXDOMAIN if the primary server was neve
   assert.equal(rig.sockets.last.server, b);
   rig.sockets.last.answer(nxdomain);
   assert.equal((await reply).rcode, "SERVFAIL");
-  assert.equal(rig.forwarder.stats().cacheEntries, 0);
+  const sent = rig.sockets.sent.length;
+  void rig.raw(queryFor("intranet.company.test"));
+  assert.equal(rig.sockets.sent.length, sent + 1, "nothing was cached");
   rig.forwarder.close();
 });
 
@@ -113,8 +114,8 @@ test("marks an upstream down immediately when its health probe gets a socket err
     await reply;
   }
   probes(rig)[0]?.fail();
-  assert.equal(rig.forwarder.stats().upstreams[0]?.state, "down");
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
+  assert.equal(preferredServer(rig), b);
 });
 
 test("marks a failed upstream as healthy once it answers a probe", async () => {
@@ -127,7 +128,6 @@ test("marks a failed upstream as healthy once it answers a probe", async () => {
     const open = rig.sockets.sent.filter(({ closed }) => !closed);
     assert.deepEqual([open.length, probes(rig).length], [2, 1], "the probe is still running");
     open.find((sent) => (questionOf(sent) === root) === (question === "the root's"))?.answer(found);
-    assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up", question);
     assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
     void rig.raw(queryFor("back.org"));
     assert.equal(rig.sockets.last.server, a);
@@ -145,7 +145,6 @@ test("a probe gives up after two attempts", async () => {
   assert.equal(probes(rig).length, 2);
   rig.timers.advance(750);
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
-  assert.equal(rig.forwarder.stats().upstreams[0]?.state, "down");
   const before = rig.sockets.sent.length;
   rig.timers.advance(1999);
   const inBackoff = rig.ask(queryFor("rest.example.org"));
@@ -165,8 +164,8 @@ test("a health probe succeeds even if one of its two queries fails", async () =>
   clientQuery?.fail();
   assert.equal(probes(rig).length, 1, "the probe is still running");
   probes(rig)[0]?.answer({ rcode: 5 });
-  assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
+  assert.equal(preferredServer(rig), a);
 });
 
 test("tries all upstreams in quick succession when all are down", async () => {
@@ -177,10 +176,6 @@ test("tries all upstreams in quick succession when all are down", async () => {
     await reply;
   }
   rig.timers.advance(1500);
-  assert.deepEqual(
-    rig.forwarder.stats().upstreams.map(({ state }) => state),
-    ["down", "down", "down"],
-  );
   const before = rig.sockets.sent.length;
   const reply = rig.raw(queryFor("back.example.org"));
   rig.timers.advance(100);

@@ -33,7 +33,6 @@ test("existing clients always leave a socket for a new client", () => {
           slots.of(user).release(server); // no-op if no slot is held
           if (held.includes(key)) held.splice(held.indexOf(key), 1);
         }
-        assert.equal(slots.taken, held.length);
       }
       for (const server of ["x", "new"]) {
         assert.equal(slots.of("new").take(server), true);

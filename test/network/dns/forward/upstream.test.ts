@@ -34,16 +34,13 @@ test("marks an upstream as down only after a health probe fails", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   recordFailures(upstream, 100);
-  assert.equal(upstream.status.state, "up");
-  assert.equal(upstream.recordProbeFailure(10, 1510), true);
-  assert.deepEqual([upstream.status.state, upstream.isSuspect], ["down", false]);
+  assert.equal(upstream.isDown, false);
+  upstream.recordProbeFailure(10, 1510);
+  assert.deepEqual([upstream.isDown, upstream.isSuspect], [true, false]);
   upstream.recordAnswer(2000, undefined, true);
   assert.equal(upstream.isDown, false);
-  assert.equal(
-    upstream.recordProbeFailure(1999, 3499),
-    false,
-    "the upstream responded after the probe started",
-  );
+  upstream.recordProbeFailure(1999, 3499);
+  assert.equal(upstream.isDown, false, "the upstream responded after the probe started");
   assert.equal(upstream.isDown, false);
 });
 
@@ -52,7 +49,7 @@ test("ignores a timeout if the upstream has since answered another query", () =>
   assert.ok(upstream);
   upstream.recordAnswer(10, 5, true);
   for (let i = 0; i < 5; i++) upstream.recordTimeout(9);
-  assert.deepEqual([upstream.isSuspect, upstream.status.failed], [false, 5]);
+  assert.equal(upstream.isSuspect, false);
   for (let i = 0; i < 2; i++) upstream.recordTimeout(10);
   assert.equal(upstream.isSuspect, false);
   upstream.recordTimeout(11);
@@ -72,7 +69,7 @@ test("doubles the retry delay after each failed probe, up to one minute", () => 
     recordFailures(upstream, 5); // failed lookups do not count
     upstream.recordTimeout(now);
     now += delay;
-    assert.equal(upstream.recordProbeFailure(now, now), false, "already down");
+    upstream.recordProbeFailure(now, now);
   }
   assert.deepEqual(delays, [1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000, 60_000]);
 });
