@@ -6,8 +6,6 @@ import { ApiConnection, type ApiRequest, type DaemonAddress } from "./connection
 import { checkLength, linesOf } from "./lines.ts";
 
 export type ClientOptions = DaemonAddress & {
-  /** Reuse connections for GET requests. Off by default, since a CLI command sends one request and exits. */
-  readonly keepAlive?: boolean;
   /** Aborts all of this client's requests and streams. The daemon still finishes changes in progress. */
   readonly signal?: AbortSignal;
 };
@@ -17,14 +15,9 @@ export class BaseClient {
   readonly #connection: ApiConnection;
   readonly #signal: AbortSignal | undefined;
 
-  constructor({ keepAlive = false, signal, ...daemon }: ClientOptions) {
-    this.#connection = new ApiConnection(daemon, keepAlive);
+  constructor({ signal, ...daemon }: ClientOptions) {
+    this.#connection = new ApiConnection(daemon);
     this.#signal = signal;
-  }
-
-  /** Closes pooled connections. Only needed with `keepAlive`. */
-  close(): void {
-    this.#connection.close();
   }
 
   protected async json<T>(...call: Call): Promise<T> {

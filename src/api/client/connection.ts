@@ -46,21 +46,9 @@ export type DaemonAddress =
 /** Sends HTTP requests to a daemon. */
 export class ApiConnection {
   readonly #server: DaemonAddress;
-  readonly #agent: http.Agent | undefined;
 
-  /**
-   * With `keepAlive`, GET requests share a connection pool until {@link close}. Non-idempotent requests
-   * always use a new connection: the daemon may close an idle one just as a request is sent, and retrying
-   * could apply a change twice.
-   */
-  constructor(server: DaemonAddress, keepAlive: boolean) {
+  constructor(server: DaemonAddress) {
     this.#server = server;
-    if (!keepAlive || "connect" in server) this.#agent = undefined;
-    else this.#agent = new http.Agent({ keepAlive: true });
-  }
-
-  close(): void {
-    this.#agent?.destroy();
   }
 
   /**
@@ -105,16 +93,11 @@ export class ApiConnection {
   }
 
   async #roundTrip(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
-    let agent = request.Method === "GET" ? this.#agent : undefined;
     for (let attempt = 0; ; attempt++) {
-      const outgoing = this.#request(request, agent, signal);
+      const outgoing = this.#request(request, signal);
       try {
         return await responseTo(outgoing);
       } catch (error) {
-        if (outgoing.reusedSocket && !isConnectError(error) && !signal?.aborted) {
-          agent = undefined; // the daemon has closed the idle connection
-          continue;
-        }
         // Unlike TCP, a Unix socket with a full backlog fails immediately (EAGAIN in connect(2)).
         if (codeOf(error) !== "EAGAIN" || attempt >= backlogRetries) throw this.#failure(error, signal);
         await delay(backlogRetryMs);
@@ -122,14 +105,10 @@ export class ApiConnection {
     }
   }
 
-  #request(
-    request: ApiRequest,
-    agent: http.Agent | undefined,
-    signal: AbortSignal | undefined,
-  ): http.ClientRequest {
+  #request(request: ApiRequest, signal: AbortSignal | undefined): http.ClientRequest {
     const body = request.Body === undefined ? undefined : Buffer.from(JSON.stringify(request.Body));
     const outgoing = http.request({
-      ...this.#connectionOptions(agent, signal),
+      ...this.#connectionOptions(signal),
       method: request.Method,
       path: request.Path,
       headers: {
@@ -141,12 +120,11 @@ export class ApiConnection {
     return outgoing.end(body);
   }
 
-  /** One-off connections bypass the HTTP agent, which adds 5 ms to a 100 ms CLI command. */
-  #connectionOptions(agent: http.Agent | undefined, signal: AbortSignal | undefined): http.RequestOptions {
+  /** Connections bypass the HTTP agent, which adds 5 ms to a 100 ms CLI command. */
+  #connectionOptions(signal: AbortSignal | undefined): http.RequestOptions {
     const server = this.#server;
     if ("connect" in server) return { createConnection: connectVia(server.connect, signal) };
-    const { socketPath } = server;
-    return agent === undefined ? { createConnection: () => net.connect(socketPath) } : { socketPath, agent };
+    return { createConnection: () => net.connect(server.socketPath) };
   }
 
   #failure(error: unknown, signal: AbortSignal | undefined): WeftError {

@@ -46,48 +46,6 @@ describe("WeftClient when the daemon is unreachable", () => {
     }));
 });
 
-describe("WeftClient with keep-alive", () => {
-  /** Simulates the keep-alive race: the daemon closes each connection as its second request arrives. */
-  async function withClosingDaemon(work: (client: WeftClient, methods: readonly string[]) => Promise<void>) {
-    await withDir(async (dir) => {
-      const methods: string[] = [];
-      const sockets = new Set<net.Socket>();
-      const server = net.createServer((socket) => {
-        sockets.add(socket.on("error", () => {}));
-        socket.once("data", (first) => {
-          methods.push(String(first).split(" ", 1)[0] ?? "");
-          socket.once("data", () => socket.destroy());
-          socket.write("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n[]");
-        });
-      });
-      const socketPath = path.join(dir, "weft.sock");
-      await once(server.listen(socketPath), "listening");
-      const client = new WeftClient({ socketPath, keepAlive: true });
-      try {
-        await work(client, methods);
-      } finally {
-        client.close();
-        for (const socket of sockets) socket.destroy();
-        server.close();
-      }
-    });
-  }
-
-  it("retries a GET when the daemon closes the connection", () =>
-    withClosingDaemon(async (client, methods) => {
-      for (let i = 0; i < 3; i++) assert.deepEqual(await client.networks(), []);
-      assert.deepEqual(methods, ["GET", "GET", "GET"]);
-    }));
-
-  it("uses a new connection for each write, since writes can't be retried", () =>
-    withClosingDaemon(async (client, methods) => {
-      assert.deepEqual(await client.networks(), []);
-      await client.removeNetwork("one");
-      await client.removeNetwork("two");
-      assert.deepEqual(methods, ["GET", "DELETE", "DELETE"]);
-    }));
-});
-
 describe("WeftClient given a bad response", () => {
   const cases: readonly (readonly [what: string, answer: string, code: string, message: string])[] = [
     [

@@ -173,18 +173,6 @@ describe("HTTP connection handling", () => {
       socket.destroy();
     });
   });
-
-  it("reuses a keep-alive connection across requests", async () => {
-    await withServer(fakeService().service, async ({ socketPath, server }) => {
-      const client = new WeftClient({ socketPath, keepAlive: true });
-      for (let n = 0; n < 20; n++) {
-        await client.networks();
-        assert.equal(server.connections, 1);
-      }
-      client.close();
-      while (server.connections > 0) await turn();
-    });
-  });
 });
 
 describe("client disconnects", () => {

@@ -57,12 +57,8 @@ async function withClients(
 ): Promise<void> {
   let next = 0;
   const one = async () => {
-    const client = new WeftClient({ socketPath, keepAlive: true });
-    try {
-      while (next < sandboxes) await work(client, next++);
-    } finally {
-      client.close();
-    }
+    const client = new WeftClient({ socketPath });
+    while (next < sandboxes) await work(client, next++);
   };
   await Promise.all(Array.from({ length: clients }, one));
 }

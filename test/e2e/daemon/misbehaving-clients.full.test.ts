@@ -102,23 +102,16 @@ suite("misbehaving API clients", () => {
   test("serves 500 concurrent connections and still accepts new clients", () =>
     withDaemon((daemon) =>
       withLeakCheck(daemon, async () => {
-        const clients = Array.from(
-          { length: 500 },
-          () => new WeftClient({ socketPath: daemon.socketPath, keepAlive: true }),
-        );
-        try {
-          for (const _ of ["first", "again"]) {
-            const responses = await Promise.all(clients.map((client) => client.networks()));
-            for (const answer of responses) assert.equal(answer.length, 3);
-          }
-          const names = await Promise.all(
-            clients.slice(0, 20).map(async (client, i) => client.createNetwork({ Name: `n${i}` })),
-          );
-          assert.equal(names.length, 20);
-          assert.equal((await daemon.ok("network", "ls", "-q")).split("\n").length, 23);
-        } finally {
-          for (const client of clients) client.close();
+        const clients = Array.from({ length: 500 }, () => new WeftClient({ socketPath: daemon.socketPath }));
+        for (const _ of ["first", "again"]) {
+          const responses = await Promise.all(clients.map((client) => client.networks()));
+          for (const answer of responses) assert.equal(answer.length, 3);
         }
+        const names = await Promise.all(
+          clients.slice(0, 20).map(async (client, i) => client.createNetwork({ Name: `n${i}` })),
+        );
+        assert.equal(names.length, 20);
+        assert.equal((await daemon.ok("network", "ls", "-q")).split("\n").length, 23);
       }),
     ));
 
