@@ -1,8 +1,7 @@
 import { existsSync } from "node:fs";
-import { isWeftError, WeftError } from "../core/index.ts";
+import { unlessError, WeftError } from "../core/index.ts";
 import { engineOf } from "./container-engine.ts";
 import type { ContainerManager } from "./container-manager.ts";
-import type { ContainerRecord } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 
 interface OwnerDeps {
@@ -12,13 +11,8 @@ interface OwnerDeps {
 
 /** Throws ENGINE_OWNED if another engine runs the container, suggesting that engine's `command`. */
 export function checkOwner({ registry, manager }: OwnerDeps, reference: string, command: string): void {
-  let record: ContainerRecord;
-  try {
-    record = registry.find(reference);
-  } catch (error) {
-    if (isWeftError(error, "CONTAINER_NOT_FOUND")) return; // each operation handles this in its own way
-    throw error;
-  }
+  const record = unlessError("CONTAINER_NOT_FOUND", () => registry.find(reference));
+  if (record === undefined) return; // each operation handles this in its own way
   const { id, name, config } = record;
   const engine = engineOf(config, manager.openSandboxes.get(id)?.info().handover === true);
   if (engine === undefined) return;

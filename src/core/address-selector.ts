@@ -16,7 +16,7 @@ export function parseSelector(text: string): string | undefined {
   if (interfaceName.test(text)) return text;
   let subnet: Prefix;
   try {
-    subnet = asSubnet(text);
+    subnet = parseBlock(text);
   } catch (cause) {
     throw invalid("must be an IP address, a subnet such as 10.0.0.0/24, or an interface name", cause);
   }
@@ -29,10 +29,11 @@ export function parseSelector(text: string): string | undefined {
 
 /** Returns a valid selector's subnet (/32 or /128 for an address), or undefined for an interface. */
 export function subnetOfSelector(selector: string): Prefix | undefined {
-  return interfaceName.test(selector) ? undefined : asSubnet(selector);
+  return interfaceName.test(selector) ? undefined : parseBlock(selector);
 }
 
-function asSubnet(text: string): Prefix {
+/** Parses a subnet or a single address. Throws INVALID_PREFIX or INVALID_ADDRESS. */
+export function parseBlock(text: string): Prefix {
   return text.includes("/") ? parsePrefix(text) : prefixOf(parseAddress(text), bitsOf(familyOf(text)));
 }
 

@@ -105,3 +105,18 @@ export function withErrorContext<T>(kind: string, name: string, work: () => T): 
 export function isExecTimeout(error: unknown): boolean {
   return error instanceof Error && "killed" in error && error.killed === true;
 }
+
+/** Returns the `code` of a Node.js error, such as "ENOENT". */
+export function systemCodeOf(error: unknown): unknown {
+  return error instanceof Error && "code" in error ? error.code : undefined;
+}
+
+/** Returns undefined if `work` throws a WeftError with the given code, and rethrows other errors. */
+export function unlessError<T>(code: ErrorCode, work: () => T): T | undefined {
+  try {
+    return work();
+  } catch (error) {
+    if (isWeftError(error, code)) return undefined;
+    throw error;
+  }
+}

@@ -22,3 +22,12 @@ export function parseUntrustedJson(
   }
   return JSON.parse(text, reviver);
 }
+
+/** Returns undefined if `text` is not valid JSON. */
+export function tryParseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined; // the caller reports what it expected
+  }
+}

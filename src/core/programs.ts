@@ -109,3 +109,12 @@ export async function requireProgram(program: Program): Promise<string> {
   if (status.state !== "ok") throw programError(program, status);
   return status.path;
 }
+
+/** Calls kill(2). Returns false if the target does not exist. */
+export function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
+  try {
+    return process.kill(pid, signal);
+  } catch {
+    return false; // already exited
+  }
+}

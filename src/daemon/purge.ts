@@ -1,10 +1,10 @@
 import { join } from "node:path";
 import { type Engine, serveHttp } from "../api/index.ts";
-import { type Dirs, isWeftError, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
+import { type Dirs, isWeftError, listDir, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
 import { disconnectUsers, networkLossWarnings } from "../engines/index.ts";
 import type { EngineExecutor } from "../services/index.ts";
 import { openForPurge, type PurgedHost } from "./open-host.ts";
-import { assertNoForeignFiles, entriesOf, removeDir } from "./operations/offline-operations.ts";
+import { assertNoForeignFiles, removeDir } from "./operations/offline-operations.ts";
 
 interface PurgeOptions {
   /** Whether to delete named volumes too. */
@@ -47,7 +47,7 @@ export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<stri
     await host.close();
   }
   const volumes = join(dirs.root, "volumes");
-  const keep = !options.volumes && entriesOf(volumes).length > 0;
+  const keep = !options.volumes && listDir(volumes).length > 0;
   for (const dir of [dirs.root, dirs.run]) await removeDir(dir, keep ? "volumes" : undefined);
   return keep ? volumes : undefined;
 }

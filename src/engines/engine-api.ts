@@ -3,7 +3,7 @@ import { type Duplex, pipeline } from "node:stream";
 import { text } from "node:stream/consumers";
 import { z } from "zod";
 import { linesOf } from "../api/index.ts";
-import { WeftError } from "../core/index.ts";
+import { tryParseJson, WeftError } from "../core/index.ts";
 
 /** The subset of a Docker event that weft reads. */
 export const EngineEvent = z.object({
@@ -163,13 +163,5 @@ async function* eventsIn(response: IncomingMessage): AsyncIterable<EngineEvent> 
     for await (const line of linesOf(response)) yield EngineEvent.parse(JSON.parse(line));
   } catch (error) {
     if (error !== response.errored) throw error; // a stream error just means that the engine exited
-  }
-}
-
-function tryParseJson(body: string): unknown {
-  try {
-    return JSON.parse(body);
-  } catch {
-    return undefined; // the caller shows the raw text
   }
 }

@@ -1,7 +1,6 @@
 import {
   existsSync,
   mkdirSync,
-  readdirSync,
   readFileSync,
   readlinkSync,
   rmSync,
@@ -11,6 +10,7 @@ import {
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import type { EngineChanges } from "../api/index.ts";
+import { listDir, tryRead } from "../core/index.ts";
 import type { EngineDirs } from "../network/cnm/index.ts";
 
 /** Podman 4 uses CNI because its netavark may predate plugin support. Podman 5 dropped CNI. */
@@ -96,15 +96,11 @@ function scriptPath(script: string): string {
 }
 
 function targetOf(link: string): string | undefined {
-  try {
-    return readlinkSync(link);
-  } catch {
-    return undefined; // missing, or not a symlink
-  }
+  return tryRead(() => readlinkSync(link)); // missing, or not a symlink
 }
 
 function netavarkNetworks(root: string): readonly string[] {
   const dir = join(root, paths.netavark.networks);
-  const files = existsSync(dir) ? readdirSync(dir) : [];
+  const files = listDir(dir);
   return files.filter((file) => file.endsWith(".json")).map((file) => file.slice(0, -".json".length));
 }

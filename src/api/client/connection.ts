@@ -9,6 +9,8 @@ import {
   isWeftError,
   messageOf,
   remoteHostAdvice,
+  systemCodeOf,
+  tryParseJson,
   WeftError,
 } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
@@ -99,7 +101,7 @@ export class ApiConnection {
         return await responseTo(outgoing);
       } catch (error) {
         // Unlike TCP, a Unix socket with a full backlog fails immediately (EAGAIN in connect(2)).
-        if (codeOf(error) !== "EAGAIN" || attempt >= backlogRetries) throw this.#failure(error, signal);
+        if (systemCodeOf(error) !== "EAGAIN" || attempt >= backlogRetries) throw this.#failure(error, signal);
         await delay(backlogRetryMs);
       }
     }
@@ -145,7 +147,7 @@ export class ApiConnection {
 function connectFailure(path: string, cause: unknown): WeftError {
   const subject = `the daemon at ${path}`;
   const init = { cause, details: { socketPath: path } };
-  const code = codeOf(cause);
+  const code = systemCodeOf(cause);
   if (code === "EACCES" || code === "EPERM") {
     const message = `permission denied while connecting to ${subject}. Run as root, or join the group that owns the socket`;
     return new WeftError("DAEMON_FORBIDDEN", message, init);
@@ -201,10 +203,6 @@ function isConnectError(error: unknown): boolean {
   return error instanceof Error && "syscall" in error && error.syscall === "connect";
 }
 
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && "code" in error ? error.code : undefined;
-}
-
 /**
  * Converts an error response back into the WeftError that the daemon threw. If a newer daemon sends an
  * unknown code, returns INVALID_RESPONSE with the same message and puts the original code in the details.
@@ -228,12 +226,7 @@ interface ErrorResponse {
 }
 
 function parse(text: string): ErrorResponse | undefined {
-  let body: unknown;
-  try {
-    body = JSON.parse(text);
-  } catch {
-    return undefined; // the caller reports the missing error message
-  }
+  const body = tryParseJson(text);
   if (typeof body !== "object" || body === null || !("message" in body) || !("code" in body))
     return undefined;
   const { message, code } = body;

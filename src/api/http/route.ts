@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { tryParseJson } from "../../core/index.ts";
 import type { DryRunService, HostService, UpgradeHandler } from "../host-service.ts";
 import { Filters } from "../schema/index.ts";
 
@@ -150,7 +151,7 @@ export const FiltersParam = z
   .string()
   .default("{}")
   .transform((text, context) => {
-    const filters = Filters.safeParse(parse(text));
+    const filters = Filters.safeParse(tryParseJson(text));
     if (filters.success) return filters.data;
     context.issues.push({
       code: "custom",
@@ -159,11 +160,3 @@ export const FiltersParam = z
     });
     return z.NEVER;
   });
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined; // the caller reports the expected format
-  }
-}

@@ -1,6 +1,6 @@
 import { createServer, isIP, type Server, type Socket } from "node:net";
 import type { Command } from "commander";
-import { isWeftError, messageOf, parseAddress, resetSocket, splice } from "../../core/index.ts";
+import { isWeftError, messageOf, parseAddress, resetSocket, splice, systemCodeOf } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { ForwardTarget } from "../foreground/forward-target.ts";
@@ -132,7 +132,7 @@ async function listen(forward: Forward, onConnection: (socket: Socket) => void):
     // Missing IPv6 is fine, but a port conflict is not: the other process would get connections to
     // `localhost`.
     const cause = error instanceof Error ? error.cause : undefined;
-    if (!(cause instanceof Error && "code" in cause && cause.code === "EADDRINUSE")) return [first];
+    if (systemCodeOf(cause) !== "EADDRINUSE") return [first];
     first.close();
     if (localPort === 0) return listen(forward, onConnection); // the ephemeral port was only free on IPv4
     throw error;

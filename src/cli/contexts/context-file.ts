@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
-import { messageOf, WeftError } from "../../core/index.ts";
+import { messageOf, systemCodeOf, WeftError } from "../../core/index.ts";
 
 /** A named daemon address. */
 export interface NamedContext {
@@ -28,7 +28,7 @@ export function readContexts(variables: Variables): ContextFile {
   try {
     return validate(JSON.parse(readFileSync(file, "utf8")));
   } catch (cause) {
-    const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
+    const code = systemCodeOf(cause);
     // After `su` or `sudo -u`, HOME may be another user's inaccessible directory, which is fine. An
     // unreadable file, such as one left by `sudo -E`, is an error.
     if (code === "ENOENT" || code === "ENOTDIR" || (code === "EACCES" && !existsSync(file)))

@@ -2,7 +2,13 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { WeftClient } from "../../api/client/index.ts";
 import type { ContainerConsole, ContainerCreateInput } from "../../api/index.ts";
-import { type AttachedProcess, isWeftError, type TerminalSize, WeftError } from "../../core/index.ts";
+import {
+  type AttachedProcess,
+  isWeftError,
+  type TerminalSize,
+  tryRead,
+  WeftError,
+} from "../../core/index.ts";
 import type { CliContext, CliEnvironment } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { followProcess } from "./follow-process.ts";
@@ -174,9 +180,5 @@ async function exitStatusOf(
 }
 
 function readExitFile(file: string): number | undefined {
-  try {
-    return Number(readFileSync(file, "utf8"));
-  } catch {
-    return undefined; // still running
-  }
+  return tryRead(() => Number(readFileSync(file, "utf8"))); // missing while the container runs
 }

@@ -1,4 +1,4 @@
-import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
+import { type AttachedProcess, systemCodeOf, type TerminalSize } from "../../core/index.ts";
 import { type CliContext, write } from "../context.ts";
 import { ExitError, signalExitCode } from "../failures.ts";
 import { InputForwarder } from "./input-forwarder.ts";
@@ -56,7 +56,7 @@ export async function followProcess(
     if (status !== 0) throw new ExitError(status);
   } catch (error) {
     if (isDetached) return;
-    if (!ownsProcess || !(error instanceof Error && "code" in error && error.code === "EPIPE")) throw error;
+    if (!ownsProcess || systemCodeOf(error) !== "EPIPE") throw error;
     if (exitsOnDetach) throw new ExitError(signalExitCode("SIGPIPE")); // many programs ignore the signal
     await process.kill("SIGPIPE");
     throw new ExitError((await process.exitStatus()) ?? signalExitCode("SIGPIPE"));

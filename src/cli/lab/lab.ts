@@ -16,6 +16,7 @@ import {
   isExecTimeout,
   socketPath,
   systemClock,
+  systemCodeOf,
   type TerminalSize,
   WeftError,
 } from "../../core/index.ts";
@@ -280,7 +281,7 @@ function makeDir(dir: string): string {
     mkdirSync(dir, { mode: 0o700 });
     return realpathSync(dir);
   } catch (error) {
-    if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
+    if (systemCodeOf(error) !== "EEXIST") throw error;
     const advice = existsSync(nodesFileOf(dir))
       ? "a lab already exists. View it with `weft lab ps`, or remove it with `weft lab down`"
       : `${dir} exists but is not a lab directory. Remove it, or set WEFT_LAB to another directory`;

@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import type { RegistryAccess } from "../../api/index.ts";
 import { findLogin, type ImageName, parseImageName } from "../../containers/images/registry/index.ts";
-import { isWeftError } from "../../core/index.ts";
+import { unlessError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
 /** Registry options for commands that deploy services. */
@@ -47,10 +47,7 @@ export async function registryAccess(
 }
 
 function namesOf(image: string | undefined): readonly ImageName[] {
-  try {
-    return image === undefined ? [] : [parseImageName(image)];
-  } catch (error) {
-    if (isWeftError(error, "INVALID_NAME")) return []; // the daemon's error includes the service name
-    throw error;
-  }
+  if (image === undefined) return [];
+  // Leave an invalid name to the daemon, whose error includes the service name.
+  return unlessError("INVALID_NAME", () => [parseImageName(image)]) ?? [];
 }

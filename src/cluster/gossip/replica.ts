@@ -1,4 +1,4 @@
-import { type Id, type IpAddress, isWeftError, parseAddress } from "../../core/index.ts";
+import { type Id, type IpAddress, parseAddress, unlessError } from "../../core/index.ts";
 import type { Scope } from "./messages.ts";
 import { type Entries, entryOf, hashOfSet, type SignedState } from "./signed-state.ts";
 
@@ -58,12 +58,7 @@ export class Replica {
   /** Returns the address in a node's presence, or undefined if there is no valid one. */
   addressOf(node: Id): IpAddress | undefined {
     const entry = this.get("cluster", node)?.entries.get("address");
-    try {
-      return entry && parseAddress(entry.value);
-    } catch (error) {
-      if (isWeftError(error, "INVALID_ADDRESS")) return undefined;
-      throw error;
-    }
+    return entry && unlessError("INVALID_ADDRESS", () => parseAddress(entry.value));
   }
 
   /** Returns the version of a node's presence, or undefined if the node is unknown or has left. */

@@ -4,7 +4,15 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { AuthConfig } from "../../api/index.ts";
-import { type Clock, ociRuntime, programs, requireProgram, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  ociRuntime,
+  programs,
+  readOrEmpty,
+  requireProgram,
+  sendSignal,
+  WeftError,
+} from "../../core/index.ts";
 import { runsInUserNamespace } from "../../linux/kernel/index.ts";
 import { ConfinedProcess, loggedMessage } from "../runtime/index.ts";
 
@@ -125,7 +133,7 @@ export class Skopeo {
     for (let attempt = 0; attempt < maxKillAttempts; attempt++) {
       const orphans = readdirSync("/proc").filter(isOrphan);
       if (orphans.length === 0) break;
-      for (const pid of orphans) killProcess(Number(pid));
+      for (const pid of orphans) sendSignal(Number(pid), "SIGKILL");
       await this.#clock.sleep(killRetryMs);
     }
     rmSync(this.#runDir, { recursive: true, force: true });
@@ -180,18 +188,6 @@ function ioBytesOf(pid: number): number | undefined {
   }
 }
 
-function killProcess(pid: number): void {
-  try {
-    process.kill(pid, "SIGKILL");
-  } catch {
-    // The process already exited.
-  }
-}
-
 function environmentOf(pid: string): readonly string[] {
-  try {
-    return readFileSync(`/proc/${pid}/environ`, "utf8").split("\0");
-  } catch {
-    return []; // the process exited
-  }
+  return readOrEmpty(`/proc/${pid}/environ`).split("\0");
 }

@@ -1,5 +1,6 @@
-import { accessSync, constants, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { accessSync, constants, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
+import { listDir } from "../../core/index.ts";
 import { deviceFilter, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
 import type { RuntimeBinaries } from "./binaries.ts";
 import type { FoundDevice } from "./devices.ts";
@@ -69,7 +70,7 @@ export function supportedLimits({ Memory, NanoCpus, PidsLimit }: Limits, dir = c
 /** Returns the cgroup v1 hierarchies mounted in `dir`. */
 function hierarchiesIn(dir: string): readonly string[] {
   const mounts = readFileSync("/proc/self/mountinfo", "utf8");
-  const names = existsSync(dir) ? readdirSync(dir) : [];
+  const names = listDir(dir);
   return names.map((name) => join(dir, name)).filter((path) => mounts.includes(` ${path} `));
 }
 

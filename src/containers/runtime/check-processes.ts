@@ -7,8 +7,7 @@ import { randomUUID } from "node:crypto";
 import { createReadStream, readdirSync } from "node:fs";
 import { readFile, readlink } from "node:fs/promises";
 import { text } from "node:stream/consumers";
-import type { Clock } from "../../core/index.ts";
-import { sendSignal } from "./hang-up.ts";
+import { type Clock, sendSignal } from "../../core/index.ts";
 
 const maxEnvironBytes = 64 * 1024;
 const roundMs = 100;

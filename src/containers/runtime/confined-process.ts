@@ -13,10 +13,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { newId, systemRandom } from "../../core/index.ts";
+import { newId, sendSignal, systemRandom } from "../../core/index.ts";
 import { findRuntime } from "./binaries.ts";
 import { capabilitiesOf } from "./capabilities.ts";
-import { sendSignal } from "./hang-up.ts";
 import { bind, deviceRules, hardLimit, readOnlyOptions, tmpfs, withLockedFlags } from "./oci-config.ts";
 
 /** The command to confine and the resources it may access. All paths must be absolute. */

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import type { Writable } from "node:stream";
-import type { Clock, OutputChunk } from "../../core/index.ts";
+import { type Clock, type OutputChunk, systemCodeOf } from "../../core/index.ts";
 import { sys, unixAddress } from "../../linux/kernel/index.ts";
 import { blockingFile, type OpenFile, PolledFile, writerOf } from "./open-file.ts";
 
@@ -39,7 +39,7 @@ export class ContainerStreams {
         const message = Buffer.allocUnsafe(maxMessageBytes);
         const bytesRead = await this.#file.read(message).catch((error: unknown) => {
           // If the container exits with unread input, Linux reports ECONNRESET once, ahead of queued output.
-          if (!(error instanceof Error && "code" in error && error.code === "ECONNRESET")) throw error;
+          if (systemCodeOf(error) !== "ECONNRESET") throw error;
           return this.#file.read(message);
         });
         if (bytesRead === 0) return;

@@ -1,5 +1,4 @@
-import { readFileSync } from "node:fs";
-import { WeftError } from "../../core/index.ts";
+import { readOrEmpty, WeftError } from "../../core/index.ts";
 import { readUntrustedFile } from "./untrusted-file.ts";
 
 /** A user and its groups, resolved from /etc/passwd and /etc/group. */
@@ -65,12 +64,8 @@ export function findUser(text: string, files: UserFiles, added: readonly string[
 
 /** Throws INVALID_COMMAND if the runtime's own parsing of /etc/group granted an unexpected group. */
 export function checkGroups({ groups }: ResolvedUser, pid: number): void {
-  let status: string;
-  try {
-    status = readFileSync(`/proc/${pid}/status`, "utf8");
-  } catch {
-    return; // the launcher reports a process that has exited
-  }
+  const status = readOrEmpty(`/proc/${pid}/status`);
+  if (status === "") return; // the launcher reports a process that has exited
   const extra = /^Groups:(.*)$/m
     .exec(status)?.[1]
     ?.match(/\d+/g)

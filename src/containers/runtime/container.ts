@@ -1,4 +1,4 @@
-import { type Clock, type Id, unlessAborted } from "../../core/index.ts";
+import { type Clock, type Id, systemCodeOf, unlessAborted } from "../../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 import { isFatalSignal, nonFatal } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
@@ -86,7 +86,7 @@ export class OciContainer implements Container {
     try {
       process.kill(this.process.pid, isFatal ? SIGKILL : number);
     } catch (error) {
-      if (!(error instanceof Error && "code" in error && error.code === "ESRCH")) throw error;
+      if (systemCodeOf(error) !== "ESRCH") throw error;
     }
   }
 

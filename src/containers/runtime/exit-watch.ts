@@ -1,6 +1,6 @@
-import { type FSWatcher, readFileSync, watch, writeFileSync } from "node:fs";
+import { type FSWatcher, watch, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Clock } from "../../core/index.ts";
+import { type Clock, readOrEmpty } from "../../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 
 /** Minimum polling interval. With many containers, it grows to `checkPerProcessMs` per container. */
@@ -44,12 +44,8 @@ export class ExitWatch {
 
   /** Reads a container's exit code. Returns undefined if the exit file has not been written. */
   exitCodeOf(id: string): number | undefined {
-    try {
-      const text = readFileSync(join(this.#dir, id), "utf8");
-      return text === "" ? undefined : Number(text);
-    } catch {
-      return undefined; // conmon has not written the file yet
-    }
+    const text = readOrEmpty(join(this.#dir, id)); // empty until conmon has written the file
+    return text === "" ? undefined : Number(text);
   }
 
   /** Stops watching. Pending {@link exited} promises never settle. */

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { type Clock, waitUntil } from "../../core/index.ts";
+import { type Clock, sendSignal, waitUntil } from "../../core/index.ts";
 
 /** Grace period between SIGHUP and SIGKILL. */
 const hangUpGraceMs = 2000;
@@ -19,15 +19,6 @@ export async function hangUp(groups: readonly number[], clock: Clock): Promise<v
 export function signalGroups(groups: readonly number[], signal: NodeJS.Signals | 0): boolean {
   // Skip groups 0 and 1, which kill(2) would interpret as weft's own group and all processes.
   return groups.filter((group) => group > 1 && sendSignal(-group, signal)).length > 0;
-}
-
-/** Calls kill(2). Returns false if the target does not exist. */
-export function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
-  try {
-    return process.kill(pid, signal);
-  } catch {
-    return false; // already exited
-  }
 }
 
 /** Returns the process groups led by `parent`'s children. The OCI runtime creates one per exec. */

@@ -1,5 +1,5 @@
 import { execFile } from "node:child_process";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { basename, join } from "node:path";
 import { promisify } from "node:util";
@@ -10,6 +10,7 @@ import {
   isExecTimeout,
   isId,
   KeyedLock,
+  listDir,
   messageOf,
   newId,
   systemClock,
@@ -165,7 +166,7 @@ export class Launcher {
 
   /** Removes orphaned containers (those for which `isKnown` is false), such as after a crash. @internal */
   async removeOthers(isKnown: (id: Id) => boolean): Promise<void> {
-    const ids = new Set([...entriesOf(this.#containers), ...entriesOf(join(this.#run, "begun"))]);
+    const ids = new Set([...listDir(this.#containers), ...listDir(join(this.#run, "begun"))]);
     for (const id of ids) if (isId(id) && !isKnown(id)) await this.remove(id);
   }
 
@@ -365,10 +366,6 @@ export class Launcher {
       throw startError(error instanceof Error && "stderr" in error ? String(error.stderr) : messageOf(error));
     }
   }
-}
-
-function entriesOf(dir: string): readonly string[] {
-  return existsSync(dir) ? readdirSync(dir) : [];
 }
 
 /** Returns the identity of a new container's init process. Throws LAUNCH if it has already exited. */

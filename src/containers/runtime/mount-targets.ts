@@ -12,7 +12,7 @@ import { randomUUID } from "node:crypto";
 import { mkdirSync, rmdirSync, statSync } from "node:fs";
 import { readlink } from "node:fs/promises";
 import { join, relative, resolve } from "node:path";
-import { WeftError } from "../../core/index.ts";
+import { systemCodeOf, WeftError } from "../../core/index.ts";
 import { isWithin, kernelDirs } from "./layers.ts";
 
 /** An entry of `mounts` in the OCI runtime specification. */
@@ -142,7 +142,7 @@ async function linkAt(path: string, mounted: readonly Mounted[]): Promise<string
   try {
     return await readlink(Buffer.from(`${mount.source}/${relative(mount.point, path)}`, "latin1"), "latin1");
   } catch (error) {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
+    const code = systemCodeOf(error);
     return code === "EINVAL" || code === "ENOENT" || code === "ENOTDIR" ? "" : undefined;
   }
 }

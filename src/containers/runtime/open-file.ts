@@ -3,7 +3,7 @@
 import { closeSync, read, readSync, write, writeSync } from "node:fs";
 import { Writable } from "node:stream";
 import { promisify } from "node:util";
-import type { Clock } from "../../core/index.ts";
+import { type Clock, systemCodeOf } from "../../core/index.ts";
 
 /** An open descriptor. `read` and `write` wait until ready, then return a byte count or throw. */
 export interface OpenFile {
@@ -74,7 +74,7 @@ export class PolledFile implements OpenFile {
       try {
         return call();
       } catch (error) {
-        if (!(error instanceof Error && "code" in error && error.code === "EAGAIN")) throw error;
+        if (systemCodeOf(error) !== "EAGAIN") throw error;
       }
       if (isDone?.()) return 0;
       if (this.#written.signal.aborted) this.#written = new AbortController();

@@ -1,7 +1,13 @@
-import { type AttachedProcess, type Clock, systemClock, waitUntil, within } from "../../core/index.ts";
+import {
+  type AttachedProcess,
+  type Clock,
+  sendSignal,
+  systemClock,
+  waitUntil,
+  within,
+} from "../../core/index.ts";
 import type { ExecProcess } from "./attached-exec.ts";
 import { CheckProcesses } from "./check-processes.ts";
-import { sendSignal } from "./hang-up.ts";
 
 const pollMs = 200;
 /** How long to wait for a canceled check to start, so that it can be killed. */

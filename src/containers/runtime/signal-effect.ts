@@ -1,6 +1,6 @@
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import os from "node:os";
-import { systemClock } from "../../core/index.ts";
+import { readOrEmpty, systemClock, tryRead } from "../../core/index.ts";
 
 /** Signals whose default action does not terminate the process (signal(7)). */
 export const nonFatal: ReadonlySet<number> = new Set(
@@ -73,23 +73,8 @@ function isSigwait(call: string): boolean {
 
 /** If the process has been reaped, the snapshot is empty and shows no signal handlers. */
 function snapshotOf(pid: number): ProcessSnapshot {
-  const status = textOf(`/proc/${pid}/status`);
-  const calls = threadsOf(pid).map((thread) => textOf(`/proc/${pid}/task/${thread}/syscall`));
+  const status = readOrEmpty(`/proc/${pid}/status`);
+  const threads = tryRead(() => readdirSync(`/proc/${pid}/task`)) ?? [];
+  const calls = threads.map((thread) => readOrEmpty(`/proc/${pid}/task/${thread}/syscall`));
   return { status, calls };
-}
-
-function threadsOf(pid: number): string[] {
-  try {
-    return readdirSync(`/proc/${pid}/task`);
-  } catch {
-    return []; // the process exited
-  }
-}
-
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return ""; // the process or thread exited, or the kernel has no such file
-  }
 }

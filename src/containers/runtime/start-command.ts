@@ -1,5 +1,4 @@
-import { readFileSync } from "node:fs";
-import type { Clock } from "../../core/index.ts";
+import { type Clock, readOrEmpty } from "../../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 
 const maxChecks = 500;
@@ -28,9 +27,5 @@ export async function startCommand(
 
 /** Returns a process's command line, or an empty string if it has exited. */
 function commandLineOf({ pid }: ProcessIdentity): string {
-  try {
-    return readFileSync(`/proc/${pid}/cmdline`, "utf8");
-  } catch {
-    return "";
-  }
+  return readOrEmpty(`/proc/${pid}/cmdline`);
 }

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import {
@@ -13,7 +13,7 @@ import {
   type VolumeOperations,
   type VolumeRemoval,
 } from "../../api/index.ts";
-import { type Clock, deepEqual, KeyedLock, runAll, timeText, WeftError } from "../../core/index.ts";
+import { type Clock, deepEqual, KeyedLock, listDir, runAll, timeText, WeftError } from "../../core/index.ts";
 import { type Store, Table } from "../../core/store/index.ts";
 import { isKernelError, sys } from "../../linux/kernel/index.ts";
 import { removeTree } from "../runtime/index.ts";
@@ -56,11 +56,11 @@ export class Volumes implements VolumeOperations {
 
   /** At startup, finishes interrupted removals and adopts volume directories that have no record. */
   async restore(): Promise<void> {
-    for (const name of namesIn(this.#dir))
+    for (const name of listDir(this.#dir))
       if (name.startsWith(removedPrefix)) await removeTree(join(this.#dir, name));
       else if (existsSync(join(this.#dir, name, "_data")))
         await this.createVolume(VolumeCreate.parse({ Name: name }));
-    for (const name of namesIn(this.#mounts)) await this.release(name);
+    for (const name of listDir(this.#mounts)) await this.release(name);
   }
 
   createVolume(request: VolumeCreate): Promise<Volume> {
@@ -212,8 +212,4 @@ export function volumeFilter(
 
 function isPlain({ Options }: VolumeCreate): boolean {
   return Object.keys(Options).length === 0;
-}
-
-function namesIn(dir: string): readonly string[] {
-  return existsSync(dir) ? readdirSync(dir) : [];
 }

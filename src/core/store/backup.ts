@@ -1,6 +1,6 @@
 import { chmodSync, linkSync, mkdtempSync, rmSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { WeftError } from "../index.ts";
+import { systemCodeOf, WeftError } from "../index.ts";
 import type { LmdbDatabase } from "./lmdb-database.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
 import { dataFile, syncDir, syncFile } from "./lmdb-files.ts";
@@ -28,7 +28,7 @@ function linkIntoPlace(copy: string, target: string): void {
   try {
     linkSync(copy, target);
   } catch (error) {
-    if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
+    if (systemCodeOf(error) !== "EEXIST") throw error;
     throw new WeftError(
       "FILE_EXISTS",
       `${target} already exists. Choose a different file name for the backup`,

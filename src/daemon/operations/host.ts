@@ -45,12 +45,13 @@ import {
   type Clock,
   type Dirs,
   type Id,
-  isWeftError,
   type Jobs,
   messageOf,
   parseTime,
+  systemCodeOf,
   taskLabel,
   timeText,
+  unlessError,
   WeftError,
 } from "../../core/index.ts";
 import { diagnose } from "../../diagnostics/index.ts";
@@ -162,7 +163,7 @@ export class Host implements HostOperations {
     try {
       yield* readLog(launcher.logPath(id), { tail, ...span, follow, ended, signal });
     } catch (error) {
-      if (!(error instanceof Error && "code" in error && error.code === "ENOENT")) throw error;
+      if (systemCodeOf(error) !== "ENOENT") throw error;
       const reason =
         config.Command === undefined
           ? "weft only manages its network namespace"
@@ -300,12 +301,7 @@ export class Host implements HostOperations {
 
   /** Resolves a network ID or name to its name. Returns `reference` as is if the network is gone. */
   #networkName(reference: string): string {
-    try {
-      return this.#init.controller.network(reference).name;
-    } catch (error) {
-      if (isWeftError(error, "NETWORK_NOT_FOUND")) return reference;
-      throw error;
-    }
+    return unlessError("NETWORK_NOT_FOUND", () => this.#init.controller.network(reference).name) ?? reference;
   }
 
   #details(record: ContainerRecord): ContainerDetails {

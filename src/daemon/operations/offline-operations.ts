@@ -5,14 +5,13 @@ import {
   lstatSync,
   mkdirSync,
   mkdtempSync,
-  readdirSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
 import type { Finding } from "../../api/index.ts";
 import { removeTree } from "../../containers/runtime/index.ts";
-import { type Dirs, isWeftError, systemClock, WeftError } from "../../core/index.ts";
+import { type Dirs, isWeftError, listDir, systemClock, WeftError } from "../../core/index.ts";
 import { diagnose, ruleSets } from "../../diagnostics/index.ts";
 import { LinuxFacts } from "../../linux/facts/index.ts";
 import { isMountPoint, requireRoot } from "../../linux/kernel/index.ts";
@@ -56,12 +55,12 @@ export function makeStatePrivate({ root, run }: Dirs): void {
 }
 
 function foreignEntry(dir: string): string | undefined {
-  return entriesOf(dir).find((name) => !ownEntries.test(name) && name !== lostAndFound);
+  return listDir(dir).find((name) => !ownEntries.test(name) && name !== lostAndFound);
 }
 
 /** Removes a daemon directory, except for the entry `keep`. A mount point or symlink is emptied. */
 export async function removeDir(dir: string, keep?: string): Promise<void> {
-  const names = entriesOf(dir);
+  const names = listDir(dir);
   const unwanted = names.filter((name) => name !== lostAndFound && name !== keep);
   const isKept =
     names.some((name) => name === keep) ||
@@ -69,11 +68,6 @@ export async function removeDir(dir: string, keep?: string): Promise<void> {
     lstatSync(dir, { throwIfNoEntry: false })?.isSymbolicLink();
   const paths = isKept ? unwanted.map((name) => join(dir, name)) : [dir];
   for (const path of paths) await removeTree(path);
-}
-
-/** Lists a directory, treating a missing one as empty. */
-export function entriesOf(dir: string): readonly string[] {
-  return existsSync(dir) ? readdirSync(dir) : [];
 }
 
 /** Validates a config file. Throws INVALID_CONFIG. */

@@ -1,6 +1,6 @@
 import { Resolver } from "node:dns/promises";
 import { defineFindings, type Finding } from "../../api/index.ts";
-import { type Family, isLinkLocal } from "../../core/index.ts";
+import { type Family, isLinkLocal, systemCodeOf } from "../../core/index.ts";
 import { type EgressRoute, type HostFacts, isForwarding, parseResolvConf } from "../../linux/facts/index.ts";
 import { type RoutedSubnet, shadowedDnsFindings } from "./overlap-findings.ts";
 
@@ -141,7 +141,7 @@ async function responds(server: string): Promise<boolean> {
     await resolver.resolve4("localhost");
     return true;
   } catch (error) {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
+    const code = systemCodeOf(error);
     return code !== "ETIMEOUT" && code !== "ECONNREFUSED";
   }
 }

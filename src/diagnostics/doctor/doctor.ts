@@ -14,15 +14,14 @@ import {
   findBinaries,
   hostSuitsCrun,
   missingControllers,
-  type RuntimeBinaries,
 } from "../../containers/runtime/index.ts";
 import {
   type FailingJob,
   inspectProgram,
-  isWeftError,
   messageOf,
   ociRuntime,
   programs,
+  unlessError,
 } from "../../core/index.ts";
 import { freeBytes } from "../../core/store/index.ts";
 import { engineFindings, unaddedEngineFindings } from "../../engines/index.ts";
@@ -223,13 +222,8 @@ export async function crunFindings(suitsHost: boolean): Promise<readonly Finding
 
 /** Checks that cgroups and AppArmor are set up for `weft run`. */
 function runtimeFindings(): readonly Finding[] {
-  let binaries: RuntimeBinaries;
-  try {
-    binaries = findBinaries();
-  } catch (error) {
-    if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
-    return []; // reported by programFindings()
-  }
+  const binaries = unlessError("RUNTIME_MISSING", findBinaries);
+  if (binaries === undefined) return []; // reported by programFindings()
   const problem = cgroupProblem(binaries);
   return [cgroupFinding(problem), ...appArmorFindings()];
 }

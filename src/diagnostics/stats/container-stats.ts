@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from "node:fs";
 import type { ContainerStats } from "../../api/index.ts";
 import { type ContainerRegistry, containerProcesses } from "../../containers/index.ts";
-import { type Clock, compact, inSlices, timeText } from "../../core/index.ts";
+import { type Clock, compact, inSlices, timeText, tryRead } from "../../core/index.ts";
 import { inNetnsAt } from "../../linux/kernel/index.ts";
 import type { Controller, Sandbox } from "../../network/cnm/index.ts";
 
@@ -90,12 +90,4 @@ function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "
     MemoryBytes: memory && Math.max(0, memory - cache),
     Pids: read("pids", "pids.current") ?? read("", "pids.current"),
   });
-}
-
-function tryRead<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined; // the container exited, or the cgroup doesn't exist
-  }
 }

@@ -7,9 +7,12 @@ import {
   familyOf,
   type InterfaceAddress,
   type IpAddress,
+  ifExists,
   isLinkLocal,
   minMtu,
+  readOrEmpty,
   systemClock,
+  tryRead,
 } from "../../core/index.ts";
 import {
   type AddressGuard,
@@ -120,7 +123,7 @@ export class LinuxFacts implements HostFacts {
     // namespace, these files belong to the host's root and are unreadable.
     return inNetns(this.#fd, () =>
       ["ip_tables_names", "ip6_tables_names"].some(
-        (name) => (tryRead(`/proc/thread-self/net/${name}`) ?? "").trim() !== "",
+        (name) => readOrEmpty(`/proc/thread-self/net/${name}`).trim() !== "",
       ),
     );
   }
@@ -337,9 +340,9 @@ export class LinuxFacts implements HostFacts {
   }
 
   resolvConf({ hostNetns = false } = {}): string {
-    const text = tryRead(this.#resolvConfPath) ?? "";
+    const text = readOrEmpty(this.#resolvConfPath);
     const stub = /^nameserver[ \t]+127\.0\.0\.53[ \t]*$/m.test(text);
-    return stub && !hostNetns ? (tryRead(systemdResolvConf) ?? text) : text;
+    return stub && !hostNetns ? (tryRead(() => readFileSync(systemdResolvConf, "utf8")) ?? text) : text;
   }
 
   watchResolvConf(listener: () => void): () => void {
@@ -388,20 +391,6 @@ function summaryOf(links: readonly rtnetlink.Link[]): LinkSummary {
   return { foreignPorts, small: small.map(({ name }) => name).sort() };
 }
 
-/** Returns undefined on any error, such as the path being a directory or a broken symlink. */
-function tryRead(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return undefined;
-  }
-}
-
 function readIfExists(path: string): string | undefined {
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
-    throw error;
-  }
+  return ifExists(() => readFileSync(path, "utf8"));
 }

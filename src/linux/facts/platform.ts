@@ -1,5 +1,5 @@
-import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { readOrEmpty } from "../../core/index.ts";
 
 /** Clouds and hypervisors that are known to filter traffic by source address. */
 export const platforms = [
@@ -57,20 +57,12 @@ const detectors: readonly (readonly [Platform, (dmi: Dmi) => boolean])[] = [
 
 /** Detects the platform from SMBIOS data. Returns undefined for bare metal or an unknown platform. */
 export function readPlatform(dir: string = dmiDir): Platform | undefined {
+  const readField = (file: keyof Dmi) => readOrEmpty(join(dir, file)).trim();
   const dmi: Dmi = {
-    sys_vendor: readField(dir, "sys_vendor"),
-    product_name: readField(dir, "product_name"),
-    bios_version: readField(dir, "bios_version"),
-    chassis_asset_tag: readField(dir, "chassis_asset_tag"),
+    sys_vendor: readField("sys_vendor"),
+    product_name: readField("product_name"),
+    bios_version: readField("bios_version"),
+    chassis_asset_tag: readField("chassis_asset_tag"),
   };
   return detectors.find(([, matches]) => matches(dmi))?.[0];
-}
-
-/** Reads an SMBIOS field, or returns an empty string if it is unavailable. */
-function readField(dir: string, file: keyof Dmi): string {
-  try {
-    return readFileSync(join(dir, file), "utf8").trim();
-  } catch {
-    return "";
-  }
 }

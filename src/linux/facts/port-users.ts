@@ -1,5 +1,5 @@
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
-import { type Family, familyOf, unprintable } from "../../core/index.ts";
+import { readdirSync, readlinkSync } from "node:fs";
+import { type Family, familyOf, readOrEmpty, tryRead, unprintable } from "../../core/index.ts";
 import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
 import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
@@ -71,10 +71,8 @@ function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlin
 
 /** Returns the sockets bound to `port` in the calling thread's namespace. */
 function boundSockets(protocol: "tcp" | "udp", family: Family, port: number): readonly BoundSocket[] {
-  const text = tryRead(() =>
-    readFileSync(`/proc/thread-self/net/${protocol}${family === 4 ? "" : 6}`, "utf8"),
-  );
-  return (text ?? "").split("\n").flatMap((line) => {
+  const text = readOrEmpty(`/proc/thread-self/net/${protocol}${family === 4 ? "" : 6}`);
+  return text.split("\n").flatMap((line) => {
     // Columns: sl local_address rem_address st queues timer retransmits uid timeout inode
     const [, local = "", , state, , , , uid = "", , inode = ""] = line.trim().split(/\s+/);
     if (protocol === "tcp" && state !== tcpListen) return [];
@@ -99,15 +97,6 @@ function socketOwners(sockets: readonly BoundSocket[]): readonly string[] {
 
 /** Returns a process name sanitized for logging, since a process can set its name to anything. */
 function nameOf(pid: string): string {
-  const name = tryRead(() => readFileSync(`/proc/${pid}/comm`, "utf8")) ?? "";
+  const name = readOrEmpty(`/proc/${pid}/comm`);
   return name.trim().replace(new RegExp(unprintable, "gu"), "?");
-}
-
-/** Returns undefined on error: processes can exit or close files at any time, and IPv6 may be absent. */
-function tryRead<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

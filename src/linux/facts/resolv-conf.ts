@@ -1,6 +1,6 @@
 import { type FSWatcher, realpathSync, watch } from "node:fs";
 import { dirname } from "node:path";
-import { compact, type IpAddress, isWeftError, parseAddress } from "../../core/index.ts";
+import { compact, type IpAddress, parseAddress, tryRead, unlessError } from "../../core/index.ts";
 
 export interface NameServer {
   readonly address: IpAddress;
@@ -49,13 +49,9 @@ function parse(text: string): ResolvConf {
 }
 
 function parseNameServer(text: string | undefined): NameServer[] {
-  try {
-    const [address = "", zone] = (text ?? "").split("%", 2);
-    return [compact({ address: parseAddress(address), zone })];
-  } catch (error) {
-    if (isWeftError(error, "INVALID_ADDRESS")) return [];
-    throw error;
-  }
+  const [host = "", zone] = (text ?? "").split("%", 2);
+  const address = unlessError("INVALID_ADDRESS", () => parseAddress(host));
+  return address === undefined ? [] : [compact({ address, zone })];
 }
 
 /** Debounce delay before reading the file, since many tools write it in several steps. */
@@ -125,18 +121,10 @@ export class ResolvConfWatcher {
 
   /** Returns the previous contents if the file can't be read, for example due to a symlink loop. */
   #readOrKeep(): string {
-    try {
-      return this.#init.read();
-    } catch {
-      return this.#text;
-    }
+    return tryRead(this.#init.read) ?? this.#text;
   }
 }
 
 function realDir(path: string): readonly string[] {
-  try {
-    return [dirname(realpathSync(path))];
-  } catch {
-    return []; // the file doesn't exist
-  }
+  return tryRead(() => [dirname(realpathSync(path))]) ?? [];
 }

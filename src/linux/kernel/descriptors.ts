@@ -7,6 +7,7 @@ import {
   statSync,
   writeSync,
 } from "node:fs";
+import { tryRead } from "../../core/index.ts";
 import { inNetnsAt } from "./netns.ts";
 import * as sys from "./syscalls.ts";
 
@@ -97,15 +98,7 @@ export function closeFd(fd: number): void {
  */
 export function closeOnExecBelow(dir: string): void {
   for (const name of readdirSync("/proc/self/fd")) {
-    if (targetOf(name)?.startsWith(`${dir}/`)) sys.setCloseOnExec(Number(name), true);
-  }
-}
-
-/** Returns the path that a file descriptor refers to, or undefined if it has since been closed. */
-function targetOf(name: string): string | undefined {
-  try {
-    return readlinkSync(`/proc/self/fd/${name}`);
-  } catch {
-    return undefined;
+    const target = tryRead(() => readlinkSync(`/proc/self/fd/${name}`)); // it may have been closed since
+    if (target?.startsWith(`${dir}/`)) sys.setCloseOnExec(Number(name), true);
   }
 }

@@ -1,5 +1,4 @@
-import { type Clock, type IpAddress, isIpv4, minMtu, type Random } from "../../core/index.ts";
-import { isKernelError } from "./kernel-error.ts";
+import { type Clock, type IpAddress, isIpv4, minMtu, type Random, unlessError } from "../../core/index.ts";
 import { socketAddress } from "./sockets.ts";
 import * as sys from "./syscalls.ts";
 
@@ -163,7 +162,8 @@ class EchoSocket implements Pinger {
       this.#content.subarray(0, size - ipBytes - headerBytes),
     ]);
     message.writeUInt16BE(internetChecksum(message), 2); // the kernel sets it for ICMPv6
-    ignoreErrno(() => sys.sendNow(this.#fd, message, message.length));
+    // Errors such as EMSGSIZE or a firewall's EPERM count as packet loss.
+    unlessError("KERNEL", () => sys.sendNow(this.#fd, message, message.length));
   }
 
   replies(): readonly number[] {
@@ -171,7 +171,7 @@ class EchoSocket implements Pinger {
     const sizes: number[] = [];
     // Bound the loop, since a packet flood could keep the socket readable forever.
     for (let count = 0; count < 1000; count++) {
-      const length = ignoreErrno(() => sys.recvNow(this.#fd, this.#received, "echoes"));
+      const length = unlessError("KERNEL", () => sys.recvNow(this.#fd, this.#received, "echoes"));
       if (length === undefined) break;
       // Only IPv4 sockets receive the IP header (raw(7)).
       const start = domain === sys.AF_INET ? ((this.#received[0] ?? 0) & 0xf) * 4 : 0;
@@ -185,16 +185,6 @@ class EchoSocket implements Pinger {
 
   close(): void {
     sys.close(this.#fd);
-  }
-}
-
-/** Treats kernel errors, such as EMSGSIZE or a firewall's EPERM, as packet loss and returns undefined. */
-function ignoreErrno(call: () => number | undefined): number | undefined {
-  try {
-    return call();
-  } catch (error) {
-    if (isKernelError(error)) return undefined;
-    throw error;
   }
 }
 

@@ -1,5 +1,5 @@
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from "node:http";
-import { isWeftError, messageOf, readText, unprintable, WeftError } from "../../core/index.ts";
+import { isWeftError, messageOf, readText, tryParseJson, unprintable, WeftError } from "../../core/index.ts";
 import { dockerDirs, findPlugin, type PluginAddress, type PluginDirs } from "./plugin-files.ts";
 
 /** The Docker plugin interfaces that weft supports. */
@@ -155,15 +155,11 @@ export class Plugin {
 }
 
 function parseObject(text: string): PluginResponse | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    // The cast is safe because JSON object keys are always strings.
-    return typeof value === "object" && value !== null && !Array.isArray(value)
-      ? (value as PluginResponse)
-      : undefined;
-  } catch {
-    return undefined;
-  }
+  const value = tryParseJson(text);
+  // The cast is safe because JSON object keys are always strings.
+  return typeof value === "object" && value !== null && !Array.isArray(value)
+    ? (value as PluginResponse)
+    : undefined;
 }
 
 function sanitize(text: string): string {

@@ -6,12 +6,13 @@ import {
   messageOf,
   type Prefix,
   type PrefixRange,
+  parseBlock,
   rangeOf,
   sizeOf,
   WeftError,
 } from "../../core/index.ts";
 import type { PolicyInput } from "./plan-input.ts";
-import { merged, parseBlock, without } from "./ranges.ts";
+import { merged, without } from "./ranges.ts";
 
 /**
  * Label that lets a container use addresses beyond those weft assigned to it. This is a label because every

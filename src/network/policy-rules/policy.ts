@@ -1,8 +1,8 @@
 // The policy schema, shared by policy files, the HTTP API and stored records.
 
 import { z } from "zod";
-import { containsPrefix, messageOf } from "../../core/index.ts";
-import { parseBlock, parsePorts } from "./ranges.ts";
+import { containsPrefix, messageOf, parseBlock } from "../../core/index.ts";
+import { parsePorts } from "./ranges.ts";
 
 /** Refines a schema with `parse`. Any error it throws becomes the validation message. */
 function checkedBy<T>(schema: z.ZodType<T>, parse: (value: T) => unknown) {

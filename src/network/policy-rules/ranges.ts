@@ -1,15 +1,10 @@
 import {
   addressFromBigInt,
   addressToBigInt,
-  bitsOf,
   type Family,
   familyOf,
   type IpAddress,
-  type Prefix,
   type PrefixRange,
-  parseAddress,
-  parsePrefix,
-  prefixOf,
 } from "../../core/index.ts";
 
 /** The protocols that have ports. */
@@ -37,11 +32,6 @@ export function parsePorts(value: string | number): PortRange {
 /** Formats a port range in policy file syntax. */
 export function portsText({ protocol, from, to }: PortRange): string {
   return `${from}${to === from ? "" : `-${to}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
-}
-
-/** Parses a subnet or a single address. Throws INVALID_PREFIX or INVALID_ADDRESS. */
-export function parseBlock(text: string): Prefix {
-  return text.includes("/") ? parsePrefix(text) : prefixOf(parseAddress(text), bitsOf(familyOf(text)));
 }
 
 /** Subtracts `holes` from `ranges`. */

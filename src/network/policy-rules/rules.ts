@@ -1,9 +1,9 @@
 // Compiles policies into the rules that apply to a single container.
 
-import { defaultPrefix, type PrefixRange, rangeOf } from "../../core/index.ts";
+import { defaultPrefix, type PrefixRange, parseBlock, rangeOf } from "../../core/index.ts";
 import { digestsOf, type LabelDigests, type PolicyContainer, selects } from "./labels.ts";
 import type { Policy, PolicyPeer } from "./policy.ts";
-import { type PortRange, parseBlock, parsePorts, without } from "./ranges.ts";
+import { type PortRange, parsePorts, without } from "./ranges.ts";
 
 /** `ingress` covers a container's inbound connections and `egress` its outbound connections. */
 export const directions = ["egress", "ingress"] as const;

@@ -1,5 +1,4 @@
-import { readFileSync } from "node:fs";
-import { addressFromBytes, type IpAddress } from "../../core/index.ts";
+import { addressFromBytes, type IpAddress, readOrEmpty } from "../../core/index.ts";
 import { LinuxPortSockets } from "./linux-port-sockets.ts";
 import { MemoryPortSockets } from "./memory-port-sockets.ts";
 import { formatHostPort, type HostPort } from "./port-binding.ts";
@@ -77,11 +76,7 @@ function addressOf(hex: string): IpAddress | undefined {
 
 /** Reads the lines of a /proc/net file in this thread's network namespace. Empty if it is missing. */
 function linesOf(file: string): readonly string[] {
-  try {
-    return readFileSync(`/proc/thread-self/net/${file}`, "utf8")
-      .split("\n")
-      .filter((line) => line !== "");
-  } catch {
-    return []; // no kernel support for the protocol, e.g. IPv6
-  }
+  return readOrEmpty(`/proc/thread-self/net/${file}`)
+    .split("\n")
+    .filter((line) => line !== "");
 }

@@ -2,8 +2,8 @@ import {
   type IpAddress,
   isIpv6,
   isLinkLocal,
-  isWeftError,
   parseAddress,
+  unlessError,
   WeftError,
 } from "../../core/index.ts";
 import { maxPort } from "./port-binding.ts";
@@ -130,7 +130,7 @@ function splitParts(body: string, text: string): Parts {
 }
 
 function parseHostAddress(host: string, text: string): IpAddress {
-  const address = addressOf(host);
+  const address = unlessError("INVALID_ADDRESS", () => parseAddress(host));
   const where = `in ${JSON.stringify(text)}`;
   if (address === undefined)
     throw invalid(`invalid IP address: ${host} ${where}. Use a host IP address, not a hostname`);
@@ -143,15 +143,6 @@ function parseHostAddress(host: string, text: string): IpAddress {
   if (isIpv6(address) && isLinkLocal(address))
     throw invalid(`invalid IP address: ${host} ${where}. Ports cannot be published on link-local addresses`);
   return address;
-}
-
-function addressOf(text: string): IpAddress | undefined {
-  try {
-    return parseAddress(text);
-  } catch (error) {
-    if (isWeftError(error, "INVALID_ADDRESS")) return undefined;
-    throw error;
-  }
 }
 
 const rangeForm = /^(\d+)(?:-(\d+))?$/;

@@ -1,6 +1,6 @@
 import type { Flow, FlowEnd, FlowQuery } from "../../api/index.ts";
-import { contains, matchesName, messageOf, parseAddress, WeftError } from "../../core/index.ts";
-import { parseBlock, parsePorts } from "../../network/policy-rules/index.ts";
+import { contains, matchesName, messageOf, parseAddress, parseBlock, WeftError } from "../../core/index.ts";
+import { parsePorts } from "../../network/policy-rules/index.ts";
 
 /** Builds a predicate for flows matching a query. `network` must be a name. Throws INVALID_OPTION. */
 export function flowFilter({

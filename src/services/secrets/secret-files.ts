@@ -1,8 +1,8 @@
-import { chmodSync, chownSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import { FileBundle, Mount } from "../../api/index.ts";
-import { type Id, isId } from "../../core/index.ts";
+import { type Id, isId, listDir } from "../../core/index.ts";
 import { IdText, recordOf } from "../../core/store/index.ts";
 import { isMountPoint, sys } from "../../linux/kernel/index.ts";
 
@@ -33,7 +33,7 @@ export class SecretFiles {
 
   /** Returns the IDs of the tasks that have secret files. */
   tasks(): readonly string[] {
-    return existsSync(this.#dir) ? readdirSync(this.#dir) : [];
+    return listDir(this.#dir);
   }
 
   /** Replaces a task's files and returns their mounts. Throws KernelError or any error from `fetch`. */

@@ -3,15 +3,7 @@
 // attempt, and is garbage-collected like any other image.
 
 import { createHash, randomUUID } from "node:crypto";
-import {
-  createReadStream,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-} from "node:fs";
+import { createReadStream, existsSync, mkdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -19,7 +11,7 @@ import { createGunzip } from "node:zlib";
 import { Header } from "tar/header";
 import { type LayerSource, type ShippedImage, shippedImageOf } from "../../api/index.ts";
 import { checkFreeSpace, shippedTag, type UnusedImage } from "../../containers/images/index.ts";
-import { WeftError } from "../../core/index.ts";
+import { listDir, WeftError } from "../../core/index.ts";
 
 /** Limits the work that a gzip bomb can cause. */
 const maxLayerBytes = 64 * 1024 ** 3;
@@ -133,7 +125,7 @@ export class BlobStore {
 
   #list(kind: Kind): readonly string[] {
     const dir = join(this.#dir, kind);
-    return existsSync(dir) ? readdirSync(dir) : [];
+    return listDir(dir);
   }
 
   #path(kind: Kind, name: string): string {

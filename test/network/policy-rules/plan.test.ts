@@ -6,6 +6,7 @@ import {
   familyOf,
   type Id,
   parseAddress,
+  parseBlock,
   parseMac,
   parsePrefix,
 } from "../../../src/core/index.ts";
@@ -20,7 +21,6 @@ import {
   planPolicies,
 } from "../../../src/network/policy-rules/index.ts";
 import { NumberedGroups } from "../../../src/network/policy-rules/numbered-groups.ts";
-import { parseBlock } from "../../../src/network/policy-rules/ranges.ts";
 import { type ModelEnd, type ModelPort, modelAllows, randomPolicies } from "./model.ts";
 
 const containers = [

@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readOrEmpty } from "../../../core/index.ts";
 import { inNetnsAt } from "../../../linux/kernel/index.ts";
 import type { KernelCounter } from "../evidence.ts";
 
@@ -26,11 +26,7 @@ const kernelNames: Readonly<Record<KernelCounter, readonly string[]>> = {
 /** Reads /proc files from inside the `netns` namespace. Missing files read as empty strings. */
 export function readProcFiles(netns: string, paths: readonly string[]): readonly string[] {
   const read = (path: string) => {
-    try {
-      return readFileSync(`/proc/${path}`, "utf8").trim();
-    } catch {
-      return ""; // module not loaded, or link removed
-    }
+    return readOrEmpty(`/proc/${path}`).trim(); // empty if the module is not loaded or the link is gone
   };
   return inNetnsAt(netns, () => paths.map(read));
 }

@@ -1,5 +1,4 @@
-import { type Clock, protocolNumbers } from "../../../core/index.ts";
-import { isKernelError } from "../../../linux/kernel/index.ts";
+import { type Clock, protocolNumbers, unlessError } from "../../../core/index.ts";
 import { monitorDrops } from "../../../linux/kernel/netlink/index.ts";
 import type { NodeReport } from "../evidence.ts";
 import type { ProbeRound } from "../rpcs.ts";
@@ -33,12 +32,7 @@ export function watchDrops({ probes }: Pick<ProbeRound, "probes">, clock: Clock)
 
 /** The trace goes without reasons if the monitor is in use or overflows. */
 function bestEffort<T>(work: () => T): T | undefined {
-  try {
-    return work();
-  } catch (error) {
-    if (isKernelError(error)) return undefined;
-    throw error;
-  }
+  return unlessError("KERNEL", work);
 }
 
 /** Whether a frame, or the frame that it tunnels, has `tag` as a port or ICMP echo ID. */

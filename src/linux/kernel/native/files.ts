@@ -13,6 +13,7 @@ import {
   writeSync,
 } from "node:fs";
 import { dirname } from "node:path";
+import { ifExists } from "../../../core/index.ts";
 import { isKernelError, KernelError } from "../kernel-error.ts";
 import type { FileObject, SysctlObject } from "../objects.ts";
 
@@ -113,13 +114,4 @@ export function removeFile(path: string): void {
       // The directory is not empty or is already gone.
     }
   });
-}
-
-function ifExists<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
-    throw error;
-  }
 }

@@ -3,7 +3,7 @@
 // task only causes a scan where it is listed. A set that is full, unreadable or younger than the sandbox's
 // connections rules nothing out.
 
-import type { Family } from "../../../core/index.ts";
+import { type Family, unlessError } from "../../../core/index.ts";
 import type { DeleteFlowsEffect } from "../kernel.ts";
 import { KernelError } from "../kernel-error.ts";
 import { serviceTableName } from "../marks.ts";
@@ -34,12 +34,7 @@ export function markEarlierFlows(
 }
 
 function isIdle(socket: NetlinkSocket): boolean {
-  try {
-    return countFlows(socket) === 0;
-  } catch (error) {
-    if (error instanceof KernelError) return false; // VIPs also work without nf_conntrack_netlink
-    throw error;
-  }
+  return unlessError("KERNEL", () => countFlows(socket)) === 0; // VIPs also work without nf_conntrack_netlink
 }
 
 /** Whether the socket's namespace may have flows that match any of the effects. */
