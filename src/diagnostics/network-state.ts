@@ -1,5 +1,4 @@
 import type { BundleSources } from "../api/index.ts";
-import { inNetnsAt } from "../linux/kernel/index.ts";
 import {
   NETLINK_NETFILTER,
   NETLINK_ROUTE,
@@ -10,14 +9,8 @@ import {
 
 /** Returns the support bundle's sources for the kernel state of the namespace at `netns`. */
 export function networkState(netns: string): BundleSources {
-  const dump = (protocol: number, list: (socket: NetlinkSocket) => unknown) => () => {
-    const socket = inNetnsAt(netns, () => NetlinkSocket.open(protocol));
-    try {
-      return list(socket);
-    } finally {
-      socket.close();
-    }
-  };
+  const dump = (protocol: number, list: (socket: NetlinkSocket) => unknown) => () =>
+    NetlinkSocket.openAt(netns, protocol).use(list);
   return {
     links: dump(NETLINK_ROUTE, rtnetlink.listLinks),
     addresses: dump(NETLINK_ROUTE, rtnetlink.listAddresses),

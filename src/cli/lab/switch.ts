@@ -10,7 +10,6 @@ import {
 } from "../../core/index.ts";
 import {
   createNetns,
-  inNetnsAt,
   NETLINK_NETFILTER,
   NETLINK_ROUTE,
   type NetlinkRequest,
@@ -176,20 +175,12 @@ function addressesOn(link: number, { ipv4, ipv6 }: LabAddresses): readonly Netli
 
 /** Sends rtnetlink requests in the namespace of a node or the switch. Throws on the first error. */
 function request(run: string, name: string, requests: readonly NetlinkRequest[]): void {
-  const socket = inNetnsAt(netnsOf(run, name), () => NetlinkSocket.open(NETLINK_ROUTE));
-  try {
+  NetlinkSocket.openAt(netnsOf(run, name), NETLINK_ROUTE).use((socket) => {
     for (const one of requests) socket.execute(one);
-  } finally {
-    socket.close();
-  }
+  });
 }
 
 /** Calls `work` with an nftables socket in the switch's namespace. */
 function withNftables<T>(run: string, work: (socket: NetlinkSocket) => T): T {
-  const socket = inNetnsAt(netnsOf(run, switchName), () => NetlinkSocket.open(NETLINK_NETFILTER));
-  try {
-    return work(socket);
-  } finally {
-    socket.close();
-  }
+  return NetlinkSocket.openAt(netnsOf(run, switchName), NETLINK_NETFILTER).use(work);
 }

@@ -31,12 +31,9 @@ export interface WireguardNetwork {
 /** The production implementation, backed by netlink and UDP sockets. */
 export const wireguardNetwork: WireguardNetwork = {
   wireguardPeers() {
-    const socket = NetlinkSocket.open(NETLINK_GENERIC);
-    try {
-      return getWireguard(socket, wireguardLink)?.peers ?? [];
-    } finally {
-      socket.close();
-    }
+    return NetlinkSocket.open(NETLINK_GENERIC).use(
+      (socket) => getWireguard(socket, wireguardLink)?.peers ?? [],
+    );
   },
   async openProbeSocket(address, onProbe) {
     const socket = createSocket("udp4");

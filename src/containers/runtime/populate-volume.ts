@@ -5,7 +5,7 @@
 import { constants, existsSync, rmSync, type Stats, writeFileSync } from "node:fs";
 import * as fs from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { isKernelError, sys } from "../../linux/kernel/index.ts";
+import { sys, unlessErrno } from "../../linux/kernel/index.ts";
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
 const asDir = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
@@ -45,15 +45,9 @@ async function isEmpty(dir: string): Promise<boolean> {
 }
 
 function openDirIn(root: string, path: string): number | undefined {
-  const top = sys.open(root, sys.O_PATH);
-  try {
-    return sys.openInRoot(top, path, O_RDONLY | O_DIRECTORY);
-  } catch (error) {
-    if (isKernelError(error, "ENOENT", "ENOTDIR", "ELOOP")) return undefined;
-    throw error;
-  } finally {
-    sys.close(top);
-  }
+  return sys.withFd(sys.open(root, sys.O_PATH), (top) =>
+    unlessErrno(["ENOENT", "ENOTDIR", "ELOOP"], () => sys.openInRoot(top, path, O_RDONLY | O_DIRECTORY)),
+  );
 }
 
 function copyDir(from: Buffer, to: Buffer): Promise<void> {

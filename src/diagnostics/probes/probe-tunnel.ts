@@ -49,7 +49,7 @@ export class ProbeTunnel {
   /** `onEcho` receives each echo and its sender's node number. Throws KernelError after cleaning up. */
   constructor(own: Peer, ports: TunnelPorts, onEcho: (echo: Echo, node: number, kind: TunnelKind) => void) {
     this.netns = `/proc/self/fd/${this.#netnsFd}`;
-    this.#links = inNetnsAt(this.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+    this.#links = NetlinkSocket.openAt(this.netns, NETLINK_ROUTE);
     this.#echo = createSocket("udp4").on("error", () => {}); // a failed read is just a lost probe
     this.#server = createServer((client) => client.destroy()).on("error", () => {}); // so is a failed accept
     try {
@@ -114,8 +114,7 @@ export class ProbeTunnel {
   #addLink(own: Peer, kind: TunnelKind, port: number): void {
     const index = linkIndexes[kind];
     const vxlan = { kind: "vxlan", id: probeVni, local: own.vtep, port, ...vxlanSettings } as const;
-    const host = NetlinkSocket.open(NETLINK_ROUTE);
-    try {
+    NetlinkSocket.open(NETLINK_ROUTE).use((host) => {
       host.execute(
         rtnetlink.createLink({
           name: `probe-${kind}`,
@@ -126,9 +125,7 @@ export class ProbeTunnel {
           netnsFd: this.#netnsFd,
         }),
       );
-    } finally {
-      host.close();
-    }
+    });
     this.#links.execute(
       rtnetlink.addAddress({ link: index, address: interfaceAddress(addressOf(own, kind), 16) }),
     );

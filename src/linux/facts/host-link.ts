@@ -1,12 +1,5 @@
-import type { MacAddress } from "../../core/index.ts";
-import {
-  type IpvlanSpec,
-  inNetns,
-  ipvlanFlagOf,
-  isKernelError,
-  isOwnLink,
-  isWireless,
-} from "../kernel/index.ts";
+import { type MacAddress, unlessError } from "../../core/index.ts";
+import { type IpvlanSpec, inNetns, ipvlanFlagOf, isOwnLink, isWireless } from "../kernel/index.ts";
 import { genetlink, NETLINK_GENERIC, NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 const { getLink, kindName, listLinks, IFF_LOOPBACK, IFF_RUNNING } = rtnetlink;
@@ -132,14 +125,8 @@ function wirelessOf(socket: NetlinkSocket, netnsFd: number, name: string): Wirel
   const index = rtnetlink.getLink(socket, name)?.index;
   if (index === undefined) return undefined;
   const generic = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_GENERIC));
-  try {
-    const found = genetlink.wirelessInterface(generic, index);
-    if (found !== undefined) return found;
-  } catch (error) {
-    if (!isKernelError(error)) throw error;
-  } finally {
-    generic.close();
-  }
+  const found = generic.use(() => unlessError("KERNEL", () => genetlink.wirelessInterface(generic, index)));
+  if (found !== undefined) return found;
   // Drivers that predate nl80211 support only wireless extensions.
   return inNetns(netnsFd, () => isWireless(name)) ? { role: "unknown", fourAddress: false } : undefined;
 }

@@ -16,6 +16,7 @@ import {
   neighborIdentity,
   openNetns,
   protocolNumber,
+  unlessErrno,
 } from "../kernel/index.ts";
 import {
   type MonitorEvent,
@@ -276,20 +277,16 @@ function messagesOf(events: readonly MonitorEvent[]) {
 
 function watchRules(netnsFd: number, receiveBufferBytes: number): NetlinkMonitor {
   const socket = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_NETFILTER));
-  try {
-    const exceptThread = nftables.queryGeneration(socket).pid;
-    const groups = [nftables.NFNLGRP_NFTABLES];
-    const filter = { filter: "generations", exceptThread } as const;
-    return NetlinkMonitor.open({
-      netnsFd,
-      family: NETLINK_NETFILTER,
-      groups,
-      filter,
-      receiveBufferBytes,
-    });
-  } finally {
-    socket.close();
-  }
+  const exceptThread = socket.use(nftables.queryGeneration).pid;
+  const groups = [nftables.NFNLGRP_NFTABLES];
+  const filter = { filter: "generations", exceptThread } as const;
+  return NetlinkMonitor.open({
+    netnsFd,
+    family: NETLINK_NETFILTER,
+    groups,
+    filter,
+    receiveBufferBytes,
+  });
 }
 
 function watchLinks(netnsFd: number, receiveBufferBytes: number): NetlinkMonitor {
@@ -309,15 +306,12 @@ function watchLinks(netnsFd: number, receiveBufferBytes: number): NetlinkMonitor
 
 function watchIpsec(netnsFd: number, receiveBufferBytes: number): NetlinkMonitor | undefined {
   const groups = [xfrm.XFRMNLGRP_SA, xfrm.XFRMNLGRP_POLICY];
-  try {
-    return NetlinkMonitor.open({
+  return unlessErrno(["EPROTONOSUPPORT"], () =>
+    NetlinkMonitor.open({
       netnsFd,
       family: NETLINK_XFRM,
       groups,
       receiveBufferBytes,
-    });
-  } catch (error) {
-    if (isKernelError(error, "EPROTONOSUPPORT")) return undefined;
-    throw error;
-  }
+    }),
+  );
 }

@@ -25,12 +25,12 @@ import {
   hasOwnUserNamespace,
   inNetns,
   inNetnsAt,
-  isKernelError,
   isOwnLink,
   listConnectedSockets,
   type NftElementObject,
   openNetns,
   runsInUserNamespace,
+  unlessErrno,
 } from "../kernel/index.ts";
 import {
   conntrack,
@@ -296,12 +296,8 @@ export class LinuxFacts implements HostFacts {
 
   elementsInSet(member: NftElementObject): readonly nftables.SetElement[] {
     this.#netfilter ??= inNetns(this.#fd, () => NetlinkSocket.open(NETLINK_NETFILTER));
-    try {
-      return nftables.listElements(this.#netfilter, member, member.type);
-    } catch (error) {
-      if (isKernelError(error, "ENOENT")) return [];
-      throw error;
-    }
+    const socket = this.#netfilter;
+    return unlessErrno(["ENOENT"], () => nftables.listElements(socket, member, member.type)) ?? [];
   }
 
   hasOwnUserNamespace(path: string): boolean {

@@ -1,6 +1,6 @@
 import { readdirSync, readlinkSync } from "node:fs";
 import { type Family, familyOf, readOrEmpty, tryRead, unprintable } from "../../core/index.ts";
-import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
+import { inNetns, isOwnLink, unlessErrno } from "../kernel/index.ts";
 import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 const { listLinks, listNamespaceIds, namespaceIdOf } = rtnetlink;
@@ -57,13 +57,8 @@ function familyOfTunnel({ kind }: rtnetlink.Link): Family {
  */
 function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlink.Link[] {
   const links = listNamespaceIds(socket).flatMap((netnsId) => {
-    try {
-      return listLinks(socket, { kind: "vxlan", netnsId });
-    } catch (error) {
-      // The namespace was just destroyed, or is owned by an ancestor user namespace.
-      if (isKernelError(error, "EINVAL", "EACCES")) return [];
-      throw error;
-    }
+    // The namespace was just destroyed, or is owned by an ancestor user namespace.
+    return unlessErrno(["EINVAL", "EACCES"], () => listLinks(socket, { kind: "vxlan", netnsId })) ?? [];
   });
   const host = namespaceIdOf(socket, netnsFd); // read last: listing links may assign this ID
   return links.filter(({ lowerNetnsId }) => lowerNetnsId !== undefined && lowerNetnsId === host);

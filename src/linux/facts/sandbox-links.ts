@@ -1,5 +1,5 @@
 import { addressPart, type IpAddress, isIpv6, isLinkLocal, type MacAddress } from "../../core/index.ts";
-import { closeFd, inNetnsAt, isNetns, openNetns } from "../kernel/index.ts";
+import { isNetns, openNetns, sys } from "../kernel/index.ts";
 import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
 
 /** A sandbox interface that is up. */
@@ -14,17 +14,14 @@ export interface SandboxLink {
  */
 export function readSandboxLinks(path: string): readonly SandboxLink[] | undefined {
   if (!isNetns(path)) return undefined;
-  const socket = inNetnsAt(path, () => NetlinkSocket.open(NETLINK_ROUTE));
-  try {
+  return NetlinkSocket.openAt(path, NETLINK_ROUTE).use((socket) => {
     const links = rtnetlink.listLinks(socket).filter(({ up }) => up);
     const addresses = rtnetlink.listAddresses(socket);
     return links.map(({ index, name }) => ({
       name,
       addresses: addresses.filter(({ link }) => link === index).map(({ address }) => addressPart(address)),
     }));
-  } finally {
-    socket.close();
-  }
+  });
 }
 
 /** A port on a host bridge, with the addresses of its veth peer inside a sandbox. */
@@ -43,28 +40,16 @@ export function readPortsInto(host: NetlinkSocket, path: string, bridge: string)
   if (master === undefined || !isNetns(path)) return [];
   // A container can create links with any index, so trust only the host end of a veth pair.
   const ports = rtnetlink.listLinks(host).filter((link) => link.master === master);
-  const id = idOf(host, path);
+  const id = sys.withFd(openNetns(path), (fd) => rtnetlink.namespaceIdOf(host, fd));
   const own = ports.filter(({ lowerNetnsId }) => id !== undefined && lowerNetnsId === id);
   if (own.length === 0) return [];
-  const socket = inNetnsAt(path, () => NetlinkSocket.open(NETLINK_ROUTE));
-  try {
-    return own.flatMap(({ name, lower: link = 0 }) => {
+  return NetlinkSocket.openAt(path, NETLINK_ROUTE).use((socket) =>
+    own.flatMap(({ name, lower: link = 0 }) => {
       const mac = rtnetlink.getLink(socket, link)?.mac;
       const addresses = rtnetlink.listAddresses(socket, { link }).map(({ address }) => addressPart(address));
       return mac === undefined
         ? []
         : { link: name, mac, addresses: addresses.filter((one) => !(isIpv6(one) && isLinkLocal(one))) };
-    });
-  } finally {
-    socket.close();
-  }
-}
-
-function idOf(host: NetlinkSocket, path: string): number | undefined {
-  const fd = openNetns(path);
-  try {
-    return rtnetlink.namespaceIdOf(host, fd);
-  } finally {
-    closeFd(fd);
-  }
+    }),
+  );
 }

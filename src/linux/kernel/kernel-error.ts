@@ -82,9 +82,26 @@ export function isKernelError(error: unknown, ...names: readonly string[]): erro
   );
 }
 
+/** Returns undefined if `work` fails with one of the given errno names, and rethrows other errors. */
+export function unlessErrno<T>(names: readonly [string, ...string[]], work: () => T): T | undefined {
+  try {
+    return work();
+  } catch (error) {
+    if (isKernelError(error, ...names)) return undefined;
+    throw error;
+  }
+}
+
 /** Whether a change failed with EADDRINUSE. Also checks `cause`, in case the rollback failed too. */
 export function isPortTaken(error: unknown): boolean {
   return (
     isKernelError(error, "EADDRINUSE") || (error instanceof Error && isKernelError(error.cause, "EADDRINUSE"))
   );
+}
+
+/** Converts a file system error to a KernelError. Other errors are returned unchanged. */
+export function asKernelError(error: unknown, call: string, object: string): unknown {
+  if (error instanceof KernelError) return error;
+  const errno = error instanceof Error && "errno" in error ? error.errno : undefined;
+  return typeof errno === "number" ? new KernelError({ errno: Math.abs(errno), call, object }) : error;
 }

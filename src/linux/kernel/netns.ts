@@ -10,7 +10,7 @@ import {
 } from "node:fs";
 import { isMainThread } from "node:worker_threads";
 import { WeftError } from "../../core/index.ts";
-import { isKernelError } from "./kernel-error.ts";
+import { isKernelError, unlessErrno } from "./kernel-error.ts";
 import * as sys from "./syscalls.ts";
 import { mountNetnsWithOwner } from "./user-namespace.ts";
 
@@ -41,12 +41,7 @@ export function inNetns<T>(fd: number, work: () => T): T {
 
 /** Like {@link inNetns}, for the namespace at `path`. */
 export function inNetnsAt<T>(path: string, work: () => T): T {
-  const fd = openNetns(path);
-  try {
-    return inNetns(fd, work);
-  } finally {
-    sys.close(fd);
-  }
+  return sys.withFd(openNetns(path), (fd) => inNetns(fd, work));
 }
 
 /**
@@ -117,12 +112,8 @@ export function createNetns(path: string, { userNamespace = false } = {}): void 
  * the background, once no process and no other mount uses it. Does nothing if the path does not exist.
  */
 export function removeNetns(path: string): void {
-  try {
-    sys.umount(path, sys.MNT_DETACH);
-  } catch (error) {
-    // EINVAL: the file is not a mount point, as after a reboot. ENOENT: it is already gone.
-    if (!isKernelError(error, "EINVAL", "ENOENT")) throw error;
-  }
+  // EINVAL: the file is not a mount point, as after a reboot. ENOENT: it is already gone.
+  unlessErrno(["EINVAL", "ENOENT"], () => sys.umount(path, sys.MNT_DETACH));
   rmSync(path, { force: true });
 }
 
@@ -132,18 +123,8 @@ export function removeNetns(path: string): void {
  * Returning false in that case would make the caller replace a live namespace.
  */
 export function isNetns(path: string): boolean {
-  let fd: number;
-  try {
-    fd = openNetns(path);
-  } catch (error) {
-    if (isKernelError(error, ...notFoundErrnos)) return false;
-    throw error;
-  }
-  try {
-    return identityIfNetns(fd) !== undefined;
-  } finally {
-    sys.close(fd);
-  }
+  const fd = unlessErrno(notFoundErrnos, () => openNetns(path));
+  return fd !== undefined && sys.withFd(fd, identityIfNetns) !== undefined;
 }
 
 /** Errors from {@link openNetns} that mean the path doesn't exist. */
@@ -159,12 +140,7 @@ function netnsDevice(): number {
 
 /** Returns a namespace's `DEVICE:INODE`, which is unique among live namespaces. Throws KernelError. */
 export function netnsIdentity(path: string): string {
-  const fd = openNetns(path);
-  try {
-    return netnsIdentityOfFd(fd);
-  } finally {
-    sys.close(fd);
-  }
+  return sys.withFd(openNetns(path), netnsIdentityOfFd);
 }
 
 /**

@@ -24,13 +24,10 @@ export function sendUnixDatagram(address: string, datagram: Uint8Array): void {
   if ((!isAbstract && !address.startsWith("/")) || Buffer.byteLength(address) >= maxPathBytes)
     throw new RangeError(`invalid Unix socket address ${JSON.stringify(address)}`);
   const bytes = isAbstract ? abstractAddress(address.slice(1)) : unixAddress(address);
-  const fd = sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM, 0);
-  try {
+  sys.withFd(sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM, 0), (fd) => {
     sys.connect(fd, bytes, address);
     sys.send(fd, datagram, "send", address);
-  } finally {
-    sys.close(fd);
-  }
+  });
 }
 
 /** Encodes a path as struct sockaddr_un. */
@@ -70,12 +67,7 @@ export function openUdpAndTcp(
 
 /** Whether an interface in the current namespace has legacy wireless extensions. Throws KernelError. */
 export function isWireless(name: string): boolean {
-  const fd = sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0);
-  try {
-    return sys.hasWirelessExtensions(fd, name);
-  } finally {
-    sys.close(fd);
-  }
+  return sys.withFd(sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0), (fd) => sys.hasWirelessExtensions(fd, name));
 }
 
 /** Size of struct sockaddr_in6 in bytes. */

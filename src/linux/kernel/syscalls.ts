@@ -524,6 +524,15 @@ export function close(fd: number): void {
   check(raw.close(fd), "close", `fd ${fd}`);
 }
 
+/** Calls `use` with `fd`, then closes it. `use` must be synchronous. */
+export function withFd<T>(fd: number, use: (fd: number) => T): T {
+  try {
+    return use(fd);
+  } finally {
+    close(fd);
+  }
+}
+
 /**
  * Closes a file descriptor off-thread. Use this when close(2) is slow: a packet socket, for example, waits
  * for an RCU grace period (10 to 20 ms). The descriptor number may already have been reused by the time the

@@ -1,6 +1,5 @@
 import { readFileSync, readlinkSync, statSync, writeFileSync } from "node:fs";
-import { isKernelError, KernelError } from "./kernel-error.ts";
-import { asKernelError } from "./native/files.ts";
+import { asKernelError, isKernelError, KernelError, unlessErrno } from "./kernel-error.ts";
 import * as sys from "./syscalls.ts";
 
 /** The initial user namespace has a fixed inode number (PROC_USER_INIT_INO in include/linux/proc_ns.h). */
@@ -53,27 +52,16 @@ function startChild(): number {
 
 /** Whether `path` is a namespace owned by a descendant of our user namespace. Throws KernelError. */
 export function hasOwnUserNamespace(path: string): boolean {
-  let owner: number;
-  try {
-    owner = openOwnerOfNetns(path);
-  } catch (error) {
-    // ENOTTY: the file is not a namespace. EPERM: its owner is not a descendant of our user namespace.
-    if (isKernelError(error, "ENOTTY", "EPERM")) return false;
-    throw error;
-  }
-  try {
-    return readlinkSync(`/proc/self/fd/${owner}`) !== readlinkSync("/proc/self/ns/user");
-  } finally {
-    sys.close(owner);
-  }
+  // ENOTTY: the file is not a namespace. EPERM: its owner is not a descendant of our user namespace.
+  const owner = unlessErrno(["ENOTTY", "EPERM"], () => openOwnerOfNetns(path));
+  if (owner === undefined) return false;
+  return sys.withFd(
+    owner,
+    (fd) => readlinkSync(`/proc/self/fd/${fd}`) !== readlinkSync("/proc/self/ns/user"),
+  );
 }
 
 /** Opens the user namespace that owns the network namespace at `path`. Throws KernelError. */
 export function openOwnerOfNetns(path: string): number {
-  const netns = sys.open(path, sys.O_RDONLY);
-  try {
-    return sys.openOwningNamespace(netns, path);
-  } finally {
-    sys.close(netns);
-  }
+  return sys.withFd(sys.open(path, sys.O_RDONLY), (netns) => sys.openOwningNamespace(netns, path));
 }

@@ -53,9 +53,5 @@ export function ipsetName(netns: string, index: number): string {
 function query(netns: string, family: Family, option: number, request: Buffer): Buffer {
   const { domain, level } = families[family];
   const fd = inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_STREAM, 0));
-  try {
-    return sys.getsockopt(fd, level, option, request);
-  } finally {
-    sys.close(fd);
-  }
+  return sys.withFd(fd, () => sys.getsockopt(fd, level, option, request));
 }

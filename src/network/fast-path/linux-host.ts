@@ -5,7 +5,7 @@ import { cpus } from "node:os";
 import { dirname, join } from "node:path";
 import { messageOf } from "../../core/index.ts";
 import { loadTables, runProbe } from "../../linux/facts/index.ts";
-import { attachPrograms, fastPathTableName, inNetnsAt } from "../../linux/kernel/index.ts";
+import { attachPrograms, fastPathTableName } from "../../linux/kernel/index.ts";
 import {
   conntrack,
   encode,
@@ -53,7 +53,7 @@ export function openFastPathHost(netnsPath: string, file = objectFile()): FastPa
       return loadTables(open, fastPathTables);
     });
     if (error !== undefined) throw new Error(error);
-    const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_NETFILTER));
+    const socket = NetlinkSocket.openAt(netnsPath, NETLINK_NETFILTER);
     return {
       state: "loaded",
       programs,

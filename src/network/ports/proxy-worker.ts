@@ -17,22 +17,13 @@ const { netnsPath, limits, wakeFd, exiting, ledger }: ProxyWorkerStart = workerD
 const counter = Buffer.alloc(8);
 let closed = false;
 
-enterNamespace(netnsPath);
+sys.withFd(sys.open(netnsPath, sys.O_RDONLY), (fd) => sys.setns(fd, sys.CLONE_NEWNET, netnsPath));
 const descriptors = new DescriptorLedger(ledger);
 const engine = new ProxyEngine({ descriptors, limits, now: () => performance.now() });
 engine.wakeOn(wakeFd, handleMessages);
 post({ kind: "ready" });
 while (!closed && Atomics.load(exiting, 0) === 0) engine.step(-1);
 port.close();
-
-function enterNamespace(path: string): void {
-  const fd = sys.open(path, sys.O_RDONLY);
-  try {
-    sys.setns(fd, sys.CLONE_NEWNET, path);
-  } finally {
-    sys.close(fd);
-  }
-}
 
 function post(reply: WorkerReply<ProxyStats | undefined>): void {
   port?.postMessage(reply);

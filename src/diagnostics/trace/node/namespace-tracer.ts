@@ -38,7 +38,7 @@ export class NamespaceTracer {
   constructor(netns: string, round: ProbeRound, host?: { readonly tunnels: TunnelPorts | undefined }) {
     this.#netns = netns;
     this.#table = traceTablePrefix + round.id.slice(0, 12);
-    this.#socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER));
+    this.#socket = NetlinkSocket.openAt(netns, NETLINK_NETFILTER);
     this.#tables = new HeldTables(this.#socket);
     try {
       const add = (family: nftables.TableFamily, devices?: readonly string[]) =>

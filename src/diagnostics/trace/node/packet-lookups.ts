@@ -2,7 +2,7 @@
 // have sent next. The verdict decides later which of these answers matter.
 
 import { compact, familyOf, type IpAddress, protocolNumbers } from "../../../core/index.ts";
-import { inNetnsAt, ipsecReqid, isKernelError } from "../../../linux/kernel/index.ts";
+import { ipsecReqid, unlessErrno } from "../../../linux/kernel/index.ts";
 import {
   NETLINK_XFRM,
   NetlinkSocket,
@@ -92,16 +92,8 @@ function packetsOf(
 }
 
 function ipsecPolicies(netns: string): readonly xfrm.AnyPolicy[] {
-  let socket: NetlinkSocket | undefined;
-  try {
-    socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_XFRM));
-    return xfrm.listAllPolicies(socket);
-  } catch (error) {
-    if (isKernelError(error, "EPROTONOSUPPORT")) return []; // the kernel has no IPsec
-    throw error;
-  } finally {
-    socket?.close();
-  }
+  const list = () => NetlinkSocket.openAt(netns, NETLINK_XFRM).use(xfrm.listAllPolicies);
+  return unlessErrno(["EPROTONOSUPPORT"], list) ?? []; // the kernel may have no IPsec
 }
 
 function describePolicy(policy: xfrm.AnyPolicy | undefined): PacketLookup["ipsec"] {

@@ -1,7 +1,6 @@
 import { addressPart, compact, familyOf, type IpAddress, isLinkLocal } from "../../../core/index.ts";
 import {
   activeLegacyHooks,
-  inNetnsAt,
   isFastPathFilter,
   isKernelError,
   isOwnLink,
@@ -56,7 +55,7 @@ export class TracedNetns {
     this.#round = round;
     this.#tunnels = tunnels;
     this.#changedCounters = watchCounters(spec.netns);
-    this.#socket = inNetnsAt(spec.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+    this.#socket = NetlinkSocket.openAt(spec.netns, NETLINK_ROUTE);
     try {
       this.#qdiscs = rtnetlink.listQdiscs(this.#socket);
       this.#tracer = new NamespaceTracer(spec.netns, round, spec.container === "" ? { tunnels } : undefined);

@@ -1,5 +1,5 @@
 import { deepEqual } from "../../../core/index.ts";
-import { isKernelError } from "../kernel-error.ts";
+import { unlessErrno } from "../kernel-error.ts";
 import { acceptMark, isOwnTable } from "../marks.ts";
 import { attribute, attributes } from "../netlink/attributes.ts";
 import {
@@ -132,12 +132,7 @@ function ownRules(socket: NetlinkSocket, table: TableName, chain?: string): read
 
 /** Like {@link listRules}, but returns an empty list if the table or chain doesn't exist. */
 function rulesIn(...query: Parameters<typeof listRules>): readonly Rule[] {
-  try {
-    return listRules(...query);
-  } catch (error) {
-    if (isKernelError(error, "ENOENT")) return [];
-    throw error;
-  }
+  return unlessErrno(["ENOENT"], () => listRules(...query)) ?? [];
 }
 
 function isAcceptRule({ expressions }: Rule): boolean {

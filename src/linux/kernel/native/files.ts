@@ -14,15 +14,8 @@ import {
 } from "node:fs";
 import { dirname } from "node:path";
 import { ifExists } from "../../../core/index.ts";
-import { isKernelError, KernelError } from "../kernel-error.ts";
+import { asKernelError, isKernelError, KernelError } from "../kernel-error.ts";
 import type { FileObject, SysctlObject } from "../objects.ts";
-
-/** Converts a file system error to a KernelError. Other errors are returned unchanged. */
-export function asKernelError(error: unknown, call: string, object: string): unknown {
-  if (error instanceof KernelError) return error;
-  const errno = error instanceof Error && "errno" in error ? error.errno : undefined;
-  return typeof errno === "number" ? new KernelError({ errno: Math.abs(errno), call, object }) : error;
-}
 
 function attempt<T>(call: string, object: string, work: () => T): T {
   try {

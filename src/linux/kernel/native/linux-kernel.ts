@@ -8,7 +8,7 @@ import type {
   Operation,
   OpResult,
 } from "../kernel.ts";
-import { isKernelError, KernelError } from "../kernel-error.ts";
+import { asKernelError, isKernelError, KernelError } from "../kernel-error.ts";
 import { deletionLinkGroup, isOwnLink } from "../marks.ts";
 import type { NetlinkRequest } from "../netlink/message.ts";
 import { changeLink, deleteLink, deleteLinkGroup } from "../netlink/rtnetlink/index.ts";
@@ -25,7 +25,7 @@ import {
 import { hostNetns, type LinkObject, type NetnsObject, type NetnsRef } from "../objects.ts";
 import * as sys from "../syscalls.ts";
 import { FlowDeletionQueue, runEffects } from "./effects.ts";
-import { asKernelError, removeFile, writeFile, writeSysctl } from "./files.ts";
+import { removeFile, writeFile, writeSysctl } from "./files.ts";
 import { applyIpsec, type IpsecOperation } from "./ipsec.ts";
 import { commitOperations, type NftOperation } from "./nft-changes.ts";
 import { readHost } from "./read.ts";

@@ -2,7 +2,7 @@ import { type Dirent, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { groupBy, inSlices } from "../../../core/index.ts";
 import type { FoundObject, KernelQuery } from "../kernel.ts";
-import { isKernelError } from "../kernel-error.ts";
+import { unlessErrno } from "../kernel-error.ts";
 import { balancerTableNames, isOwnLink, isOwnTable, protocolNumber, serviceTableName } from "../marks.ts";
 import { listElements, readTables, type SetElement } from "../netlink/nftables/index.ts";
 import {
@@ -85,12 +85,7 @@ function objectsIn(session: NetlinkSession, dump: NetnsDump, dumps: readonly Net
 
 /** Returns undefined if there is no namespace at the path. */
 function identityOfNetns(session: NetlinkSession, netns: NetnsRef): string | undefined {
-  try {
-    return identityIfNetns(session.netnsFd(netns));
-  } catch (error) {
-    if (isKernelError(error, ...notFoundErrnos)) return undefined;
-    throw error;
-  }
+  return unlessErrno(notFoundErrnos, () => identityIfNetns(session.netnsFd(netns)));
 }
 
 function readLinks(session: NetlinkSession, netns: NetnsRef): NetnsDump {
@@ -215,12 +210,7 @@ function filteredBridgesOf(session: NetlinkSession, { netns, links }: NetnsDump)
 
 /** Returns the host's IPsec states and policies, or nothing if the kernel doesn't support IPsec. */
 function ipsecObjectsOf(session: NetlinkSession): readonly FoundObject[] {
-  try {
-    return ipsecObjects(session.xfrm(hostNetns), hostNetns);
-  } catch (error) {
-    if (isKernelError(error, "EPROTONOSUPPORT")) return [];
-    throw error;
-  }
+  return unlessErrno(["EPROTONOSUPPORT"], () => ipsecObjects(session.xfrm(hostNetns), hostNetns)) ?? [];
 }
 
 function tablesOf(session: NetlinkSession, netns: NetnsRef): FoundObject[] {
@@ -339,10 +329,5 @@ function readSysctls(
 
 /** Returns undefined if the namespace or sysctl is gone, or if no namespace is mounted at the path. */
 function ifExists<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (isKernelError(error, "ENOENT", "EINVAL")) return undefined;
-    throw error;
-  }
+  return unlessErrno(["ENOENT", "EINVAL"], read);
 }

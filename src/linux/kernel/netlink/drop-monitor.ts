@@ -56,8 +56,7 @@ export function monitorDrops(): (() => readonly DroppedFrame[]) | undefined {
 }
 
 function send(command: keyof typeof commands): boolean {
-  const socket = NetlinkSocket.open(NETLINK_GENERIC);
-  try {
+  return NetlinkSocket.open(NETLINK_GENERIC).use((socket) => {
     const type = familyId(socket, "NET_DM");
     if (type === undefined) return false;
     socket.execute({
@@ -68,7 +67,5 @@ function send(command: keyof typeof commands): boolean {
       },
     });
     return true;
-  } finally {
-    socket.close();
-  }
+  });
 }

@@ -2,7 +2,6 @@
 
 import { addressFromBytes, type IpAddress, protocolNumbers } from "../../../core/index.ts";
 import { decodeTcpInfo, type TcpInfo, tcpStates } from "../connection-state.ts";
-import { inNetnsAt } from "../netns.ts";
 import * as sys from "../syscalls.ts";
 import { attribute, attributes } from "./attributes.ts";
 import type { NetlinkMessage, NetlinkRequest } from "./message.ts";
@@ -201,11 +200,8 @@ function listSockets<T>(
       }),
   });
   return [sys.AF_INET, sys.AF_INET6].flatMap((family) => {
-    const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_SOCK_DIAG));
-    try {
-      return socket.partialDump(request(family), decode, limit);
-    } finally {
-      socket.close();
-    }
+    return NetlinkSocket.openAt(netnsPath, NETLINK_SOCK_DIAG).use((socket) =>
+      socket.partialDump(request(family), decode, limit),
+    );
   });
 }

@@ -1,5 +1,6 @@
 import { WeftError } from "../../../core/index.ts";
 import { errnoName, isKernelError, KernelError } from "../kernel-error.ts";
+import { inNetnsAt } from "../netns.ts";
 import * as sys from "../syscalls.ts";
 import { Dump } from "./dump.ts";
 import { connectToKernel, discardAll } from "./listen.ts";
@@ -96,6 +97,11 @@ export class NetlinkSocket {
       sys.close(fd);
       throw error;
     }
+  }
+
+  /** Like {@link open}, but in the network namespace at `path`. */
+  static openAt(path: string, family: number): NetlinkSocket {
+    return inNetnsAt(path, () => NetlinkSocket.open(family));
   }
 
   /**
@@ -210,6 +216,15 @@ export class NetlinkSocket {
         if (ack.errno === 0 || absent.includes(errnoName(ack.errno))) return result;
         throw ackError(request, ack);
       }
+    }
+  }
+
+  /** Calls `work` with this socket, then closes it. `work` must be synchronous. */
+  use<T>(work: (socket: NetlinkSocket) => T): T {
+    try {
+      return work(this);
+    } finally {
+      this.close();
     }
   }
 

@@ -2,7 +2,7 @@
 // IPv6 lease, which may predate the join, but the address is never configured or published.
 
 import { familyOf } from "../../../core/index.ts";
-import { isKernelError } from "../../../linux/kernel/index.ts";
+import { unlessErrno } from "../../../linux/kernel/index.ts";
 import type { CnmContext } from "../context.ts";
 import type { AddressRecord, EndpointRecord, JoinRecord, SandboxRecord } from "../records/records.ts";
 import { endpointOption, interfaceSysctls } from "../sandboxes/sysctl-options.ts";
@@ -35,12 +35,7 @@ export function disablesIpv6(
 }
 
 function sysctlIn({ facts }: CnmContext, netnsPath: string, key: string): string | undefined {
-  try {
-    return facts.sysctl(key, netnsPath);
-  } catch (error) {
-    if (isKernelError(error, "ENOENT", "EINVAL")) return undefined; // the container has exited
-    throw error;
-  }
+  return unlessErrno(["ENOENT", "EINVAL"], () => facts.sysctl(key, netnsPath)); // the container has exited
 }
 
 /**

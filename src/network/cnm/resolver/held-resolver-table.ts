@@ -1,5 +1,5 @@
 import type { Id } from "../../../core/index.ts";
-import { HeldTables, type Identity, inNetnsAt, type NftTableObject } from "../../../linux/kernel/index.ts";
+import { HeldTables, type Identity, type NftTableObject } from "../../../linux/kernel/index.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "../../../linux/kernel/netlink/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
 
@@ -26,7 +26,7 @@ export function resolverTableHandler(): HeldHandler {
     rank: heldRanks.view,
     acquire: async ({ id, spec }) => {
       const { netns, definition } = spec as NftTableObject; // always built by heldResolverTable
-      const tables = new HeldTables(inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER)));
+      const tables = new HeldTables(NetlinkSocket.openAt(netns, NETLINK_NETFILTER));
       try {
         tables.add({ ...definition, table: tableName });
       } catch (error) {

@@ -36,6 +36,16 @@ export function exactly<const S extends AttributeShape>(
   };
 }
 
+/** Returns undefined if `decode` throws RangeError, as it does for anything that weft doesn't model. */
+export function ifSupported<T>(decode: () => T): T | undefined {
+  try {
+    return decode();
+  } catch (error) {
+    if (error instanceof RangeError) return undefined;
+    throw error;
+  }
+}
+
 /** Returns a mandatory attribute's value. Throws a RangeError that names `what` if it is missing. */
 export function required<T>(value: T | undefined, what: string): T {
   if (value === undefined) throw new RangeError(`${what} is missing`);

@@ -1,6 +1,7 @@
 import { type NetlinkMessage, splitNfgenmsg } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { type Chain, chainAttributes, chainFromWire } from "./chain.ts";
+import { ifSupported } from "./codecs.ts";
 import { type ElementWire, elementListAttributes, elementsFromWire, type SetElement } from "./element.ts";
 import { describe, familyFromNumber, request, type TableFamily, type TableName } from "./protocol.ts";
 import { type Rule, ruleAttributes, ruleFromWire } from "./rule.ts";
@@ -47,14 +48,11 @@ export function listChains(socket: NetlinkSocket, name: TableName): readonly Cha
 /** Returns all chains, skipping any with an unsupported family, hook or type. Throws KernelError. */
 export function listAllChains(socket: NetlinkSocket): readonly Chain[] {
   const call = request({ call: "NFT_MSG_GETCHAIN", object: "chains", codec: chainAttributes, value: {} });
-  return socket.dump(call, (message) => {
-    try {
-      return decodeWith(message, (family, bytes) => chainFromWire(family, chainAttributes.read(bytes)));
-    } catch (error) {
-      if (error instanceof RangeError) return undefined;
-      throw error;
-    }
-  });
+  return socket.dump(call, (message) =>
+    ifSupported(() =>
+      decodeWith(message, (family, bytes) => chainFromWire(family, chainAttributes.read(bytes))),
+    ),
+  );
 }
 
 /**

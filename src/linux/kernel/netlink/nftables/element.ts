@@ -11,6 +11,7 @@ import {
 } from "../attributes.ts";
 import { NLM_F_CREATE } from "../message.ts";
 import { bytes, type Codec, text, u32be, u64be, Writer } from "../wire.ts";
+import { ifSupported } from "./codecs.ts";
 import type { Change } from "./commit.ts";
 import { type Verdict, verdictCodec } from "./data.ts";
 import type { FieldValue } from "./datatypes.ts";
@@ -210,13 +211,9 @@ function restOf(type: SetType, wire: ElementWire): Omit<SetElement, "key"> {
 }
 
 function packetsOf(expression: Uint8Array): number | undefined {
-  try {
-    const inner = elementExpression.read(Buffer.from(expression));
-    return inner.kind === "counter" ? Number(inner.packets ?? 0) : undefined;
-  } catch (error) {
-    if (error instanceof RangeError) return undefined; // third-party sets can use any expression
-    throw error;
-  }
+  // Third-party sets can use any expression.
+  const inner = ifSupported(() => elementExpression.read(Buffer.from(expression)));
+  return inner?.kind === "counter" ? Number(inner.packets ?? 0) : undefined;
 }
 
 function dataFromWire(type: SetType, wire: ElementWire["data"]): SetElement["data"] {

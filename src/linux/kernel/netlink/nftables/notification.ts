@@ -1,6 +1,7 @@
 import { attribute, attributes } from "../attributes.ts";
 import { type NetlinkMessage, splitNfgenmsg } from "../message.ts";
 import { text } from "../wire.ts";
+import { ifSupported } from "./codecs.ts";
 import {
   familyFromNumber,
   type MessageName,
@@ -41,10 +42,5 @@ export function notifiedTable(message: NetlinkMessage): TouchedTable | undefined
   const { table } = inTable.read(rest);
   if (table === undefined) return undefined;
   const what = name === undefined ? "other" : (objectKinds[name] ?? "other");
-  try {
-    return { family: familyFromNumber(header.family), table, what };
-  } catch (error) {
-    if (error instanceof RangeError) return undefined;
-    throw error;
-  }
+  return ifSupported(() => ({ family: familyFromNumber(header.family), table, what }));
 }

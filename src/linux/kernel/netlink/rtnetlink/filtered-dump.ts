@@ -1,4 +1,4 @@
-import { isKernelError } from "../../kernel-error.ts";
+import { unlessErrno } from "../../kernel-error.ts";
 import type { NetlinkMessage, NetlinkRequest } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 
@@ -11,10 +11,5 @@ export function dumpFiltered<T>(
   request: NetlinkRequest,
   decode: (message: NetlinkMessage) => T | undefined,
 ): T[] {
-  try {
-    return socket.dump(request, decode);
-  } catch (error) {
-    if (isKernelError(error, "ENODEV", "ENOENT")) return [];
-    throw error;
-  }
+  return unlessErrno(["ENODEV", "ENOENT"], () => socket.dump(request, decode)) ?? [];
 }

@@ -1,6 +1,6 @@
 import { attribute, attributeList, attributes, nested } from "../../attributes.ts";
 import { bytes, type Codec, text } from "../../wire.ts";
-import { type ExpressionCodec, type Hex, required } from "../codecs.ts";
+import { type ExpressionCodec, type Hex, ifSupported, required } from "../codecs.ts";
 import { type Counter, counterCodec, type Limit, limitCodec } from "./accounting.ts";
 import {
   type ByteOrder,
@@ -118,13 +118,9 @@ function nestedLayout<T>(codec: Codec<T>) {
 function known(name: string, data: Uint8Array | undefined): Expression | undefined {
   const codec = byName.get(name)?.codec;
   if (codec === undefined) return undefined;
-  try {
-    // The kernel may omit the data of an expression without attributes, such as masquerade.
-    return codec.read(Buffer.from(data ?? []));
-  } catch (error) {
-    if (error instanceof RangeError) return undefined;
-    throw error;
-  }
+
+  // The kernel may omit the data of an expression without attributes, such as masquerade.
+  return ifSupported(() => codec.read(Buffer.from(data ?? [])));
 }
 
 function unknown(name: string, data: Uint8Array | undefined): UnknownExpression {
