@@ -65,7 +65,7 @@ const lossType = {
 } as const satisfies nftables.SetType;
 const lossSet = { family: "bridge", table: "lab", set: "loss" } as const;
 
-const { concat, drop, match, meta, numgen, rules, set } = nftables;
+const { concat, drop, match, meta, numgen, set } = nftables;
 
 /**
  * NF_BR_PRI_FILTER_BRIDGED from linux/netfilter_bridge.h. Chains that run after br_netfilter (priority 0) do
@@ -78,15 +78,9 @@ const switchTable: nftables.TableDefinition = {
   table: lossSet.table,
   sets: { [lossSet.set]: lossType },
   chains: {
-    forward: {
-      hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
-      rules: rules("bridge", [
-        [
-          match(concat(meta("iifname"), meta("oifname"), numgen("random", 100)), "in", set(lossSet.set)),
-          drop,
-        ],
-      ]),
-    },
+    forward: nftables.filterChain("bridge", "forward", beforeIp, [
+      [match(concat(meta("iifname"), meta("oifname"), numgen("random", 100)), "in", set(lossSet.set)), drop],
+    ]),
   },
 };
 

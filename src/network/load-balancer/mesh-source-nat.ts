@@ -8,7 +8,7 @@ import {
 } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
 
-const { ct, masquerade, match, payload, priorities, rules, set } = nftables;
+const { ct, masquerade, match, payload, priorities, set } = nftables;
 
 const sets = { tasks4: { key: ["ipv4_addr"] }, tasks6: { key: ["ipv6_addr"] } } as const;
 const element = elementOf(meshTableName, sets);
@@ -22,13 +22,10 @@ const table: NftTableObject = {
     table: meshTableName,
     sets,
     chains: {
-      postrouting: {
-        hook: { type: "nat", hook: "postrouting", priority: priorities.srcnat, policy: "accept" },
-        rules: rules("inet", [
-          [isTranslated, match(payload("ip daddr"), "in", set("tasks4")), masquerade()],
-          [isTranslated, match(payload("ip6 daddr"), "in", set("tasks6")), masquerade()],
-        ]),
-      },
+      postrouting: nftables.natChain("inet", "postrouting", priorities.srcnat, [
+        [isTranslated, match(payload("ip daddr"), "in", set("tasks4")), masquerade()],
+        [isTranslated, match(payload("ip6 daddr"), "in", set("tasks6")), masquerade()],
+      ]),
     },
   },
 };

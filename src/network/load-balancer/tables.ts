@@ -130,10 +130,9 @@ function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts:
  */
 function recordUsedTasks(family: TableFamily): nftables.ChainDefinition {
   const vipAndTask = concat(ct(`${family} daddr`, "original"), payload(`${family} daddr`));
-  return {
-    hook: { type: "nat", hook: "postrouting", priority: -199, policy: "accept" },
-    rules: rules(family, [[match(ct("status"), "has", "dnat"), insert("add", usedTasks.set, vipAndTask)]]),
-  };
+  return nftables.natChain(family, "postrouting", -199, [
+    [match(ct("status"), "has", "dnat"), insert("add", usedTasks.set, vipAndTask)],
+  ]);
 }
 
 function meshTable(family: TableFamily, { isBound }: { readonly isBound: boolean }): BalancerTable {

@@ -153,14 +153,6 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
   ],
 };
 
-function filterChain(
-  hook: nftables.ChainHook["hook"],
-  priority: number,
-  clauses: (typeof chains)[string],
-): nftables.ChainDefinition {
-  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("bridge", clauses) };
-}
-
 /**
  * The static anti-spoofing table. Its priorities are chosen relative to br_netfilter, which runs the IP rules
  * at three points: at priority -1, at priority 0, and after the `postrouting` hook.
@@ -173,15 +165,19 @@ const guardTable: NftTableObject = {
     table: policyTableName,
     sets,
     chains: {
-      prerouting: filterChain("prerouting", -210, [[match(iifname, "in", set("ports")), goTo("source")]]),
+      prerouting: nftables.filterChain("bridge", "prerouting", -210, [
+        [match(iifname, "in", set("ports")), goTo("source")],
+      ]),
       // Fail closed: drop bridged frames if br_netfilter isn't loaded, since they would bypass policies.
-      forward: filterChain("forward", 10, [
+      forward: nftables.filterChain("bridge", "forward", 10, [
         [match(masked(meta("mark"), allowedMark), "!=", 0), accept],
         [match(payload("ether type"), "==", "arp"), accept],
         [match(iifname, "in", set("ports")), drop],
         [match(oifname, "in", set("ports")), drop],
       ]),
-      postrouting: filterChain("postrouting", 0, [[match(oifname, "in", set("ports")), goTo("target")]]),
+      postrouting: nftables.filterChain("bridge", "postrouting", 0, [
+        [match(oifname, "in", set("ports")), goTo("target")],
+      ]),
       ...Object.fromEntries(
         Object.entries(chains).map(([name, clauses]) => [name, { rules: rules("bridge", clauses) }]),
       ),

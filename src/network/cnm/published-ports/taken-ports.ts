@@ -25,17 +25,14 @@ export const takenPortsTable: KernelObject = {
     table: takenPortsTableName,
     sets,
     chains: {
-      input: {
-        hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
-        rules: rules("inet", [
-          // Allow replies: the other process may be a client that got this as its ephemeral port.
-          [match(ct("direction"), "==", "reply"), accept],
-          [match(meta("nfproto"), "==", "ipv4"), match(concat(...port), "in", set("any4")), jump("refuse")],
-          [match(meta("nfproto"), "==", "ipv6"), match(concat(...port), "in", set("any6")), jump("refuse")],
-          [match(concat(payload("ip daddr"), ...port), "in", set("ports4")), jump("refuse")],
-          [match(concat(payload("ip6 daddr"), ...port), "in", set("ports6")), jump("refuse")],
-        ]),
-      },
+      input: nftables.filterChain("inet", "input", priorities.filter - 1, [
+        // Allow replies: the other process may be a client that got this as its ephemeral port.
+        [match(ct("direction"), "==", "reply"), accept],
+        [match(meta("nfproto"), "==", "ipv4"), match(concat(...port), "in", set("any4")), jump("refuse")],
+        [match(meta("nfproto"), "==", "ipv6"), match(concat(...port), "in", set("any6")), jump("refuse")],
+        [match(concat(payload("ip daddr"), ...port), "in", set("ports4")), jump("refuse")],
+        [match(concat(payload("ip6 daddr"), ...port), "in", set("ports6")), jump("refuse")],
+      ]),
       refuse: {
         rules: rules("inet", [[match(meta("l4proto"), "==", "tcp"), reject("tcp-reset")], [reject()]]),
       },

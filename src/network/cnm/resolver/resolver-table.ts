@@ -32,10 +32,9 @@ const query = [toResolver, notFromWeft, isDns, match(payload("th dport"), "==", 
  * namespace owned by a non-initial user namespace.
  */
 export function resolverNatTable(netns: NetnsRef, port: number): NftTableObject {
-  const chain = {
-    hook: { type: "nat", hook: "output", priority: priorities.dstnat - 1, policy: "accept" },
-    rules: rules("ip", [[...query, dnat("ip", { address: parseIpv4(resolverAddress), port })]]),
-  } as const;
+  const chain = nftables.natChain("ip", "output", priorities.dstnat - 1, [
+    [...query, dnat("ip", { address: parseIpv4(resolverAddress), port })],
+  ]);
   return {
     kind: "nft-table",
     netns,
@@ -59,10 +58,9 @@ function definitionFor(port: number): NftTableObject["definition"] {
     table: tableName,
     sets: {},
     chains: {
-      query: {
-        hook: { type: "filter", hook: "output", priority: priorities.dstnat - 1, policy: "accept" },
-        rules: rules("ip", [[...query, ...writePort(2, port, { pseudoHeader: true }), accept]]),
-      },
+      query: nftables.filterChain("ip", "output", priorities.dstnat - 1, [
+        [...query, ...writePort(2, port, { pseudoHeader: true }), accept],
+      ]),
       answer: {
         hook: { type: "filter", hook: "output", priority: priorities.raw, policy: "accept" },
         rules: rules("ip", [[fromResolver, goTo("from-resolver")]]), // every outgoing packet hits this chain

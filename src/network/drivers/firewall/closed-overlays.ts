@@ -53,10 +53,7 @@ const bridgeTable: NftTableObject = {
     table: closedTableName,
     sets: bridgeSets,
     chains: {
-      prerouting: {
-        hook: { type: "filter", hook: "prerouting", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [[...fromSandbox, goTo("source")]]),
-      },
+      prerouting: nftables.filterChain("bridge", "prerouting", beforeIp, [[...fromSandbox, goTo("source")]]),
       // Anti-spoofing: a sandbox could otherwise connect to its own published port with a neighbor's source
       // address, and have the replies delivered to that neighbor.
       source: {
@@ -69,10 +66,7 @@ const bridgeTable: NftTableObject = {
           [drop],
         ]),
       },
-      forward: {
-        hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [[...fromSandbox, goTo("from-sandbox")]]),
-      },
+      forward: nftables.filterChain("bridge", "forward", beforeIp, [[...fromSandbox, goTo("from-sandbox")]]),
       "from-sandbox": {
         rules: rules("bridge", [
           [
@@ -86,10 +80,9 @@ const bridgeTable: NftTableObject = {
         ]),
       },
       // With br_netfilter, IP rules also see purely bridged frames. This mark identifies routed packets.
-      input: {
-        hook: { type: "filter", hook: "input", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [[fromClosedPort, setMeta("mark", withBits(meta("mark"), sandboxMark))]]),
-      },
+      input: nftables.filterChain("bridge", "input", beforeIp, [
+        [fromClosedPort, setMeta("mark", withBits(meta("mark"), sandboxMark))],
+      ]),
     },
   },
 };
@@ -103,16 +96,13 @@ const routerTable: NftTableObject = {
     table: closedTableName,
     sets: routerSets,
     chains: {
-      forward: {
-        hook: { type: "filter", hook: "forward", priority: priorities.filter - 2, policy: "accept" },
-        rules: rules("inet", [
-          [
-            match(masked(meta("mark"), sandboxMark), "!=", 0),
-            match(concat(meta("iifname"), meta("oifname")), "in", set("closed")),
-            goTo("turning"),
-          ],
-        ]),
-      },
+      forward: nftables.filterChain("inet", "forward", priorities.filter - 2, [
+        [
+          match(masked(meta("mark"), sandboxMark), "!=", 0),
+          match(concat(meta("iifname"), meta("oifname")), "in", set("closed")),
+          goTo("turning"),
+        ],
+      ]),
       turning: { rules: rules("inet", [[isNat, accept], [drop]]) },
     },
   },

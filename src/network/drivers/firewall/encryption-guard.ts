@@ -49,10 +49,9 @@ function portTable(port: number): KernelObject {
   const toIpsecPort = match(payload("udp dport"), "==", port);
   const encrypt = setMeta("mark", withBits(meta("mark"), encryptedMark));
   const chains = {
-    input: {
-      hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
-      rules: rules("inet", [[toIpsecPort, match(meta("secpath"), "==", "missing"), drop]]),
-    },
+    input: nftables.filterChain("inet", "input", priorities.filter - 1, [
+      [toIpsecPort, match(meta("secpath"), "==", "missing"), drop],
+    ]),
     // IPsec policies match on this mark. Setting it makes the kernel reroute the packet.
     output: {
       hook: { type: "route", hook: "output", priority: priorities.mangle, policy: "accept" },
@@ -62,16 +61,13 @@ function portTable(port: number): KernelObject {
         [toIpsecPort, match(meta("nfproto"), "==", "ipv6"), ...isEcho(104), encrypt],
       ]),
     },
-    clear: {
-      hook: { type: "filter", hook: "output", priority: priorities.filter, policy: "accept" },
-      rules: rules("inet", [
-        // Local processes may use this port to reach non-cluster hosts. overlay-guard.ts filters that
-        // traffic.
-        [...isFromHostProcess, accept],
-        // Never send cleartext: a newly discovered peer may not have an IPsec policy yet.
-        [toIpsecPort, ...hasNoIpsec, drop],
-      ]),
-    },
+    clear: nftables.filterChain("inet", "output", priorities.filter, [
+      // Local processes may use this port to reach non-cluster hosts. overlay-guard.ts filters that
+      // traffic.
+      [...isFromHostProcess, accept],
+      // Never send cleartext: a newly discovered peer may not have an IPsec policy yet.
+      [toIpsecPort, ...hasNoIpsec, drop],
+    ]),
   } as const;
   return {
     kind: "nft-table",
@@ -98,15 +94,12 @@ const markTable: KernelObject = {
     table: encryptionTableName,
     sets,
     chains: {
-      forward: {
-        hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [
-          [
-            match(meta("oifname"), "in", set("encrypted")),
-            setMeta("mark", withBits(meta("mark"), tunnelMark | bridgedMark)),
-          ],
-        ]),
-      },
+      forward: nftables.filterChain("bridge", "forward", beforeIp, [
+        [
+          match(meta("oifname"), "in", set("encrypted")),
+          setMeta("mark", withBits(meta("mark"), tunnelMark | bridgedMark)),
+        ],
+      ]),
     },
   },
 };

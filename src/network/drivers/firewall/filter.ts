@@ -98,15 +98,6 @@ const port = [meta("l4proto"), payload("th dport")] as const;
 const markAccepted = setMeta("mark", withBits(meta("mark"), acceptMark));
 const isUnverified = match(ct("state"), "has", ["invalid", "untracked"]);
 
-/** Returns a base filter chain with an accept policy. */
-export function filterChain(
-  hook: nftables.ChainHook["hook"],
-  priority: number,
-  clauses: readonly (readonly nftables.Clause[])[],
-): nftables.ChainDefinition {
-  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
-}
-
 /** Matches an IPv4 destination in 127.0.0.0/8. */
 const toLoopback = [
   match(payloadBits("network", 128, 8), "==", 127),
@@ -114,7 +105,7 @@ const toLoopback = [
 ] as const;
 
 /** Decides which packets conntrack may see. */
-const raw = filterChain("prerouting", priorities.raw - 1, [
+const raw = nftables.filterChain("inet", "prerouting", priorities.raw - 1, [
   // Restrict 127.0.0.0/8 to host processes, even when a bridge routes it for a published port.
   [...toLoopback, match(iifname, "!=", "lo"), drop],
   [...bypassesBridge, drop],
@@ -181,7 +172,7 @@ const checkSourceChain: nftables.ChainDefinition = {
  * Filters forwarded packets before other firewalls do. It marks weft's packets, and weft inserts a rule in
  * the other firewalls' chains that accepts marked packets. A drop here is final.
  */
-const forward = filterChain("forward", priorities.filter - 1, [
+const forward = nftables.filterChain("inet", "forward", priorities.filter - 1, [
   [jump("overlay/forward")],
   [jump("policy/forward")],
   [isEstablished, goTo("forward-established")],
@@ -247,7 +238,7 @@ const forwardEstablished: nftables.ChainDefinition = {
  * destination can't be another network's bridge address. Sandboxes on internal networks can reach only their
  * own bridge, and no published ports. Remote sandboxes may only ping this host and reply to it.
  */
-const input = filterChain("input", priorities.filter - 2, [
+const input = nftables.filterChain("inet", "input", priorities.filter - 2, [
   [jump("overlay/input")],
   [jump("policy/input")],
   [isEstablished, accept],
@@ -298,7 +289,7 @@ const isBareReset = [
 ] as const;
 
 /** Filters outgoing packets after DNAT and before SNAT. */
-const egress = filterChain("postrouting", priorities.srcnat - 1, [
+const egress = nftables.filterChain("inet", "postrouting", priorities.srcnat - 1, [
   // NAT skips a segment that is outside the TCP window, so it reaches the host instead of the container. The
   // container would ignore it, but the host's reset would end the connection.
   [...isBareReset, isInvalid, match(fib("saddr", "type"), "==", "local"), drop],
@@ -360,22 +351,18 @@ const isTagged = match(payload("ether type"), "==", ["vlan", "8021ad"]);
  * VLAN-tagged frames to the underlay.
  */
 export const sandboxMarkChains: Readonly<Record<string, nftables.ChainDefinition>> = {
-  prerouting: {
-    hook: { type: "filter", hook: "prerouting", priority: beforeIp, policy: "accept" },
-    rules: rules("bridge", [[...fromSandbox, setMeta("mark", withBits(meta("mark"), sandboxMark))]]),
-  },
-  forward: {
-    hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
-    rules: rules("bridge", [
-      // Prevent VLAN hopping: on a trunk parent, a tagged frame would enter any VLAN the sandbox chose.
-      [...fromSandbox, isTagged, match(meta("oifgroup"), "!=", linkGroup), drop],
-      [...fromSandbox, isTagged, match(meta("oifkind"), "!=", "veth"), drop],
-      // The bridge has already allowed this port-to-port frame. Clear the mark so that the IP rules accept
-      // it.
-      [
-        match(masked(meta("mark"), sandboxMark), "==", sandboxMark),
-        setMeta("mark", withBits(meta("mark"), 0, sandboxMark)),
-      ],
-    ]),
-  },
+  prerouting: nftables.filterChain("bridge", "prerouting", beforeIp, [
+    [...fromSandbox, setMeta("mark", withBits(meta("mark"), sandboxMark))],
+  ]),
+  forward: nftables.filterChain("bridge", "forward", beforeIp, [
+    // Prevent VLAN hopping: on a trunk parent, a tagged frame would enter any VLAN the sandbox chose.
+    [...fromSandbox, isTagged, match(meta("oifgroup"), "!=", linkGroup), drop],
+    [...fromSandbox, isTagged, match(meta("oifkind"), "!=", "veth"), drop],
+    // The bridge has already allowed this port-to-port frame. Clear the mark so that the IP rules accept
+    // it.
+    [
+      match(masked(meta("mark"), sandboxMark), "==", sandboxMark),
+      setMeta("mark", withBits(meta("mark"), 0, sandboxMark)),
+    ],
+  ]),
 };

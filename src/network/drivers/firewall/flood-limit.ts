@@ -44,10 +44,7 @@ const isFlooded = [
 ] as const;
 
 function hookChain(hook: "forward" | "output", target: string): nftables.ChainDefinition {
-  return {
-    hook: { type: "filter", hook, priority: beforeIp, policy: "accept" },
-    rules: rules("bridge", [[...isFlooded, goTo(target)]]),
-  };
+  return nftables.filterChain("bridge", hook, beforeIp, [[...isFlooded, goTo(target)]]);
 }
 
 /** Limits are per sender, so that one sender's flood doesn't starve the others. */

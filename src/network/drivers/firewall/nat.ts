@@ -41,34 +41,29 @@ const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
       [match(meta("nfproto"), "==", "ipv6"), dnat("ip6", map(port, "any6"))],
     ]),
   },
-  prerouting: {
-    hook: { type: "nat", hook: "prerouting", priority: priorities.dstnat, policy: "accept" },
-    rules: rules("inet", [[match(fib("daddr", "type"), "==", "local"), jump("published")]]),
-  },
-  output: {
-    hook: { type: "nat", hook: "output", priority: priorities.dstnat, policy: "accept" },
-    rules: rules("inet", [[match(fib("daddr", "type"), "==", "local"), jump("published")]]),
-  },
+  prerouting: nftables.natChain("inet", "prerouting", priorities.dstnat, [
+    [match(fib("daddr", "type"), "==", "local"), jump("published")],
+  ]),
+  output: nftables.natChain("inet", "output", priorities.dstnat, [
+    [match(fib("daddr", "type"), "==", "local"), jump("published")],
+  ]),
 };
 
 /** Source NAT for outbound traffic, and for packets whose replies would otherwise bypass the host. */
-const postrouting: nftables.ChainDefinition = {
-  hook: { type: "nat", hook: "postrouting", priority: priorities.srcnat, policy: "accept" },
-  rules: rules("inet", [
-    [toOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
-    [isNat, match(concat(oifname, payload("ip saddr")), "in", set("own4")), masquerade()],
-    [isNat, match(concat(oifname, payload("ip6 saddr")), "in", set("own6")), masquerade()],
-    // The destination container may share a network with the client, and would otherwise reply directly.
-    [isNat, toOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
-    [isNat, toOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
-    // Forward packets from underlay machines without NAT.
-    [...fromUnderlay, toOthers, accept],
-    [toOthers, snat("ip", map(payload("ip saddr"), "snat4"), { data: "address" })],
-    [toOthers, snat("ip6", map(payload("ip6 saddr"), "snat6"), { data: "address" })],
-    [match(payload("ip saddr"), "in", set("masq4")), toOthers, masquerade()],
-    [match(payload("ip6 saddr"), "in", set("masq6")), toOthers, masquerade()],
-  ]),
-};
+const postrouting: nftables.ChainDefinition = nftables.natChain("inet", "postrouting", priorities.srcnat, [
+  [toOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
+  [isNat, match(concat(oifname, payload("ip saddr")), "in", set("own4")), masquerade()],
+  [isNat, match(concat(oifname, payload("ip6 saddr")), "in", set("own6")), masquerade()],
+  // The destination container may share a network with the client, and would otherwise reply directly.
+  [isNat, toOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
+  [isNat, toOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
+  // Forward packets from underlay machines without NAT.
+  [...fromUnderlay, toOthers, accept],
+  [toOthers, snat("ip", map(payload("ip saddr"), "snat4"), { data: "address" })],
+  [toOthers, snat("ip6", map(payload("ip6 saddr"), "snat6"), { data: "address" })],
+  [match(payload("ip saddr"), "in", set("masq4")), toOthers, masquerade()],
+  [match(payload("ip6 saddr"), "in", set("masq6")), toOthers, masquerade()],
+]);
 
 /** The NAT chains: DNAT for published ports and SNAT for outbound traffic. */
 export const natChains: Readonly<Record<string, nftables.ChainDefinition>> = {

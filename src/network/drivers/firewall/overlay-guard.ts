@@ -22,7 +22,6 @@ import {
 import {
   beforeIp,
   bypassesBridge,
-  filterChain,
   fromBridge,
   fromOurs,
   fromOwnLink,
@@ -235,7 +234,7 @@ function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
   return tableSection("overlay", sets, {
     // A reassembled packet takes the ingress interface of its last fragment, so check each fragment. This
     // needs a base chain of its own, because `raw` has to see reassembled packets.
-    fragments: filterChain("prerouting", beforeReassembly, [
+    fragments: nftables.filterChain("inet", "prerouting", beforeReassembly, [
       [isFragment, goTo("check-link")],
       [isNotPlainIpv4, goTo("check-link")],
     ]),
@@ -294,7 +293,7 @@ function guardSection({ clear, encrypted }: TunnelPorts): NftTableObject {
         drop,
       ],
     ]),
-    output: filterChain("output", priorities.raw, toTunnel(isUdp, notrack)),
+    output: nftables.filterChain("inet", "output", priorities.raw, toTunnel(isUdp, notrack)),
     egress: chain([...toTunnel(goTo("sending")), [...toEtcd, goTo("to-other-etcd")]]),
     // Only tracked packets can be masqueraded as this host, so untracked traffic between other nodes is still
     // forwarded.
@@ -318,12 +317,9 @@ const hostMarkTable: NftTableObject = {
     table: overlayTableName,
     sets: {},
     chains: {
-      output: {
-        hook: { type: "filter", hook: "output", priority: beforeIp, policy: "accept" },
-        rules: rules("bridge", [
-          [match(meta("oifgroup"), "==", linkGroup), match(meta("oifkind"), "==", "vxlan"), addMark],
-        ]),
-      },
+      output: nftables.filterChain("bridge", "output", beforeIp, [
+        [match(meta("oifgroup"), "==", linkGroup), match(meta("oifkind"), "==", "vxlan"), addMark],
+      ]),
     },
   },
 };

@@ -41,7 +41,8 @@ function portsOf(translated: readonly PublishedPort[]): Wanted[] {
     if (isTranslated(published)) {
       const object = dnatElement(published);
       // Flush conntrack, or a UDP client would keep hitting its stale entry for as long as it keeps sending.
-      const effects = protocol === "udp" ? [flushFlows(published)] : noEffects;
+      const effects =
+        protocol === "udp" ? [flushFlows(published.hostAddress, published.hostPort)] : noEffects;
       wanted.push({ object, effects, effectsWhenGone: effects });
     }
     // A port published on several addresses needs only one set element.
@@ -87,24 +88,13 @@ function proxiedPort(bridge: string, port: PublishedPort): Wanted[] {
   return [{ object: element("proxied", [bridge, port.protocol, port.hostPort]) }];
 }
 
-function flushFlows({ hostAddress, hostPort }: PublishedPort): Effect {
-  return {
-    effect: "delete-flows",
-    netns: hostNetns,
-    family: familyOf(hostAddress),
-    protocol: protocolNumbers.udp,
-    originalAddress: isUnspecified(hostAddress) ? undefined : hostAddress,
-    originalPort: hostPort,
-  };
-}
-
-function flushDirectFlows(target: IpAddress, port: number): Effect {
+function flushFlows(target: IpAddress, port: number): Effect {
   return {
     effect: "delete-flows",
     netns: hostNetns,
     family: familyOf(target),
     protocol: protocolNumbers.udp,
-    originalAddress: target,
+    originalAddress: isUnspecified(target) ? undefined : target,
     originalPort: port,
   };
 }
@@ -127,7 +117,7 @@ function directPort(
   { address, protocol, port }: OpenPort,
 ): Wanted[] {
   const family = familyOf(address);
-  const effectsWhenGone: Effect[] = protocol === "udp" ? [flushDirectFlows(address, port)] : [];
+  const effectsWhenGone: Effect[] = protocol === "udp" ? [flushFlows(address, port)] : [];
   if (gatewayMode[family] === "routed") {
     const open = element(family === 4 ? "open4" : "open6", [address, protocol, port]);
     return [{ object: open, effectsWhenGone }];

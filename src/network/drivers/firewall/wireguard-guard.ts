@@ -10,7 +10,7 @@ import {
   wireguardTableName,
 } from "../../../linux/kernel/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { filterChain, notrack } from "./filter.ts";
+import { notrack } from "./filter.ts";
 import { beforeReassembly } from "./overlay-guard.ts";
 import { element, hostTable } from "./table.ts";
 
@@ -38,7 +38,7 @@ const [source, destination] = [payload("ip saddr"), payload("ip daddr")];
 export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): NftTableObject {
   const [fromSubnet, toSubnet] = [match(source, "==", subnet), match(destination, "==", subnet)];
   const chains = {
-    prerouting: filterChain("prerouting", beforeReassembly - 1, [
+    prerouting: nftables.filterChain("inet", "prerouting", beforeReassembly - 1, [
       [fromLink, goTo("from-link")],
       [toSubnet, match(meta("iifname"), "!=", "lo"), goTo("from-elsewhere")],
     ]),
@@ -63,14 +63,14 @@ export function wireguardGuard(subnet: Prefix, nodes: Prefix, own: IpAddress): N
       ]),
     },
     // Check the source on input only, since forwarded routing mesh traffic can have a node's address.
-    input: filterChain("input", priorities.filter - 3, [
+    input: nftables.filterChain("inet", "input", priorities.filter - 3, [
       [fromLink, accept],
       [fromSubnet, match(meta("iifname"), "!=", "lo"), drop],
     ]),
-    forward: filterChain("forward", priorities.filter - 3, [
+    forward: nftables.filterChain("inet", "forward", priorities.filter - 3, [
       [fromLink, toLink, setMeta("mark", withBits(meta("mark"), acceptMark))],
     ]),
-    output: filterChain("output", priorities.filter, [
+    output: nftables.filterChain("inet", "output", priorities.filter, [
       // Prevent loops: a peer's endpoint could route back into the tunnel, amplifying traffic on every pass.
       [toLink, match(masked(meta("mark"), wireguardMark), "!=", 0), drop],
       [toLink, accept],

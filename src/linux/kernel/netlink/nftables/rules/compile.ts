@@ -1,3 +1,4 @@
+import type { ChainHook, HookName } from "../chain.ts";
 import { slotsOf } from "../codecs.ts";
 import type { FieldValue } from "../datatypes.ts";
 import type { Expression } from "../expressions/index.ts";
@@ -25,6 +26,18 @@ export function rule(family: TableFamily, clauses: readonly Clause[]): RuleDefin
 export function rules(family: TableFamily, lists: readonly (readonly Clause[])[]): readonly RuleDefinition[] {
   return lists.map((clauses) => rule(family, clauses));
 }
+
+function baseChain(type: ChainHook["type"]) {
+  return (family: TableFamily, hook: HookName, priority: number, lists: readonly (readonly Clause[])[]) => ({
+    hook: { type, hook, priority, policy: "accept" as const },
+    rules: rules(family, lists),
+  });
+}
+
+/** Builds a base filter chain with an accept policy. Throws the same errors as {@link rule}. */
+export const filterChain = baseChain("filter");
+/** Like {@link filterChain}, but for NAT rules. */
+export const natChain = baseChain("nat");
 
 function compile(clause: Clause, known: KnownProtocols): readonly RuleStep[] {
   if ("verdict" in clause) return [{ kind: "verdict", verdict: clause }];

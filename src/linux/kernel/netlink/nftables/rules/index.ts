@@ -1,3 +1,3 @@
 export * from "./clause.ts";
-export { rule, rules } from "./compile.ts";
+export { filterChain, natChain, rule, rules } from "./compile.ts";
 export * from "./term.ts";
