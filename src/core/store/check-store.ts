@@ -8,7 +8,7 @@ import { WeftError } from "../index.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
 import { checkDataFile, dataFile, lockFile } from "./lmdb-files.ts";
 import type { LmdbStoreOptions } from "./lmdb-store.ts";
-import { checkSchema, migrationsFrom } from "./schema.ts";
+import { migrationsFrom } from "./schema.ts";
 
 const timeoutMs = 600_000;
 
@@ -28,7 +28,6 @@ export type CheckResult = CheckedStore | { readonly error: string };
  * file. Throws SCHEMA_NEWER if a newer weft wrote it, or STORE if it is corrupt or not a store, or on timeout.
  */
 export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
-  checkSchema(schema);
   const file = await withStoreErrorsAsync(path, "be read", async () => {
     const data = statSync(path).isDirectory() ? join(path, dataFile) : path;
     checkDataFile(data);

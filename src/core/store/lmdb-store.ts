@@ -5,7 +5,7 @@ import { Lifetime } from "./lifetime.ts";
 import { LmdbDatabase, type StoreMeta } from "./lmdb-database.ts";
 import { storeError } from "./lmdb-errors.ts";
 import { runWork } from "./overlay.ts";
-import { checkSchema, type Migration, migrationsFrom, type Schema } from "./schema.ts";
+import { type Migration, migrationsFrom, type Schema } from "./schema.ts";
 import type {
   Store,
   StoreChange,
@@ -49,11 +49,10 @@ export class LmdbStore implements Store {
    * so a crash never leaves the store between versions.
    *
    * Throws SCHEMA_NEWER, without writing anything, if the store is from a newer version of weft. Also throws
-   * STORE if it cannot be opened or migrated, DISK_FULL, or INTERNAL if `schema` is inconsistent.
+   * STORE if it cannot be opened or migrated, or DISK_FULL.
    */
   static async open(options: LmdbStoreOptions): Promise<LmdbStore> {
     const { path, schema } = options;
-    checkSchema(schema);
     const store = new LmdbStore(LmdbDatabase.open(path));
     try {
       await store.#upgradeTo(schema);

@@ -17,18 +17,6 @@ export interface Schema {
   readonly migrations: readonly Migration[];
 }
 
-/** Throws INTERNAL if the schema definition is inconsistent. */
-export function checkSchema(schema: Schema): void {
-  if (!isVersion(schema.version)) throw invalid(`version must be at least 1, got ${schema.version}`);
-  const seen = new Set<number>();
-  for (const { from } of schema.migrations) {
-    if (!isVersion(from) || from >= schema.version)
-      throw invalid(`migration from version ${from} is out of range`);
-    if (seen.has(from)) throw invalid(`duplicate migration from version ${from}`);
-    seen.add(from);
-  }
-}
-
 /**
  * Returns the migrations from version `stored` to the current version, in order. Throws SCHEMA_NEWER if the
  * store is newer than this build, or STORE if it is too old to migrate.
@@ -58,8 +46,4 @@ export function migrationsFrom(stored: number, schema: Schema, path: string): re
 
 export function isVersion(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 1;
-}
-
-function invalid(what: string): WeftError {
-  return new WeftError("INTERNAL", `invalid store schema: ${what}`);
 }

@@ -156,14 +156,6 @@ export class Reconciler {
     return this.#locked(() => this.#tearDown(changes));
   }
 
-  /** Returns the steps that {@link change} would run now, without running them. */
-  plan(changes: Changes): Promise<readonly ReconcileStep[]> {
-    return this.#locked(async () => {
-      const { deletions, creations } = this.#diffOf(this.#desired.propose(changes));
-      return [...deletions.map((step) => this.#previousValues.restoreInstead(step)), ...creations];
-    });
-  }
-
   /** Updates only the desired state. Used at startup before {@link sync}. Throws OBJECT_CONFLICT. */
   stage(changes: Changes): void {
     this.#desired.accept(this.#desired.propose(changes));

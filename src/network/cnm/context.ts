@@ -287,7 +287,7 @@ export async function allocateOrWait<T>(context: CnmContext, allocate: () => Pro
   try {
     return await allocate();
   } catch (error) {
-    if (!context.background.busy || !isShortage(error)) throw error;
+    if (context.background.size === 0 || !isShortage(error)) throw error;
     await context.background.current();
     return await allocate();
   }

@@ -125,10 +125,6 @@ export class Background {
     return this.#running.size;
   }
 
-  get busy(): boolean {
-    return this.#running.size > 0;
-  }
-
   /** Waits for the current jobs, but not for any started later. */
   async current(): Promise<void> {
     await Promise.all(this.#running.values());

@@ -117,21 +117,6 @@ describe("schema versioning", () => {
     );
     await store.close();
   });
-
-  test("rejects an invalid schema definition before creating the database directory", async (t) => {
-    const path = join(temporaryDir(t), "store");
-    const bad: readonly (readonly [Schema, RegExp])[] = [
-      [{ version: 0, migrations: [] }, /version must be at least 1, got 0/],
-      [{ version: 1.5, migrations: [] }, /version must be at least 1, got 1\.5/],
-      [{ version: 2, migrations: [append(2)] }, /migration from version 2/],
-      [{ version: 2, migrations: [append(0)] }, /migration from version 0/],
-      [{ version: 2, migrations: [append(1), append(1)] }, /duplicate migration from version 1/],
-    ];
-    for (const [schema, message] of bad) {
-      await assert.rejects(LmdbStore.open({ path, schema }), { code: "INTERNAL", message });
-    }
-    assert.equal(statSync(path, { throwIfNoEntry: false }), undefined);
-  });
 });
 
 async function fill(path: string, schema: Schema = version1): Promise<void> {

@@ -297,25 +297,3 @@ test("reports one error per IP address announcement when a whole batch fails", a
     effects.map((effect) => ({ event: "effect-failed", effect, error: broken })),
   );
 });
-
-test("a dry run lists the kernel changes without applying them", async () => {
-  const world = newWorld();
-  await world.reconciler.change(new Map([["network", network]]));
-  operations(world);
-  const steps = await world.reconciler.plan(
-    new Map([
-      ["network", []],
-      ["other", wanted(bridge("br1"))],
-    ]),
-  );
-  const lines = steps.map(({ step, identity }) => `${step} ${identity}`);
-  assert.deepEqual(lines, [
-    `change ${identityOf(sysctl("net/ipv4/conf/all/log_martians", "0"))}`,
-    `delete ${identityOf(bridge())}`,
-    `delete ${identityOf(table())}`,
-    `create ${identityOf(bridge("br1"))}`,
-  ]);
-  assert.deepEqual(operations(world), []);
-  assertObjects(world, ...kernelObjects(network));
-  assert.equal([...world.journal.entries()].length, 1);
-});

@@ -1,3 +1,4 @@
+import { constants } from "node:os";
 import { addressPart, contains, deepEqual, familyOf, isLinkLocal, networkOf } from "../../../core/index.ts";
 import {
   alsoProvides,
@@ -22,19 +23,7 @@ import {
 } from "../objects.ts";
 import { ipv6LinkOf, linksWithoutIpv6 } from "./link-ipv6.ts";
 
-/** Errno values from include/uapi/asm-generic/errno-base.h and errno.h. */
-const errno = {
-  ENOENT: 2,
-  EBUSY: 16,
-  EEXIST: 17,
-  ENODEV: 19,
-  EINVAL: 22,
-  ERANGE: 34,
-  EOPNOTSUPP: 95,
-  ENETDOWN: 100,
-  ENETUNREACH: 101,
-  EHOSTUNREACH: 113,
-} as const;
+const { errno } = constants;
 
 type ErrnoName = keyof typeof errno;
 

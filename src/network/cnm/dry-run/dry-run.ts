@@ -20,8 +20,6 @@ export interface DryRunStep {
   readonly identity: Identity;
   /** The object after the change, or before deletion. Objects deleted with their parent get no step. */
   readonly object: KernelObject;
-  /** The previous value, for a `change` step. */
-  readonly previous?: KernelObject;
 }
 
 /** Dependencies for a dry-run controller: in-memory copies of the store, kernel state and ports. */
@@ -106,8 +104,6 @@ function noopHandler({ type, rank }: HeldHandler): HeldHandler {
   return { type, rank, acquire: noop, change: noop, release: noop };
 }
 
-function stepOf(operation: Operation): DryRunStep {
-  const { op, object } = operation;
-  const step = { step: op, identity: identityOf(object), object };
-  return operation.op === "change" ? { ...step, previous: operation.previous } : step;
+function stepOf({ op, object }: Operation): DryRunStep {
+  return { step: op, identity: identityOf(object), object };
 }

@@ -22,7 +22,7 @@ function recording(done: Operation[]): WorldOptions {
   };
 }
 
-type Step = Pick<DryRunStep, "step" | "identity" | "object" | "previous">;
+type Step = Pick<DryRunStep, "step" | "identity" | "object">;
 
 /**
  * Formats steps as sorted lines with IDs and MAC addresses masked, since those values and the order of
@@ -36,8 +36,8 @@ function normalize(steps: readonly Step[], controller: Controller): readonly str
   }
   for (const { id, containerId } of controller.sandboxes()) names.push([id, containerId]);
   return steps
-    .map(({ step, identity, object, previous }) => {
-      let text = JSON.stringify([step, identity, object, previous]);
+    .map(({ step, identity, object }) => {
+      let text = JSON.stringify([step, identity, object]);
       for (const [id, name] of names)
         for (const length of [64, 12, 11]) text = text.replaceAll(id.slice(0, length), `<${name}>`);
       return text.replaceAll(/([0-9a-f]{2}:){5}[0-9a-f]{2}/g, "MAC");
@@ -48,8 +48,7 @@ function normalize(steps: readonly Step[], controller: Controller): readonly str
 function stepsOf(operations: readonly Operation[]): readonly Step[] {
   return operations.map((operation) => {
     const { op, object } = operation;
-    const step = { step: op, identity: identityOf(object), object };
-    return operation.op === "change" ? { ...step, previous: operation.previous } : step;
+    return { step: op, identity: identityOf(object), object };
   });
 }
 
