@@ -92,8 +92,10 @@ class LoadedMetrics {
 
   async text(): Promise<string> {
     const samples = await this.#collect();
-    // Reset to drop stale series, such as those of a removed container or a job that has recovered.
-    for (const metric of this.#gauges.values()) metric.reset();
+    // Drop stale series, such as a removed container's traffic or a demoted manager's quorum. Resetting is not
+    // enough, because prom-client then exports a metric that has no labels as 0.
+    for (const name of this.#gauges.keys()) this.#registry.removeSingleMetric(name);
+    this.#gauges.clear();
     const last = this.#counted;
     this.#counted = new Map();
     for (const sample of samples) this.#set(sample, last);
