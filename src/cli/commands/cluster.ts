@@ -28,6 +28,7 @@ import {
   text,
   time,
 } from "../weft-command.ts";
+import { itemsOf } from "./all-nodes.ts";
 import { withRetryCommand } from "./retry-command.ts";
 import { backupCommand } from "./store.ts";
 
@@ -179,6 +180,7 @@ function restoreCommand(command: Command, context: CliContext): void {
         `Cluster restored. This node (${idText(NodeId, false)}) is now the only manager.\n`,
       );
       await waitForNodes(context);
+      await warnAboutVolumeCopies(context);
     });
 }
 
@@ -194,6 +196,22 @@ async function waitForNodes(context: CliContext): Promise<void> {
   await context.printWarnings(
     (await missing()).map(({ Hostname, Status, Message }) => `node ${Hostname} is ${Status}: ${Message}`),
   );
+}
+
+/**
+ * A restore reverts volume bindings, so a service whose volume has moved since the backup returns to the old
+ * copy. Only the operator knows which copy is current.
+ */
+async function warnAboutVolumeCopies(context: CliContext): Promise<void> {
+  const volumes = itemsOf(await context.client.clusterVolumes());
+  const unbound = volumes.filter(({ BoundTo }) => BoundTo.length === 0);
+  const warnings = unbound.flatMap(({ Name, Node }) => {
+    const bound = volumes.filter((other) => other.Name === Name && other.BoundTo.length > 0);
+    if (bound.length === 0) return [];
+    const nodes = bound.map((other) => other.Node).join(", ");
+    return `the backup binds volume ${Name} to ${nodes}, but ${Node} also has a copy. If the volume moved there after the backup, its services no longer have their latest data: scale them to 0, run weft volume release --to ${Node} ${Name}, and scale them back up`;
+  });
+  await context.printWarnings(warnings);
 }
 
 function leaveCommand(command: Command, context: CliContext): void {

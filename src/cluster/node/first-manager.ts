@@ -116,7 +116,7 @@ function checkRestore(backup: Manager, records: NodeRecords, addresses: Advertis
     );
   if (records.isRemoved(joined.node))
     throw invalid(
-      "this host was demoted, so other nodes would not trust it as a manager. Restore on a different node",
+      "this host was demoted, so other nodes would not trust it as a manager. Restore on a node that was never demoted, or on a new host with a manager's IP address",
     );
   if (fabric !== undefined && !backup.authority.ca.includes(fabric.cas.keys[0]))
     throw invalid(
