@@ -1,6 +1,6 @@
 import { isResponsive, type ManagerDeps, type NodeStatus } from "../cluster/index.ts";
 import { type Id, shortId, WeftError } from "../core/index.ts";
-import { Services } from "./manager/services.ts";
+import { fullNameHint, Services } from "./manager/services.ts";
 import { serviceNameOf, type TaskRecord } from "./model/records.ts";
 import { matchTasks } from "./task-names.ts";
 
@@ -23,7 +23,10 @@ export function runningTask(
   const matching =
     service === undefined ? matchTasks(services.tasks(), reference) : services.index.tasksOf(service.id);
   if (service === undefined && matching.length === 0)
-    throw new WeftError("SERVICE_NOT_FOUND", `no such service or task: ${reference}`);
+    throw new WeftError(
+      "SERVICE_NOT_FOUND",
+      `no such service or task: ${reference}${fullNameHint(services.all(), reference)}`,
+    );
   const rank = ({ node, status }: TaskRecord & { readonly node: Id }) =>
     (isResponsive(manager.statusOf(node)) ? 0 : 2) + (status.state === "running" ? 0 : 1);
   const [best] = matching

@@ -40,7 +40,7 @@ async function failedChecksChangeNothing({ run, hosts: { a } }: Laptop): Promise
   a.run("! command -v node && ! command -v runc");
   assert.equal(
     await run("weft ps", 1),
-    "weft: weft is not installed on a. Install it with `weft node add root@a`\n",
+    "weft: weft is not installed on a. Install it with `weft node add root@a`, adding --init if it is the cluster's first server\n",
   );
   assert.match(
     await run("weft -H ssh://nobody@a ps", 1),

@@ -29,3 +29,11 @@ test("resolves a service name to the lowest-numbered running replica", async () 
   await fixture.pass(1);
   assert.deepEqual([find("web").id, find("web.1").id], [second.id, first.id]);
 });
+
+test("suggests a service's full name if the stack prefix is missing", async () => {
+  const fixture = await ServiceFixture.create(1);
+  await fixture.serve("shop_web", { Replicas: 0 });
+  const expected = { code: "SERVICE_NOT_FOUND", message: /\. Did you mean shop_web\?$/ };
+  assert.throws(() => runningTask(fixture.manager, "web"), expected);
+  assert.throws(() => Services.of(fixture.manager).find("web"), expected);
+});

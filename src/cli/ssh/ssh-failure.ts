@@ -60,7 +60,7 @@ function remoteProblem(address: SshAddress, { status, errors }: SshExit, output:
   const plain = sshAddressText({ ...address, socket: undefined, usesSudo: false }).slice("ssh://".length);
   const reason = lastLines(errors) || lastLines(output);
   if (/\bweft\b.*not found|not found: weft|Unknown command.* weft/i.test(errors))
-    return `weft is not installed on ${host}. Install it with \`weft node add ${plain}\``;
+    return `weft is not installed on ${host}. Install it with \`weft node add ${plain}\`, adding --init if it is the cluster's first server`;
   if (/\bsudo\b/.test(reason))
     return `${destinationOf(address)} is not root and cannot use sudo without a password (${reason}). Log in as root, or enable passwordless sudo in sudoers`;
   return `cannot run commands on ${host}: the SSH session exited with code ${status}${reason && ` (${reason})`}`;

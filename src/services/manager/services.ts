@@ -298,6 +298,15 @@ function findIn(reader: StoreReader, reference: string): ServiceRecord {
     reference,
   );
   const found = services.find((service) => service.id === id);
-  if (found === undefined) throw new WeftError("SERVICE_NOT_FOUND", `service ${reference} not found`);
-  return found;
+  if (found !== undefined) return found;
+  throw new WeftError(
+    "SERVICE_NOT_FOUND",
+    `service ${reference} not found${fullNameHint(services, reference)}`,
+  );
+}
+
+/** Suggests `shop_web` for `web`, the service's name in its Compose file. Returns "" if nothing matches. */
+export function fullNameHint(services: readonly ServiceRecord[], reference: string): string {
+  const names = services.map(({ spec }) => spec.Name).filter((name) => name.endsWith(`_${reference}`));
+  return names.length === 0 ? "" : `. Did you mean ${names.join(" or ")}?`;
 }

@@ -34,7 +34,7 @@ for (const [status, errors, output, message] of [
     127,
     "bash: line 1: weft: command not found\n",
     "",
-    /^weft is not installed on east\. .*`weft node add me@east:23`$/,
+    /^weft is not installed on east\. .*`weft node add me@east:23`, adding --init if/,
   ],
   [127, "zsh:1: command not found: weft\n", "", /^weft is not installed on east/],
   [1, "sudo: a password is required\n", "", /^me@east is not root and cannot use sudo/],
