@@ -191,6 +191,7 @@ detect_installation() {
 # Parsed by src/cli/node-add/inspect-host.ts.
 describe_host() {
   has_systemd || fail "The host is not running systemd. Run install.sh there, and then weft cluster join"
+  echo "hostname=$(uname -n)"
   echo "architecture=$architecture"
   echo "formats=$formats"
   echo "version=$installed"
@@ -483,8 +484,13 @@ uninstall() {
     echo "weft is not installed."
     return
   fi
+  if local_weft info --format json 2> /dev/null | grep -q '"NodeId"'; then
+    warn "This host is still in a cluster, which will treat it as a failed node. To avoid that, run weft cluster leave first."
+  fi
   confirm "Stop all weft containers and remove weft? Volumes and other data are kept." ||
     fail "Nothing was removed. Use --yes to skip the confirmation prompt"
+  # /run/weft is missing after weft down --purge, and if the daemon hasn't run since boot.
+  if [ -d /run/weft ]; then has_run=true; else has_run=false; fi
   disconnect_engines
   if has_systemd; then systemctl --quiet disable --now weft-docker.socket; fi
   # Containers outlive a normal stop, and nothing could manage them once weft is gone.
@@ -501,13 +507,14 @@ uninstall() {
     tar.gz) remove_paths < $home/files ;;
   esac
   if has_systemd; then systemctl daemon-reload; fi
-  echo "Removed weft. Its network interfaces and firewall rules remain until the next reboot."
-  echo "Volumes, cluster keys and other data are kept (by default in /var/lib/weft), and reused if you reinstall."
+  echo "Removed weft."
+  if $has_run; then echo "Its network interfaces and firewall rules remain until the next reboot."; fi
+  echo "Any volumes, cluster keys and other data that you haven't purged are kept (by default in /var/lib/weft)."
 }
 
 disconnect_engines() {
-  # weft down --purge removes /run/weft. Starting the daemon after that would recreate its data.
-  if is_running || { has_systemd && [ -d /run/weft ] && systemctl start weft.service; }; then
+  # Starting the daemon after a purge would recreate its data.
+  if is_running || { has_systemd && $has_run && systemctl start weft.service; }; then
     # Docker can't delete a network without its plugin, and would wait for the plugin at every start.
     if has dockerd && local_weft engine ls --format '{{.Name}} {{.Version}}' | grep -qx 'docker unknown'; then
       fail "Start Docker so that weft can remove its networks, and try again. To skip this, run weft engine rm docker"
@@ -518,8 +525,8 @@ disconnect_engines() {
       echo "If you reinstall weft, run weft engine add $engine so that services find their volumes."
     done
   else
-    warn "The daemon is down, so any running weft containers will keep running until the next reboot."
-    warn "Remove any weft networks from Docker or Podman manually."
+    if $has_run; then warn "The daemon is down, so any weft containers will keep running until the next reboot."; fi
+    if has dockerd || has podman; then warn "If Docker or Podman still has weft networks, remove them manually."; fi
   fi
 }
 

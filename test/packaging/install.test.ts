@@ -186,7 +186,7 @@ test("install.sh builds a clone as the user, then reruns itself with sudo", () =
 test("install.sh describes the host for node add", () =>
   assert.equal(
     onHost("preinstall 1.0.0; run --inspect"),
-    "architecture=amd64\nformats=tar.gz deb\nversion=1.0.0\nspare_mb=600\ninfo={}\nexit 0\n",
+    "hostname=east\narchitecture=amd64\nformats=tar.gz deb\nversion=1.0.0\nspare_mb=600\ninfo={}\nexit 0\n",
   ));
 
 test("install.sh --uninstall disconnects engines and stops containers before removing files", () => {
@@ -198,7 +198,11 @@ test("install.sh --uninstall disconnects engines and stops containers before rem
   assert.match(uninstall("FAILING='weft info|systemctl start*'"), /will keep running.*exit 0\n$/s);
   assert.match(uninstall("BINARIES=dockerd DOCKER=unknown"), /^Start Docker.*\nexit 1\n\/usr/);
   for (const setup of ["BINARIES=dockerd", "DOCKER=unknown"]) assert.match(uninstall(setup), /exit 0\n$/);
-  assert.doesNotMatch(uninstall("FAILING='weft info'; rmdir /run/weft"), /systemctl start/);
+  assert.doesNotMatch(uninstall("FAILING='weft info'; rmdir /run/weft"), /systemctl start|reboot|Docker/);
+  assert.match(
+    uninstall(`INFO='{"NodeId":"a"}'`, ""),
+    /^This host is still in a cluster.*\nNothing was removed/,
+  );
   assert.equal(onHost("run --uninstall"), "weft is not installed.\nexit 0\n");
 });
 

@@ -1,7 +1,7 @@
 import { WeftClient } from "../../api/client/index.ts";
 import type { Node, NodeRole } from "../../api/index.ts";
 import { isClusterCheck } from "../../api/status/index.ts";
-import { isWeftError, systemClock, WeftError, waitUntil } from "../../core/index.ts";
+import { isWeftError, shortId, systemClock, WeftError, waitUntil } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
 import { type HostMembership, inspectHost } from "./inspect-host.ts";
@@ -36,6 +36,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
     const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
     const { NodeId, NodeRole } = await daemon.info(); // the daemon may have been down during inspection
     checkMembership(address, { NodeId, NodeRole }, nodes);
+    if (NodeId === undefined) checkPreviousNode(host.hostname, nodes ?? []);
     await printFindings(context, daemon, address);
     if (NodeId !== undefined) await warnUnusedOptions(context, address, options);
     if (role === "first") {
@@ -96,6 +97,21 @@ function checkMembership(
   throw new WeftError(
     "IN_CLUSTER",
     `${address.host} ${what}. To leave that cluster, run \`${line}\` as root`,
+  );
+}
+
+/**
+ * Throws if a host that is about to join seems to replace a failed node. That node would keep the hostname,
+ * and etcd admits no new manager until a failed one is removed.
+ */
+function checkPreviousNode(hostname: string, nodes: readonly Node[]): void {
+  const previous = nodes.find(({ Hostname, Status }) => Hostname === hostname && Status === "down");
+  if (previous === undefined) return;
+  const id = shortId(previous.Id);
+  const demote = previous.Role === "manager" ? `weft node demote ${id} && ` : "";
+  throw new WeftError(
+    "HOST_SETUP",
+    `the cluster already has a node named ${hostname}, which is down. If this host replaces it, run \`${demote}weft node rm ${id}\` and try again. Otherwise, change this host's hostname`,
   );
 }
 

@@ -12,6 +12,7 @@ export interface HostMembership {
 
 /** The state of a host before `weft node add` changes it. */
 export interface InspectedHost {
+  readonly hostname: string;
   /** Debian architecture name, such as amd64. */
   readonly architecture: string;
   /** The package formats that the host accepts, best first. */
@@ -36,6 +37,7 @@ export async function inspectHost(shell: RootShell): Promise<InspectedHost> {
   const found = (key: string) => new RegExp(`^${key}=(.*)$`, "m").exec(output)?.[1] ?? "";
   const inInfo = (field: string) => new RegExp(`"${field}":"(\\w+)"`).exec(found("info"))?.[1];
   return {
+    hostname: found("hostname"),
     architecture: found("architecture"),
     formats: found("formats").split(" "),
     spareBytes: Number(found("spare_mb")) * 1024 * 1024,

@@ -307,7 +307,7 @@ export class HostCluster implements ClusterOperations {
       loss && `${lossText(this.#node.records, loss)}${more.length > 0 ? ` (and ${more.length} more)` : ""}`;
     if (reason !== "" || lost !== undefined || !hasNameCollision)
       return [reason, lost].filter(Boolean).join("; ");
-    return "another node already has this hostname, so node.hostname== constraints skip this one. Rename it with weft node update --hostname";
+    return "another node had this hostname first, so node.hostname== constraints skip this one. Use weft node update --hostname to rename it, or to claim the name once that node is removed";
   }
 
   #view(node: NodeRecord, losses: readonly Loss[]): Node {

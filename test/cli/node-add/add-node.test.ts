@@ -218,3 +218,15 @@ test("rejects --init --wireguard if the existing cluster doesn't use WireGuard",
   assert.equal(status, 1);
   assert.match(stderr, /cannot enable WireGuard for the existing cluster/);
 });
+
+test("doesn't join a reinstalled host until its previous node is removed", async (t) => {
+  const found = { hostname: sampleNode.Hostname };
+  const manager = { nodes: async () => [{ ...sampleNode, Status: "down" as const }] };
+  const { status, stderr, changes } = await add(t, deb, { found, manager });
+  assert.deepEqual([status, changes], [1, []]);
+  assert.match(stderr, /run `weft node demote (\w{12}) && weft node rm \1` and try again/);
+
+  const sameNode = await add(t, deb, { found, manager, daemon: daemonOf(sampleNode.Id) });
+  const sameNameAsReadyNode = await add(t, deb, { found });
+  assert.deepEqual([sameNode.status, sameNameAsReadyNode.status], [0, 0]);
+});
