@@ -8,7 +8,6 @@ import {
   type Listing,
   type ListingOptions,
   labelsText,
-  listingRenderer,
   printListing,
   withFilter,
 } from "../text/listing.ts";
@@ -85,9 +84,8 @@ function tasksCommand(command: Command, context: CliContext): void {
     .description("List tasks on one or more nodes")
     .argument("[node...]", "Hostnames or IDs (default: this host)")
     .action(async (names: readonly string[], options: ListingOptions) => {
-      const render = listingRenderer(taskListing, options);
       const filters = withFilter(options, "node", names.length === 0 ? ["self"] : names);
-      await context.print(render(await context.client.clusterTasks({ filters }), context.environment.now()));
+      await printListing(context, taskListing, options, () => context.client.clusterTasks({ filters }));
     });
 }
 

@@ -9,6 +9,7 @@ import {
   type ListingOptions,
   labelsText,
   listingRenderer,
+  printListing,
 } from "../text/listing.ts";
 import { printable, shorten } from "../text/printable.ts";
 import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
@@ -61,9 +62,7 @@ export function psCommand(command: Command, context: CliContext): void {
       await context.print(render(itemsOf(lists), context.environment.now()));
       return failIfIncomplete(context, lists);
     }
-    const render = listingRenderer(listing, options);
-    const containers = await context.client.containers({ all, filters: options.filter });
-    await context.print(render(containers, context.environment.now()));
+    await printListing(context, listing, options, (query) => context.client.containers({ all, ...query }));
   });
 }
 

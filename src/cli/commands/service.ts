@@ -18,7 +18,6 @@ import {
   type Listing,
   type ListingOptions,
   labelsText,
-  listingRenderer,
   printListing,
   withFilter,
 } from "../text/listing.ts";
@@ -180,9 +179,8 @@ function tasksCommand(command: Command, context: CliContext): void {
     .description("List service tasks, including recently stopped ones")
     .argument("<service...>", "Names or IDs")
     .action(async (names: readonly string[], options: ListingOptions) => {
-      const render = listingRenderer(taskListing, options);
       const filters = withFilter(options, "service", names);
-      await context.print(render(await context.client.clusterTasks({ filters }), context.environment.now()));
+      await printListing(context, taskListing, options, () => context.client.clusterTasks({ filters }));
       for (const name of names) {
         const { ClosedPorts, Warnings } = await context.client.service(name);
         await context.printWarnings([...ClosedPorts.map(({ Message }) => Message), ...Warnings]);

@@ -112,30 +112,22 @@ export function listingRenderer<Item>(
   }
   if (format === "json") return (items) => `${JSON.stringify(items)}\n`;
   const [, tableWord, template = ""] = /^(table(?:\s+|$))?(.*)$/s.exec(format) ?? [];
-  if (template === "" && hiddenIfEmpty.length > 0)
-    return (items, now) => {
-      const empty = columns.filter(({ value }) => items.every((item) => value(item, { whole, now }) === ""));
-      const isHidden = (name: string) =>
-        hiddenIfEmpty.includes(name) && empty.some((one) => one.name === name);
-      return listingRenderer({ columns, shown: shown.filter((name) => !isHidden(name)) }, { trunc })(
-        items,
-        now,
-      );
-    };
   const isTable = template === "" || tableWord !== undefined;
-  const parts = parseTemplate(template === "" ? shown.map((name) => `{{.${name}}}`).join("\t") : template);
-  checkFields(columns, parts);
-  const lineOf = (item: Item, now: number) => {
-    const cells = columns.map(({ name, value }) => [name, value(item, { whole, now })] as const);
-    return renderTemplate(parts, Object.fromEntries(cells), printable);
-  };
-  if (!isTable) return (items, now) => items.map((item) => `${lineOf(item, now)}\n`).join("");
-
+  const customParts = parseTemplate(template);
+  checkFields(columns, customParts);
   const headers = Object.fromEntries(columns.map(({ name, header }) => [name, header]));
-  const headerParts = parts.map((part) => (part.kind === "field" ? { ...part, json: false } : part));
   return (items, now) => {
-    const lines = [renderTemplate(headerParts, headers), ...items.map((item) => lineOf(item, now))];
-    return alignColumns(lines.map((line) => line.split("\t").map((cell) => printable(cell))));
+    const rows = items.map((item) =>
+      Object.fromEntries(columns.map(({ name, value }) => [name, value(item, { whole, now })])),
+    );
+    const isVisible = (name: string) => !hiddenIfEmpty.includes(name) || rows.some((row) => row[name] !== "");
+    const defaultFields = shown.filter(isVisible).map((name) => `{{.${name}}}`);
+    const parts = template === "" ? parseTemplate(defaultFields.join("\t")) : customParts;
+    const lines = rows.map((row) => renderTemplate(parts, row, printable));
+    if (!isTable) return lines.map((line) => `${line}\n`).join("");
+    const headerParts = parts.map((part) => (part.kind === "field" ? { ...part, json: false } : part));
+    const table = [renderTemplate(headerParts, headers), ...lines];
+    return alignColumns(table.map((line) => line.split("\t").map((cell) => printable(cell))));
   };
 }
 
