@@ -17,13 +17,14 @@ import {
   withFilter,
 } from "../text/listing.ts";
 import { Progress } from "../text/progress.ts";
-import { addFormatOption } from "../text/template.ts";
-import { printObjects } from "./inspect.ts";
+import { defineInspect } from "./inspect.ts";
 
 export function imageCommand(command: Command, context: CliContext): void {
   pullCommand(command.command("pull"), context);
   listCommand(command.command("ls").alias("list"), context);
-  inspectCommand(command.command("inspect"), context);
+  defineInspect(command.command("inspect"), context, "image")
+    .description("Show image details as JSON")
+    .argument("<image...>", "Names or IDs");
   importCommand(command.command("import"), context);
   loadCommand(command.command("load"), context);
   tagCommand(command.command("tag"), context);
@@ -114,15 +115,6 @@ function listCommand(command: Command, context: CliContext): void {
       const rows = images.flatMap((image) => rowsOf(image).slice(0, options.quiet === true ? 1 : undefined));
       await context.print(render(rows, context.environment.now()));
     });
-}
-
-function inspectCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
-    .description("Show image details as JSON")
-    .argument("<image...>", "Names or IDs")
-    .action((names: readonly string[], { format }: { readonly format?: string }) =>
-      printObjects(context, names, format, (name) => context.client.image(name)),
-    );
 }
 
 function importCommand(command: Command, context: CliContext): void {

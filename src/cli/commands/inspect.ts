@@ -36,11 +36,14 @@ export function inspectCommand(command: Command, context: CliContext): void {
 
 /** `weft container inspect` and `weft sandbox inspect`. */
 export function containerInspectCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
-    .argument("<container...>", "Names or IDs")
-    .action((names: readonly string[], { format }: InspectOptions) =>
-      printObjects(context, names, format, (name) => context.client.container(name)),
-    );
+  defineInspect(command, context, "container").argument("<container...>", "Names or IDs");
+}
+
+/** Adds `--format` and the action that prints objects of one type. The caller declares the names argument. */
+export function defineInspect(command: Command, context: CliContext, type: keyof typeof finders): Command {
+  return addFormatOption(command).action((names: readonly string[], { format }: InspectOptions) =>
+    printObjects(context, names, format, (name) => finders[type](context, name)),
+  );
 }
 
 async function findAny(context: CliContext, name: string): Promise<unknown> {

@@ -11,7 +11,6 @@ import {
   printListing,
   withFilter,
 } from "../text/listing.ts";
-import { addFormatOption } from "../text/template.ts";
 import {
   addFieldOptions,
   commandPath,
@@ -23,7 +22,7 @@ import {
   text,
 } from "../weft-command.ts";
 import { warnAboutQuorum } from "./cluster.ts";
-import { printObjects } from "./inspect.ts";
+import { defineInspect } from "./inspect.ts";
 import { nodeAddCommand } from "./node-add.ts";
 import { nodePingCommand } from "./node-ping.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
@@ -33,7 +32,9 @@ export function nodeCommand(command: Command, context: CliContext): void {
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
   nodePingCommand(command.command("ping"), context);
-  inspectCommand(command.command("inspect"), context);
+  defineInspect(command.command("inspect"), context, "node")
+    .description("Show node details as JSON")
+    .argument("<node...>", 'Hostnames or IDs, or "self" for this node');
   updateCommand(command.command("update"), context);
   roleCommand(command.command("promote"), context, "manager");
   roleCommand(command.command("demote").option("-f, --force", forceHelp), context, "worker");
@@ -86,15 +87,6 @@ function tasksCommand(command: Command, context: CliContext): void {
     .action(async (names: readonly string[], options: ListingOptions) => {
       const filters = withFilter(options, "node", names.length === 0 ? ["self"] : names);
       await printListing(context, taskListing, options, () => context.client.clusterTasks({ filters }));
-    });
-}
-
-function inspectCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
-    .description("Show node details as JSON")
-    .argument("<node...>", 'Hostnames or IDs, or "self" for this node')
-    .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
-      await printObjects(context, names, format, (name) => context.client.node(name));
     });
 }
 

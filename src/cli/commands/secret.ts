@@ -13,9 +13,8 @@ import {
   labelsText,
   printListing,
 } from "../text/listing.ts";
-import { addFormatOption } from "../text/template.ts";
 import { collectKeyValues } from "../weft-command.ts";
-import { printObjects } from "./inspect.ts";
+import { defineInspect } from "./inspect.ts";
 
 /** Returns the setup function for `weft secret` or `weft config`. */
 export function secretCommand(kind: "secret" | "config"): (command: Command, context: CliContext) => void {
@@ -46,14 +45,11 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
       .action((options: ListingOptions) =>
         printListing(context, listing, options, context.client[`${kind}s`]),
       );
-    addFormatOption(command.command("inspect"))
+    defineInspect(command.command("inspect"), context, kind)
       .description(
         `Show ${kind} details as JSON, ${kind === "secret" ? "excluding the secret data" : "including the base64-encoded data"}`,
       )
-      .argument(`<${kind}...>`, "Names or IDs")
-      .action((names: readonly string[], { format }: { readonly format?: string }) =>
-        printObjects(context, names, format, (name) => context.client[kind](name)),
-      );
+      .argument(`<${kind}...>`, "Names or IDs");
     command
       .command("rm")
       .alias("remove")

@@ -22,11 +22,10 @@ import {
   withFilter,
 } from "../text/listing.ts";
 import { shorten } from "../text/printable.ts";
-import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
 import { serviceExecCommand } from "./exec.ts";
 import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
-import { printObjects } from "./inspect.ts";
+import { defineInspect } from "./inspect.ts";
 import { serviceRunCommand } from "./service-run.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
@@ -41,7 +40,9 @@ export function serviceCommand(command: WeftCommand, context: CliContext): void 
   createCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
-  inspectCommand(command.command("inspect"), context);
+  defineInspect(command.command("inspect"), context, "service")
+    .description("Show service details as JSON")
+    .argument("<service...>", "Names or IDs");
   logsCommand(command.command("logs"), context);
   serviceExecCommand(command.command("exec"), context);
   serviceRunCommand(command.command("run"), context);
@@ -185,15 +186,6 @@ function tasksCommand(command: Command, context: CliContext): void {
         const { ClosedPorts, Warnings } = await context.client.service(name);
         await context.printWarnings([...ClosedPorts.map(({ Message }) => Message), ...Warnings]);
       }
-    });
-}
-
-function inspectCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
-    .description("Show service details as JSON")
-    .argument("<service...>", "Names or IDs")
-    .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
-      await printObjects(context, names, format, (name) => context.client.service(name));
     });
 }
 

@@ -12,16 +12,17 @@ import {
   listingRenderer,
   printListing,
 } from "../text/listing.ts";
-import { addFormatOption } from "../text/template.ts";
 import { collectFilters, collectKeyValues, collectPairs } from "../weft-command.ts";
 import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
-import { printObjects } from "./inspect.ts";
+import { defineInspect } from "./inspect.ts";
 import { exportCommand, importCommand, moveCommand } from "./volume-data.ts";
 
 export function volumeCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
   listCommand(command.command("ls").alias("list"), context);
-  inspectCommand(command.command("inspect"), context);
+  defineInspect(command.command("inspect"), context, "volume")
+    .description("Print volume details as JSON")
+    .argument("<volume...>", "Names");
   removeCommand(command.command("rm").alias("remove"), context);
   pruneCommand(command.command("prune"), context);
   exportCommand(command.command("export"), context);
@@ -98,15 +99,6 @@ function listCommand(command: Command, context: CliContext): void {
       }
       await printListing(context, listing, options, context.client.volumes);
     });
-}
-
-function inspectCommand(command: Command, context: CliContext): void {
-  addFormatOption(command)
-    .description("Print volume details as JSON")
-    .argument("<volume...>", "Names")
-    .action((names: readonly string[], { format }: { readonly format?: string }) =>
-      printObjects(context, names, format, (name) => context.client.volume(name)),
-    );
 }
 
 function removeCommand(command: Command, context: CliContext): void {
