@@ -45,8 +45,8 @@ export function addLogOptions(command: Command): Command {
 
 async function printLogs(context: CliContext, name: string, options: LogsOptions): Promise<void> {
   const { stdout, stderr } = context.environment;
-  const { follow = false, tail = "all", timestamps = false, since, until } = options;
-  const output = context.client.logs(name, { follow, tail: tail === "all" ? undefined : tail, since, until });
+  const { follow = false, tail, timestamps = false, since, until } = options;
+  const output = context.client.logs(name, { follow, tail, since, until });
   /** Tracks which streams are mid-line, so that continuations don't get a timestamp. */
   const isPartial = { stdout: false, stderr: false };
   for await (const { time, stream, text } of logLinesOf(output)) {
@@ -63,18 +63,14 @@ async function printRemoteLogs(
   name: string,
   options: LogsOptions,
 ): Promise<void> {
-  const { follow = false, tail = "all", timestamps = false, since, until } = options;
+  const { follow = false, tail, timestamps = false, since, until } = options;
   if (follow && until !== undefined)
     throw new UsageError(
       `conflicting options: --follow and --until can only be combined for containers on the daemon's host`,
     );
   const end = until === undefined ? Number.POSITIVE_INFINITY : parseTime("until", until, environment.now());
   const terminals = environment.terminals();
-  for await (const line of client.serviceLogs(await newestTaskIn(client, name), {
-    follow,
-    since,
-    tail: tail === "all" ? undefined : tail,
-  })) {
+  for await (const line of client.serviceLogs(await newestTaskIn(client, name), { follow, since, tail })) {
     const style = { timestamps, isRaw: true, isTerminal: terminals[line.Stream] };
     if (!(Date.parse(line.Time) > end)) await write(environment[line.Stream], taskOutputLine(line, style));
   }

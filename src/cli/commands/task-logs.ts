@@ -18,16 +18,12 @@ export function addTaskLogOptions(command: Command): Command {
 export async function printTaskLogs(
   context: CliContext,
   services: readonly string[],
-  { follow = false, tail = "all", timestamps = false, since, raw = false }: TaskLogOptions,
+  { follow = false, tail, timestamps = false, since, raw = false }: TaskLogOptions,
 ): Promise<void> {
   const { client, environment } = context;
   const terminals = environment.terminals();
   const print = async (name: string) => {
-    for await (const line of client.serviceLogs(name, {
-      follow,
-      since,
-      tail: tail === "all" ? undefined : tail,
-    }))
+    for await (const line of client.serviceLogs(name, { follow, since, tail }))
       await write(
         environment[line.Stream],
         taskOutputLine(line, { timestamps, isRaw: raw, isTerminal: terminals[line.Stream] }),
