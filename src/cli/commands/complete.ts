@@ -38,13 +38,12 @@ async function complete(
   daemon.host = valueIn(globalOptions, "-H", "--host") ?? daemon.host;
   daemon.context = valueIn(globalOptions, "-c", "--context") ?? daemon.context;
   daemon.isBatch = true;
-  const names = namesFrom(context);
   const position = positionAfter(program, before);
-  if (position.command.name() !== "plan") return completionAt(position, current, names);
+  if (position.command.name() !== "plan") return completionAt(position, current, context);
   // `weft plan` takes a nested weft command line.
   const planned = words.slice(words.indexOf("plan") + 1);
   if (planned.length > 1 && !planned[0]?.startsWith("-")) return complete(planned, context, createProgram);
-  return completionAt(current.startsWith("-") ? position : positionAfter(program, []), current, names);
+  return completionAt(current.startsWith("-") ? position : positionAfter(program, []), current, context);
 }
 
 /** Returns an option's value from the words typed so far. */
@@ -54,35 +53,28 @@ function valueIn(words: readonly string[], short: string, long: string): string 
   return at < 0 ? assigned : words[at + 1];
 }
 
-function namesFrom(context: CliContext): NameSource {
-  const namesOf = async (
-    list: (client: WeftClient) => Promise<readonly { readonly Name: string }[]>,
-  ): Promise<readonly string[]> => {
-    try {
-      const objects = await list(
-        new WeftClient({ ...context.clientOptions, signal: context.environment.timeout(namesTimeoutMs) }),
-      );
-      // bash inserts completions unquoted, and these names may come from an untrusted host.
-      return objects.map(({ Name }) => Name).filter((name) => /^\w[\w.:/@+-]*$/.test(name));
-    } catch {
-      return []; // An error message would garble the user's command line.
-    }
-  };
-  return {
-    networks: () => namesOf((client) => client.networks()),
-    nodes: () =>
-      namesOf(async (client) => (await client.nodes()).map(({ Hostname }) => ({ Name: Hostname }))),
-    containers: () => namesOf((client) => client.containers({ all: true })),
-    images: () =>
-      namesOf(async (client) =>
-        (await client.images()).flatMap(({ RepoTags }) => RepoTags.map((Name) => ({ Name }))),
-      ),
-    volumes: () => namesOf((client) => client.volumes()),
-    contexts: () => [
-      defaultContext,
-      ...readContexts(context.environment.env).Contexts.map(({ Name }) => Name),
-    ],
-  };
+/** Lists the names of the daemon's objects, keyed by their placeholder in the help text. */
+const nameLists: Readonly<Record<string, (client: WeftClient) => Promise<readonly string[]>>> = {
+  network: async (client) => (await client.networks()).map(({ Name }) => Name),
+  node: async (client) => (await client.nodes()).map(({ Hostname }) => Hostname),
+  container: async (client) => (await client.containers({ all: true })).map(({ Name }) => Name),
+  image: async (client) => (await client.images()).flatMap(({ RepoTags }) => RepoTags),
+  volume: async (client) => (await client.volumes()).map(({ Name }) => Name),
+};
+
+/** Returns the values to offer for a placeholder. Object names are omitted if the daemon is unreachable. */
+async function namesOf(kind: string, context: CliContext): Promise<readonly string[]> {
+  const { env, timeout } = context.environment;
+  if (kind === "context") return [defaultContext, ...readContexts(env).Contexts.map(({ Name }) => Name)];
+  const list = nameLists[kind];
+  if (list === undefined) return knownValues[kind] ?? [];
+  try {
+    const names = await list(new WeftClient({ ...context.clientOptions, signal: timeout(namesTimeoutMs) }));
+    // bash inserts completions unquoted, and these names may come from an untrusted host.
+    return names.filter((name) => /^\w[\w.:/@+-]*$/.test(name));
+  } catch {
+    return []; // An error message would garble the user's command line.
+  }
 }
 
 /** Which of the shell's built-in completions to add to the candidates. */
@@ -96,16 +88,6 @@ interface Candidate {
 interface Completion {
   readonly candidates: readonly Candidate[];
   readonly shellWords: ShellDirective;
-}
-
-/** Fetches object names to complete. Returns empty lists if the daemon is unreachable. */
-interface NameSource {
-  readonly networks: () => Promise<readonly string[]>;
-  readonly nodes: () => Promise<readonly string[]>;
-  readonly containers: () => Promise<readonly string[]>;
-  readonly images: () => Promise<readonly string[]>;
-  readonly volumes: () => Promise<readonly string[]>;
-  readonly contexts: () => readonly string[];
 }
 
 /** Parser state at the word being completed. */
@@ -152,18 +134,18 @@ function positionAfter(program: Command, words: readonly string[]): Position {
 }
 
 /** Returns the candidates at `position` that start with `current`, the partially typed word. */
-async function completionAt(position: Position, current: string, names: NameSource): Promise<Completion> {
+async function completionAt(position: Position, current: string, context: CliContext): Promise<Completion> {
   const { command, operands, option, optionsAllowed } = position;
-  if (option !== undefined) return optionValue(option, current, "", names);
+  if (option !== undefined) return optionValue(option, current, "", context);
   const [, prefix, value = ""] = /^(--[^=]+=)(.*)$/s.exec(current) ?? [];
   if (prefix !== undefined && optionsAllowed) {
     const assigned = command.options.find(({ long }) => `${long}=` === prefix);
-    return assigned?.required ? optionValue(assigned, value, prefix, names) : nothing;
+    return assigned?.required ? optionValue(assigned, value, prefix, context) : nothing;
   }
   if (current.startsWith("-") && optionsAllowed) return byPrefix(optionsOf(command), current);
   if (command.commands.length > 0) return operands > 0 ? nothing : byPrefix(commandsOf(command), current);
 
-  if (position.takesImage && operands === 0) return valuesOf("image", current, "", names);
+  if (position.takesImage && operands === 0) return valuesOf("image", current, "", context);
   const known = command.registeredArguments;
   const argument = known[operands] ?? known.findLast(({ variadic }) => variadic);
   if (argument === undefined) return nothing;
@@ -171,7 +153,7 @@ async function completionAt(position: Position, current: string, names: NameSour
   // Arguments to the nested command are often files.
   const kind = argument.name() === "command" && operands >= known.length ? "file" : argument.name();
   if (kind === "node" && command.parent?.name() === "lab") return nothing; // only cluster node names can be looked up
-  return valuesOf(kind, current, "", names);
+  return valuesOf(kind, current, "", context);
 }
 
 const nothing: Completion = { candidates: [], shellWords: "none" };
@@ -200,10 +182,10 @@ async function optionValue(
   option: Option,
   current: string,
   prefix: string,
-  names: NameSource,
+  context: CliContext,
 ): Promise<Completion> {
   if (option.argChoices !== undefined) return byPrefix(option.argChoices.map(candidate), current, prefix);
-  return valuesOf(/<([^>.]+)/.exec(option.flags)?.[1] ?? "", current, prefix, names);
+  return valuesOf(/<([^>.]+)/.exec(option.flags)?.[1] ?? "", current, prefix, context);
 }
 
 /** Completes a value based on its placeholder in the help text, such as `<network>` or `<file>`. */
@@ -211,25 +193,15 @@ async function valuesOf(
   kind: string,
   current: string,
   prefix: string,
-  names: NameSource,
+  context: CliContext,
 ): Promise<Completion> {
-  if (kind === "network" && current.startsWith("container:")) {
-    const containers = await names.containers();
-    return byPrefix(
-      containers.map((name) => candidate(`container:${name}`)),
-      current,
-      prefix,
-    );
-  }
-  if (kind === "network") return byPrefix((await names.networks()).map(candidate), current, prefix);
-  if (kind === "node") return byPrefix((await names.nodes()).map(candidate), current, prefix);
-  if (kind === "container") return byPrefix((await names.containers()).map(candidate), current, prefix);
-  if (kind === "image") return byPrefix((await names.images()).map(candidate), current, prefix);
-  if (kind === "volume") return byPrefix((await names.volumes()).map(candidate), current, prefix);
-  if (kind === "context") return byPrefix(names.contexts().map(candidate), current, prefix);
-  const known = knownValues[kind];
-  if (known !== undefined) return byPrefix(known.map(candidate), current, prefix);
-  return { candidates: [], shellWords: directiveByKind[kind] ?? "none" };
+  const shellWords = directiveByKind[kind];
+  if (shellWords !== undefined) return { candidates: [], shellWords };
+  const names =
+    kind === "network" && current.startsWith("container:")
+      ? (await namesOf("container", context)).map((name) => `container:${name}`)
+      : await namesOf(kind, context);
+  return byPrefix(names.map(candidate), current, prefix);
 }
 
 const knownValues: Readonly<Record<string, readonly string[]>> = {
