@@ -1,7 +1,7 @@
 import { type AttachedProcess, systemCodeOf, type TerminalSize } from "../../core/index.ts";
 import { type CliContext, write } from "../context.ts";
 import { ExitError, signalExitCode } from "../failures.ts";
-import { InputForwarder } from "./input-forwarder.ts";
+import { forwardInput } from "./input-forwarder.ts";
 import type { SignalForwarder } from "./signal-forwarder.ts";
 
 export interface FollowOptions {
@@ -39,15 +39,13 @@ export async function followProcess(
   });
   const process = connect(terminals().size);
   const resize = () => void process.resize(terminals().size);
-  const inputForwarder = input
-    ? new InputForwarder(stdin, process.input, { detachKeys, onDetach, isRaw: hasTerminal })
-    : undefined;
+  let stopInput = () => {};
   if (hasTerminal) stdout.on("resize", resize);
   // Remove main.ts's exit-on-EPIPE handler, so that `weft run … | head -1` can stop the container's process
   // before exiting.
   if (ownsProcess) stdout.removeAllListeners("error").on("error", () => {});
   try {
-    inputForwarder?.start();
+    if (input) stopInput = forwardInput(stdin, process.input, { detachKeys, onDetach, isRaw: hasTerminal });
     for await (const { stream, text } of process.output())
       await write(stream === "stderr" ? stderr : stdout, text);
     if (isDetached) return;
@@ -62,7 +60,7 @@ export async function followProcess(
     throw new ExitError((await process.exitStatus()) ?? signalExitCode("SIGPIPE"));
   } finally {
     void process.detach();
-    inputForwarder?.close();
+    stopInput();
     stdout.off("resize", resize);
   }
 }

@@ -12,58 +12,40 @@ export interface InputOptions {
   readonly isRaw: boolean;
 }
 
-/** Forwards stdin to an attached process until the user types the detach keys. */
-export class InputForwarder {
-  readonly #stdin: Readable;
-  readonly #terminal: ReadStream | undefined;
-  readonly #target: Writable;
-  readonly #filter: DetachFilter | undefined;
-  readonly #onDetach: () => void;
-  readonly #isRaw: boolean;
-  #isClosed = false;
-
-  constructor(stdin: Readable, target: Writable, { detachKeys, onDetach, isRaw }: InputOptions) {
-    this.#stdin = stdin;
-    this.#terminal = stdin instanceof ReadStream ? stdin : undefined;
-    this.#target = target;
-    this.#filter = this.#terminal && detachKeys && new DetachFilter(detachKeys);
-    this.#onDetach = onDetach;
-    this.#isRaw = this.#terminal !== undefined && isRaw;
-    // Writes fail once the process exits. #onData handles that.
-    target.on("error", () => {});
-  }
-
-  start(): void {
-    this.#terminal?.on("error", this.#onDetach);
-    if (this.#isRaw) this.#terminal?.setRawMode(true);
-    this.#stdin.on("data", this.#onData);
-    this.#stdin.on("end", this.#onEnd);
-  }
-
-  /** Stops forwarding and restores the terminal mode. Safe to call without {@link start}. */
-  close(): void {
-    this.#isClosed = true;
-    this.#stdin.off("data", this.#onData);
-    this.#stdin.off("end", this.#onEnd);
-    this.#stdin.pause();
-    if (this.#isRaw) this.#terminal?.setRawMode(false);
-    this.#terminal?.off("error", this.#onDetach);
-  }
-
-  readonly #onEnd = (): void => {
-    this.#target.end();
-  };
-
-  readonly #onData = async (chunk: Uint8Array): Promise<void> => {
-    const { input, isDetached } = this.#filter?.read(chunk) ?? { input: chunk, isDetached: false };
-    this.#stdin.pause();
-    const isWritten = await write(this.#target, input).then(
+/**
+ * Forwards stdin to an attached process until the user types the detach keys. Returns a function that stops
+ * forwarding and restores the terminal mode.
+ */
+export function forwardInput(stdin: Readable, target: Writable, options: InputOptions): () => void {
+  const { detachKeys, onDetach, isRaw } = options;
+  const terminal = stdin instanceof ReadStream ? stdin : undefined;
+  const filter = terminal && detachKeys && new DetachFilter(detachKeys);
+  let isStopped = false;
+  const onEnd = () => target.end();
+  const onData = async (chunk: Uint8Array) => {
+    const { input, isDetached } = filter?.read(chunk) ?? { input: chunk, isDetached: false };
+    stdin.pause();
+    const isWritten = await write(target, input).then(
       () => true,
       () => false,
     );
-    if (isDetached) this.#onDetach();
+    if (isDetached) onDetach();
     // Keep reading a terminal after the process exits, so that the user can detach during a restart.
-    else if ((isWritten || this.#terminal !== undefined) && !this.#isClosed) this.#stdin.resume();
+    else if ((isWritten || terminal !== undefined) && !isStopped) stdin.resume();
+  };
+
+  // Writes fail once the process exits. onData handles that.
+  target.on("error", () => {});
+  terminal?.on("error", onDetach);
+  if (isRaw) terminal?.setRawMode(true);
+  stdin.on("data", onData).on("end", onEnd);
+
+  return () => {
+    isStopped = true;
+    stdin.off("data", onData).off("end", onEnd);
+    stdin.pause();
+    if (isRaw) terminal?.setRawMode(false);
+    terminal?.off("error", onDetach);
   };
 }
 
