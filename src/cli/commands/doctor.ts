@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import type { Finding, NodeList } from "../../api/index.ts";
 import { defineFindings } from "../../api/status/index.ts";
-import { howToStart, isWeftError } from "../../core/index.ts";
+import { groupBy, howToStart, isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, errorLine } from "../failures.ts";
 import type { OutputLine } from "../text/color.ts";
@@ -95,16 +95,11 @@ export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly O
       Items: [finding("node-unchecked/no-response", "", { node: Node, error: Failure }), ...Items],
     };
   });
-  const groups = new Map<string, { readonly finding: Finding; readonly nodes: Set<string> }>();
-  for (const { Node, ...finding } of itemsOf(all)) {
-    const group = groups.get(JSON.stringify(finding)) ?? { finding, nodes: new Set() };
-    groups.set(JSON.stringify(finding), group);
-    group.nodes.add(Node);
-  }
-  return Array.from(groups.values(), ({ finding, nodes }) => ({
-    ...finding,
-    Node: nodes.size === lists.length && nodes.size > 1 ? "all" : [...nodes].join(","),
-  }));
+  const groups = groupBy(itemsOf(all), ({ Node: _, ...finding }) => JSON.stringify(finding));
+  return Array.from(groups.values(), (same) => {
+    const nodes = [...new Set(same.map(({ Node }) => Node))];
+    return { ...same[0], Node: nodes.length === lists.length && nodes.length > 1 ? "all" : nodes.join(",") };
+  });
 }
 
 /** Advice is printed below the table, because it would make the rows too wide for a terminal. */

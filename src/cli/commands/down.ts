@@ -1,8 +1,15 @@
-import { closeSync, openSync, readFileSync } from "node:fs";
+import { closeSync, openSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { type Dirs, defaultDirs, isWeftError, socketPath } from "../../core/index.ts";
+import {
+  type Dirs,
+  defaultDirs,
+  isWeftError,
+  readOrEmpty,
+  socketPath,
+  systemClock,
+  waitUntil,
+} from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
 import { spawnWeft, waitForExit } from "../daemon-process/spawn-weft.ts";
@@ -132,22 +139,15 @@ const exitPollMs = 20;
 async function stopDaemon(pid: number, signal: "SIGTERM" | "SIGPWR" = "SIGTERM"): Promise<void> {
   const timeoutMs = stopTimeoutsMs[signal];
   process.kill(pid, signal);
-  for (let waitedMs = 0; isRunning(pid); waitedMs += exitPollMs) {
-    if (waitedMs >= timeoutMs)
-      throw new ExitError(1, `the daemon (PID ${pid}) is still running ${timeoutMs / 1000}s after ${signal}`);
-    await sleep(exitPollMs);
-  }
+  if (!(await waitUntil(systemClock, { timeoutMs, intervalMs: exitPollMs }, () => !isRunning(pid))))
+    throw new ExitError(1, `the daemon (PID ${pid}) is still running ${timeoutMs / 1000}s after ${signal}`);
 }
 
 function isRunning(pid: number): boolean {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // The state field follows the process name, which may contain parentheses. Z means zombie
-    // (proc_pid_stat(5)).
-    return stat.charAt(stat.lastIndexOf(")") + 2) !== "Z";
-  } catch {
-    return false; // the process no longer exists
-  }
+  const stat = readOrEmpty(`/proc/${pid}/stat`); // empty if the process no longer exists
+  // The state field follows the process name, which may contain parentheses. Z means zombie
+  // (proc_pid_stat(5)).
+  return stat !== "" && stat.charAt(stat.lastIndexOf(")") + 2) !== "Z";
 }
 
 /** `weft __purge ROOT RUN`, which `weft down --purge` starts in the daemon's network namespace. */

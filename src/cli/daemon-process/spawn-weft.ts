@@ -2,6 +2,7 @@ import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
 import { closeSync, writeSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
+import { tryParseJson } from "../../core/index.ts";
 import { signalExitCode } from "../failures.ts";
 
 /** Spawns weft in the network namespace at `netns`, if given. Throws KernelError if it is missing. */
@@ -81,17 +82,7 @@ export class ReadinessReport {
   }
 }
 
+/** Returns undefined if the report is missing or truncated. The caller then checks the daemon's log. */
 function parseReadiness(report: string): Readiness | undefined {
-  try {
-    const readiness: unknown = JSON.parse(report);
-    if (typeof readiness !== "object" || readiness === null) return undefined;
-    const warnings =
-      "warnings" in readiness && Array.isArray(readiness.warnings) ? readiness.warnings.map(String) : [];
-    if ("pid" in readiness && typeof readiness.pid === "number") return { pid: readiness.pid, warnings };
-    return "error" in readiness && typeof readiness.error === "string"
-      ? { error: readiness.error }
-      : undefined;
-  } catch {
-    return undefined; // missing or truncated report; the caller checks the daemon's log
-  }
+  return tryParseJson(report) as Readiness | undefined; // written by ReadinessReport in the same executable
 }
