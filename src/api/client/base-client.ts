@@ -3,7 +3,7 @@ import { WeftError } from "../../core/index.ts";
 import { type Call, requestOf } from "./build-request.ts";
 import { Channel } from "./channel.ts";
 import { ApiConnection, type ApiRequest, type DaemonAddress } from "./connection.ts";
-import { checkLength, linesOf } from "./lines.ts";
+import { linesOf, textOf } from "./lines.ts";
 
 export type ClientOptions = DaemonAddress & {
   /** Aborts all of this client's requests and streams. The daemon still finishes changes in progress. */
@@ -16,7 +16,7 @@ export class BaseClient {
   readonly #signal: AbortSignal | undefined;
 
   constructor({ signal, ...daemon }: ClientOptions) {
-    this.#connection = new ApiConnection(daemon);
+    this.#connection = new ApiConnection(daemon, signal);
     this.#signal = signal;
   }
 
@@ -25,14 +25,7 @@ export class BaseClient {
   }
 
   protected async text(...call: Call): Promise<string> {
-    const chunks: Uint8Array[] = [];
-    let length = 0;
-    for await (const chunk of this.bytes(...call)) {
-      length += chunk.length;
-      checkLength(length);
-      chunks.push(chunk);
-    }
-    return Buffer.concat(chunks).toString("utf8");
+    return textOf(this.bytes(...call));
   }
 
   protected async *lines<T>(...call: Call): AsyncGenerator<T> {
@@ -44,19 +37,18 @@ export class BaseClient {
   }
 
   protected async channel(...call: Call): Promise<Channel> {
-    const { connection, peer } = await this.#connection.upgrade(requestOf(...call), this.#signal);
+    const { connection, peer } = await this.#connection.upgrade(requestOf(...call));
     return new Channel(connection, peer, this.#signal);
   }
 
   protected async duplex(...call: Call): Promise<Duplex> {
-    const { connection } = await this.#connection.upgrade(requestOf(...call), this.#signal);
+    const { connection } = await this.#connection.upgrade(requestOf(...call));
     return this.#signal === undefined ? connection : addAbortSignal(this.#signal, connection);
   }
 
   /** Yields the response body. All requests except channel upgrades go through this method. */
   protected async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {
-    const response = await this.#connection.send(request, this.#signal);
-    yield* this.#connection.chunks(response, this.#signal);
+    yield* this.#connection.send(request);
   }
 }
 

@@ -15,6 +15,7 @@ import {
 } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
 import type { PlanRequest } from "../schema/index.ts";
+import { textOf } from "./lines.ts";
 
 /** Retry count and delay for when the listen backlog of the daemon's socket is full. */
 const backlogRetries = 40;
@@ -45,92 +46,85 @@ export type DaemonAddress =
       readonly connect: () => Promise<Duplex>;
     };
 
-/** Sends HTTP requests to a daemon. */
+/** Sends HTTP requests to a daemon, until `signal` aborts them. */
 export class ApiConnection {
   readonly #server: DaemonAddress;
+  readonly #signal: AbortSignal | undefined;
 
-  constructor(server: DaemonAddress) {
+  constructor(server: DaemonAddress, signal: AbortSignal | undefined) {
     this.#server = server;
+    this.#signal = signal;
   }
 
   /**
-   * Sends a request and resolves once the response headers arrive. Throws the server's error, RESPONSE_LOST
-   * or ABORTED. If the connection fails, throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN.
+   * Sends a request and yields the response body. Throws the server's error, RESPONSE_LOST or ABORTED. If the
+   * connection fails, throws DAEMON_UNREACHABLE or DAEMON_FORBIDDEN.
    */
-  async send(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
-    const response = await this.#roundTrip(request, signal);
+  async *send(request: ApiRequest): AsyncGenerator<Buffer> {
+    const response = await this.#roundTrip(request);
     const status = response.statusCode ?? 0;
-    if (status >= 200 && status < 300) return response;
-    throw errorOfResponse(status, await this.text(response, signal));
+    if (status < 200 || status >= 300) throw errorOfResponse(status, await textOf(this.#chunks(response)));
+    yield* this.#chunks(response);
   }
 
   /**
    * Upgrades a request to a bidirectional byte stream. `peer` describes the remote end. Throws like
    * {@link send}.
    */
-  async upgrade(
-    request: ApiRequest,
-    signal: AbortSignal | undefined,
-  ): Promise<{ readonly connection: Duplex; readonly peer: string }> {
-    const response = await this.#roundTrip({ ...request, isUpgrade: true }, signal);
+  async upgrade(request: ApiRequest): Promise<{ readonly connection: Duplex; readonly peer: string }> {
+    const response = await this.#roundTrip({ ...request, isUpgrade: true });
     const { statusCode = 0, socket, headers } = response;
-    if (statusCode !== 101) throw errorOfResponse(statusCode, await this.text(response, signal));
+    if (statusCode !== 101) throw errorOfResponse(statusCode, await textOf(this.#chunks(response)));
     return { connection: socket, peer: decodeURIComponent(String(headers[peerHeader] ?? "")) };
   }
 
-  /** Reads the full response body. Throws RESPONSE_LOST if it is truncated, or ABORTED if `signal` fires. */
-  async text(response: http.IncomingMessage, signal: AbortSignal | undefined): Promise<string> {
-    const chunks: Buffer[] = [];
-    for await (const chunk of this.chunks(response, signal)) chunks.push(chunk);
-    return Buffer.concat(chunks).toString("utf8");
-  }
-
   /** Streams the response body. Breaking out of the loop closes the connection. */
-  async *chunks(response: http.IncomingMessage, signal: AbortSignal | undefined): AsyncGenerator<Buffer> {
+  async *#chunks(response: http.IncomingMessage): AsyncGenerator<Buffer> {
     try {
       for await (const chunk of response) yield chunk;
     } catch (error) {
-      throw this.#failure(error, signal);
+      throw this.#failure(error);
     }
   }
 
-  async #roundTrip(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
+  async #roundTrip(request: ApiRequest): Promise<http.IncomingMessage> {
     for (let attempt = 0; ; attempt++) {
-      const outgoing = this.#request(request, signal);
+      const outgoing = this.#request(request);
       try {
         return await responseTo(outgoing);
       } catch (error) {
         // Unlike TCP, a Unix socket with a full backlog fails immediately (EAGAIN in connect(2)).
-        if (systemCodeOf(error) !== "EAGAIN" || attempt >= backlogRetries) throw this.#failure(error, signal);
+        if (systemCodeOf(error) !== "EAGAIN" || attempt >= backlogRetries) throw this.#failure(error);
         await delay(backlogRetryMs);
       }
     }
   }
 
-  #request(request: ApiRequest, signal: AbortSignal | undefined): http.ClientRequest {
+  #request(request: ApiRequest): http.ClientRequest {
     const body = request.Body === undefined ? undefined : Buffer.from(JSON.stringify(request.Body));
     const outgoing = http.request({
-      ...this.#connectionOptions(signal),
+      ...this.#connectionOptions(),
       method: request.Method,
       path: request.Path,
       headers: {
         ...(body && { "Content-Type": "application/json", "Content-Length": body.length }),
         ...(request.isUpgrade && upgradeHeaders),
       },
-      ...(signal === undefined ? {} : { signal }),
+      signal: this.#signal,
     });
     return outgoing.end(body);
   }
 
   /** Connections bypass the HTTP agent, which adds 5 ms to a 100 ms CLI command. */
-  #connectionOptions(signal: AbortSignal | undefined): http.RequestOptions {
+  #connectionOptions(): http.RequestOptions {
     const server = this.#server;
-    if ("connect" in server) return { createConnection: connectVia(server.connect, signal) };
+    if ("connect" in server) return { createConnection: connectVia(server.connect, this.#signal) };
     return { createConnection: () => net.connect(server.socketPath) };
   }
 
-  #failure(error: unknown, signal: AbortSignal | undefined): WeftError {
+  #failure(error: unknown): WeftError {
     if (isWeftError(error)) return error;
+    const signal = this.#signal;
     if (signal?.aborted)
       return new WeftError("ABORTED", `aborted: ${messageOf(signal.reason)}`, { cause: signal.reason });
     const server = this.#server;
@@ -208,31 +202,16 @@ function isConnectError(error: unknown): boolean {
  * unknown code, returns INVALID_RESPONSE with the same message and puts the original code in the details.
  */
 export function errorOfResponse(status: number, text: string): WeftError {
-  const body = parse(text);
-  if (body === undefined)
+  const body: Readonly<Record<string, unknown>> = Object(tryParseJson(text));
+  const { message, code } = body;
+  if (typeof message !== "string" || typeof code !== "string")
     return new WeftError(
       "INVALID_RESPONSE",
       `the daemon returned HTTP status ${status} with no error message`,
     );
-  const { message, code, details } = body;
+  const details = typeof body.details === "object" ? { ...body.details } : {};
   if (isErrorCode(code)) return new WeftError(code, message, { details });
   return new WeftError("INVALID_RESPONSE", message, { details: { ...details, code, status } });
-}
-
-interface ErrorResponse {
-  readonly message: string;
-  readonly code: string;
-  readonly details: Readonly<Record<string, unknown>>;
-}
-
-function parse(text: string): ErrorResponse | undefined {
-  const body = tryParseJson(text);
-  if (typeof body !== "object" || body === null || !("message" in body) || !("code" in body))
-    return undefined;
-  const { message, code } = body;
-  if (typeof message !== "string" || typeof code !== "string") return undefined;
-  const details = "details" in body && typeof body.details === "object" ? { ...body.details } : {};
-  return { message, code, details };
 }
 
 function isErrorCode(code: string): code is ErrorCode {

@@ -4,8 +4,20 @@ import { WeftError } from "../../core/index.ts";
 const maxBytes = 256 * 1024 * 1024;
 
 /** Throws INVALID_RESPONSE if a response or line exceeds the size limit. */
-export function checkLength(bytes: number, limit = maxBytes): void {
+function checkLength(bytes: number, limit = maxBytes): void {
   if (bytes > limit) throw new WeftError("INVALID_RESPONSE", "the daemon's response is too large");
+}
+
+/** Reads a whole response as UTF-8. Throws INVALID_RESPONSE if it exceeds the size limit. */
+export async function textOf(body: AsyncIterable<Uint8Array>): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let length = 0;
+  for await (const chunk of body) {
+    length += chunk.length;
+    checkLength(length);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString("utf8");
 }
 
 /** Splits a UTF-8 stream into non-empty lines, without newlines. The final newline is optional. */
