@@ -37,7 +37,7 @@ export { errorBody, statusOf } from "./http/responses.ts";
 
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp } from "./http/serve-http.ts";
-export { claimSocketPath, isSocketAlive, listening, listenOnPath } from "./http/socket-file.ts";
+export { claimSocketPath, isSocketAlive, listenOnPath } from "./http/socket-file.ts";
 export {
   type LayerSource,
   receiveImage,

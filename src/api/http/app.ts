@@ -236,40 +236,35 @@ async function sendResponse(
       switchProtocols(exchange, result as UpgradeHandler, context.env.signal);
       return RESPONSE_ALREADY_SENT;
     case "list":
-      return finishResponse(context, sendList(outgoing, result as readonly unknown[]));
+      return finishResponse(context, exchange, sendList(outgoing, result as readonly unknown[]));
     case "lines": {
       const stream = await prefetch(result as AsyncIterable<unknown>, limits.firstItemMs);
-      return finishResponse(
-        context,
-        endStream(context, exchange, sendLines(outgoing, stream, limits.heartbeatMs)),
-      );
+      return finishResponse(context, exchange, sendLines(outgoing, stream, limits.heartbeatMs));
     }
     case "bytes": {
       const stream = await prefetch(result as AsyncIterable<Uint8Array>, limits.firstItemMs);
-      return finishResponse(
-        context,
-        endStream(context, exchange, sendBytes(outgoing, stream, response.contentType)),
-      );
+      return finishResponse(context, exchange, sendBytes(outgoing, stream, response.contentType));
     }
   }
 }
 
 /** Ends a streamed response, or drops the connection if daemon shutdown interrupted the stream. */
-async function endStream({ env }: AppContext, exchange: HttpExchange, sending: Promise<void>): Promise<void> {
-  await sending;
-  if (env.signal.aborted) exchange.incoming.socket.destroySoon();
-  else exchange.outgoing.end();
-}
-
-async function finishResponse(context: AppContext, sending: Promise<void>): Promise<Response> {
-  const { exchange, signal, log } = context.env;
+async function finishResponse(
+  context: AppContext,
+  { incoming, outgoing }: HttpExchange,
+  sending: Promise<void>,
+): Promise<Response> {
+  const { signal, log } = context.env;
   try {
     await sending;
+    if (outgoing.writableEnded) return RESPONSE_ALREADY_SENT; // a list ends its own response
+    if (signal.aborted) incoming.socket.destroySoon();
+    else outgoing.end();
   } catch (error) {
     const { method, path } = context.req;
     if (!signal.aborted) log?.error({ err: error, method, path }, "response interrupted");
     await nextTurn(); // Node 26 buffers the last writes until the end of this tick
-    exchange?.incoming.socket.destroySoon(); // flushes written data without terminating the body
+    incoming.socket.destroySoon(); // flushes written data without terminating the body
   }
   return RESPONSE_ALREADY_SENT;
 }

@@ -40,32 +40,21 @@ export async function readJson(
 }
 
 /** Stops reading when more than `limit` bytes have arrived. */
-function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
-  return new Promise((resolve, reject) => {
-    const chunks: Buffer[] = [];
-    let length = 0;
-    const cleanup = () => {
-      incoming.off("data", onData).off("end", onEnd).off("close", onClose).off("error", onClose);
-    };
-    const onData = (chunk: Buffer) => {
+async function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let length = 0;
+  try {
+    // Destroying the request would close the connection before the error response is sent.
+    for await (const chunk of incoming.iterator({ destroyOnReturn: false })) {
       chunks.push(chunk);
       length += chunk.length;
-      if (length <= limit) return;
-      cleanup();
-      incoming.pause();
-      reject(tooLarge(limit));
-    };
-    const onEnd = () => {
-      cleanup();
-      resolve(Buffer.concat(chunks, length));
-    };
-    const onClose = () => {
-      cleanup();
-      reject(new WeftError("ABORTED", "the client disconnected before sending the full request"));
-    };
-    incoming.on("data", onData).on("end", onEnd).on("close", onClose).on("error", onClose);
-    if (incoming.destroyed) onClose(); // the client has already disconnected
-  });
+      if (length > limit) break;
+    }
+  } catch (cause) {
+    throw new WeftError("ABORTED", "the client disconnected before sending the full request", { cause });
+  }
+  if (length > limit) throw tooLarge(limit);
+  return Buffer.concat(chunks, length);
 }
 
 /** Parses a JSON body. Rejects invalid UTF-8 and, to prevent prototype pollution, `__proto__` keys. */

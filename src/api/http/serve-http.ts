@@ -1,15 +1,14 @@
-import { setMaxListeners } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
-import { setTimeout as delay } from "node:timers/promises";
-import { WeftError } from "../../core/index.ts";
+import { systemClock, WeftError, within } from "../../core/index.ts";
 import type { HostService } from "../host-service.ts";
 import { ConnectionGuard } from "./connection-guard.ts";
 import { defaultLimits, type HttpLimits, type HttpLog, type HttpOptions } from "./http-options.ts";
 import { errorBody, jsonText, statusOf } from "./responses.ts";
 import { metricsType } from "./routes/host-routes.ts";
 import { hostApplication } from "./routes/index.ts";
-import { claimSocketPath, listening, listenOnPath } from "./socket-file.ts";
+import { claimSocketPath, listenOnPath } from "./socket-file.ts";
 
 export interface HttpServer {
   /** The metrics TCP port, or undefined if disabled. */
@@ -102,7 +101,7 @@ async function listenForMetrics(
   const listener = newServer(limits, log);
   const { server } = listener;
   serveMetrics(server, service, log);
-  await listening(server, () => server.listen({ port, host: "127.0.0.1" }));
+  await once(server.listen({ port, host: "127.0.0.1" }), "listening");
   return listener;
 }
 
@@ -143,18 +142,10 @@ async function closeAll(
 ): Promise<void> {
   const closed = listeners.map(({ server }) => new Promise<void>((resolve) => server.close(() => resolve())));
   for (const { guard } of listeners) guard.closeIdle();
-  const drained = new AbortController();
-  const wait = (ms: number) => delay(ms, undefined, { signal: drained.signal });
-  const forceClose = async () => {
-    await wait(graceMs);
-    abortRequests?.();
-    if (abortRequests !== undefined) await wait(finalResponsesMs);
-    for (const { server } of listeners) server.closeAllConnections();
-  };
-  const forced = forceClose().catch((error: unknown) => {
-    if (!drained.signal.aborted) throw error; // abort just cancels the timers
-  });
-  await Promise.all(closed);
-  drained.abort();
-  await forced;
+  const allClosed = Promise.all(closed);
+  if ((await within(systemClock, graceMs, allClosed)) !== undefined) return;
+  abortRequests?.();
+  if (abortRequests !== undefined) await within(systemClock, finalResponsesMs, allClosed);
+  for (const { server } of listeners) server.closeAllConnections();
+  await allClosed;
 }

@@ -58,14 +58,13 @@ export async function listenOnPath(
 ): Promise<() => void> {
   const temporaryPath = socketPath + suffix;
   rmSync(temporaryPath, { force: true });
-  await listening(server, () => {
-    const umask = process.umask(0o177); // no other user can connect before group and mode are set
-    try {
-      server.listen({ path: temporaryPath, backlog }); // creates the file synchronously
-    } finally {
-      process.umask(umask);
-    }
-  });
+  const umask = process.umask(0o177); // no other user can connect before group and mode are set
+  try {
+    server.listen({ path: temporaryPath, backlog }); // creates the file synchronously
+  } finally {
+    process.umask(umask);
+  }
+  await once(server, "listening");
   try {
     chownSync(temporaryPath, 0, groupId(access));
     chmodSync(temporaryPath, access.mode);
@@ -80,12 +79,6 @@ export async function listenOnPath(
     if (current !== undefined && current.ino === created?.ino && current.dev === created.dev)
       rmSync(socketPath, { force: true });
   };
-}
-
-/** Calls `listen` and waits for the server's `listening` or `error` event. */
-export async function listening(server: net.Server, listen: () => void): Promise<void> {
-  listen();
-  await once(server, "listening");
 }
 
 /** Whether a daemon is listening on the socket. A full backlog counts as alive. */

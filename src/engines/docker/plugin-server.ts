@@ -1,8 +1,9 @@
+import { once } from "node:events";
 import { mkdirSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { dirname } from "node:path";
 import { type ZodType, z } from "zod";
-import { claimSocketPath, listening, listenOnPath } from "../../api/index.ts";
+import { claimSocketPath, listenOnPath } from "../../api/index.ts";
 import { messageOf, readText, WeftError } from "../../core/index.ts";
 
 /** A Docker plugin method: its request schema and handler. */
@@ -49,7 +50,7 @@ export async function servePlugin(
     mkdirSync(dirname(socketPath), { recursive: true, mode: 0o755 });
     await claimSocketPath(socketPath);
     removeFile = await listenOnPath(server, socketPath, access, backlog);
-  } else await listening(server, () => server.listen({ fd: inherited }));
+  } else await once(server.listen({ fd: inherited }), "listening");
   return () => {
     removeFile();
     return closeServer(server, inFlight);
