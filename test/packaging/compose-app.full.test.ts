@@ -40,7 +40,6 @@ async function setUp({ dir, run }: Laptop, dockerSocket: string): Promise<void> 
     writeFileSync(join(dir, "image.tar"), dockerArchiveOf(name, image));
     await run("docker load -i image.tar");
   }
-  await run("weft context create prod --host ssh://root@a && weft context use prod");
   for (const args of ["root@a --init", "root@b", "root@c"]) await run(`weft node add ${args}`);
 }
 

@@ -128,6 +128,8 @@ async function joinsHosts({ run, hosts: { b, c } }: Laptop): Promise<void> {
   await run(
     "tar -C root -c ./usr | gzip -1 > weft.tar.gz && weft node add root@c --init --package weft.tar.gz",
   );
+  assert.equal(await run("weft context show"), "c\n");
+  await run("weft context use prod");
   assert.match(lastLine(await run("weft node add root@c", 1)), /^weft: c belongs to another cluster/);
   c.run("weft cluster leave --force && systemctl stop weft");
   assert.match(

@@ -23,7 +23,7 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
   command
     .description("Install and start weft on a host over SSH, and add it to the cluster")
     .argument("<host>", "[USER@]HOST[:PORT]; the user must be root or have passwordless sudo")
-    .option("--init", "Create a cluster with this host as its first manager")
+    .option("--init", "Create a cluster with this host as its first manager, and switch to its context")
     .option("--wireguard", "Connect nodes over WireGuard (requires --init)")
     .option("--wireguard-port <port>", "WireGuard UDP port on this host (default: 51820)", count)
     .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
@@ -72,6 +72,5 @@ Without --init, the host joins the cluster of the current context. Run the comma
 upgrade a host, or after a failure.
 
 Examples:
-  weft context create prod --host ssh://root@a.example.org && weft context use prod
   weft node add root@a.example.org --init --wireguard
   weft node add root@b.example.org --package dist/package`;

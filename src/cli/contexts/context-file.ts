@@ -47,6 +47,25 @@ export function writeContexts(variables: Variables, contexts: ContextFile): void
   renameSync(partial, file);
 }
 
+/**
+ * Switches to the context for the address `Host`, and returns its name. If there is none, creates one named
+ * `name`, with a numeric suffix if that name is taken.
+ */
+export function switchToHost(variables: Variables, Host: string, name: string): string {
+  const { Current, Contexts } = readContexts(variables);
+  const matches = Contexts.filter((one) => one.Host === Host);
+  const existing = matches.find((one) => one.Name === Current) ?? matches[0];
+  if (existing !== undefined) {
+    writeContexts(variables, { Current: existing.Name, Contexts });
+    return existing.Name;
+  }
+  const taken = new Set([defaultContext, ...Contexts.map((one) => one.Name)]);
+  let Name = name;
+  for (let suffix = 2; taken.has(Name); suffix++) Name = `${name}-${suffix}`;
+  writeContexts(variables, { Current: Name, Contexts: [...Contexts, { Name, Host, Description: "" }] });
+  return Name;
+}
+
 function fileOf({ HOME = homedir(), XDG_CONFIG_HOME }: Variables): string {
   return join(XDG_CONFIG_HOME || join(HOME, ".config"), "weft/contexts.json");
 }

@@ -56,6 +56,12 @@ export class SelectedDaemon {
     return env.WEFT_CONTEXT || readContexts(env).Current;
   }
 
+  /** Whether a flag or an environment variable takes precedence over `weft context use`. */
+  get isOverridden(): boolean {
+    const { env } = this.#environment;
+    return Boolean(this.host || this.context || env.WEFT_HOST || env.WEFT_CONTEXT);
+  }
+
   get defaultContext(): NamedContext {
     const Host = this.host || this.#environment.env.WEFT_HOST || localHost;
     return { Name: defaultContext, Host, Description: "Local daemon, or WEFT_HOST if set" };

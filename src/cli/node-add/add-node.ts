@@ -3,6 +3,7 @@ import type { Node, NodeRole } from "../../api/index.ts";
 import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError, shortId, systemClock, WeftError, waitUntil } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
+import { switchToHost } from "../contexts/context-file.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
 import { type HostMembership, inspectHost } from "./inspect-host.ts";
 import { type InstallOptions, installWeft, step } from "./install-weft.ts";
@@ -45,6 +46,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
           createCluster(context, daemon, address, options),
         );
       else if (options.wireguard) await requireWireguard(daemon, address);
+      await switchContext(context, { ...address, usesSudo: host.usesSudo });
       return await readyNode(daemon, "self");
     }
     const id =
@@ -64,11 +66,26 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   }
 }
 
+/** Points later commands at a new cluster, so that the next `weft node add` doesn't join a different one. */
+async function switchContext(context: CliContext, manager: SshAddress): Promise<void> {
+  if (context.daemon.isOverridden) return;
+  const previous = context.daemon.contextName;
+  const name = switchToHost(context.environment.env, sshAddressText(manager), manager.host);
+  if (name !== previous)
+    await context.print(
+      `Current context is now "${name}". To switch back, run weft context use ${previous}\n`,
+    );
+}
+
 /** Lists the cluster's nodes. Runs before installation, to fail early if there is no cluster to join. */
 async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonly Node[]> {
   try {
     return await client.nodes();
   } catch (cause) {
+    if (!isRemote && isWeftError(cause, "DAEMON_FORBIDDEN"))
+      throw new WeftError(cause.code, `${cause.message}. To create a new cluster instead, use --init`, {
+        cause,
+      });
     const isMissing =
       isWeftError(cause, "NOT_IN_CLUSTER") || (!isRemote && isWeftError(cause, "DAEMON_UNREACHABLE"));
     if (!isMissing) throw cause;

@@ -21,6 +21,8 @@ export interface InspectedHost {
   readonly spareBytes: number;
   /** Undefined unless weft is fully installed. */
   readonly version: string | undefined;
+  /** Whether the SSH user needed sudo to become root. */
+  readonly usesSudo: boolean;
   /** Empty unless the daemon is running and in a cluster. */
   readonly membership: HostMembership;
 }
@@ -32,7 +34,7 @@ export interface InspectedHost {
 export async function inspectHost(shell: RootShell): Promise<InspectedHost> {
   const output = await shell.run(
     "set up weft",
-    `${installerCommand(["--inspect"])}\nrm -rf ${stagingPrefix}*`,
+    `${installerCommand(["--inspect"])}\necho "sudo_user=$SUDO_USER"\nrm -rf ${stagingPrefix}*`,
   );
   const found = (key: string) => new RegExp(`^${key}=(.*)$`, "m").exec(output)?.[1] ?? "";
   const inInfo = (field: string) => new RegExp(`"${field}":"(\\w+)"`).exec(found("info"))?.[1];
@@ -42,6 +44,7 @@ export async function inspectHost(shell: RootShell): Promise<InspectedHost> {
     formats: found("formats").split(" "),
     spareBytes: Number(found("spare_mb")) * 1024 * 1024,
     version: found("version") || undefined,
+    usesSudo: found("sudo_user") !== "",
     membership: { NodeId: inInfo("NodeId"), NodeRole: inInfo("NodeRole") },
   };
 }

@@ -7,14 +7,16 @@ import path from "node:path";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import type { Finding } from "../../../src/api/index.ts";
+import { readContexts } from "../../../src/cli/contexts/context-file.ts";
 import { RootShell } from "../../../src/cli/node-add/root-shell.ts";
 import { WeftError, weftVersion } from "../../../src/core/index.ts";
 import { type AllOperations, fakeService, sampleNode, sampleToken } from "../../api/fake-service.ts";
-import { withServer } from "../../api/http-fixture.ts";
+import { withDir, withServer } from "../../api/http-fixture.ts";
 import { weft } from "../cli-fixture.ts";
 import { withFakeSsh } from "../ssh/fake-ssh.ts";
 
 interface Fixture {
+  readonly env?: Readonly<Record<string, string>>;
   /** Overrides for what weft detects on the host. The defaults describe a fresh Debian install. */
   readonly found?: Readonly<Record<string, string>>;
   /** What install.sh prints, or the error that it fails with. */
@@ -59,7 +61,10 @@ async function add(t: TestContext, options: string, fixture: Fixture = {}) {
           writeFileSync(path.join(dir, arg), "");
           return `--package=${path.join(dir, arg)}`;
         });
-      outcome = await weft(["node", "add", "east", ...args], { env, service: fixture.manager ?? {} });
+      outcome = await weft(["node", "add", "east", ...args], {
+        env: { ...env, ...fixture.env },
+        service: fixture.manager ?? {},
+      });
       t.mock.restoreAll();
     }),
   );
@@ -76,6 +81,7 @@ const member = (NodeId: string, NodeRole = "manager") => ({
 const daemonOf = (NodeId: string) => ({
   info: () => ({ ...fakeService().service.host.info(), NodeId, NodeRole: "manager" as const }),
 });
+const forbidden = () => Promise.reject(new WeftError("DAEMON_FORBIDDEN", "no"));
 const noCluster = () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "no"));
 
 test("installs weft on a new host and joins the host to the cluster", async (t) => {
@@ -92,6 +98,26 @@ test("installs weft on a new host and joins the host to the cluster", async (t) 
   ]);
   assert.ok(![...scripts.values(), stdout, stderr].join().includes(sampleToken));
 });
+
+test("node add --init switches to a context for the new cluster, unless the context is overridden", (t) =>
+  withDir(async (HOME) => {
+    const env = { HOME, WEFT_HOST: "" };
+    const init = async (fixture: Fixture) => (await add(t, `${deb} --init`, fixture)).stdout;
+    await init({ env: { ...env, WEFT_CONTEXT: "default" } });
+    assert.deepEqual(readContexts(env).Contexts, []);
+
+    assert.match(await init({ env }), /^Current context is now "east"\. .* weft context use default$/m);
+    assert.doesNotMatch(await init({ env }), /context/);
+    assert.match(await init({ env, found: { sudo_user: "admin" } }), /now "east-2"/);
+    await init({ env });
+    assert.deepEqual(readContexts(env), {
+      Current: "east",
+      Contexts: [
+        { Name: "east", Host: "ssh://east", Description: "" },
+        { Name: "east-2", Host: "ssh://east?sudo", Description: "" },
+      ],
+    });
+  }));
 
 test("node add --init advertises the host's SSH address only with --wireguard", async (t) => {
   const advertised = async (options: string) => {
@@ -137,6 +163,7 @@ const problem: Finding = {
 for (const [options, fixture, message] of [
   ["--wireguard", {}, /--wireguard requires --init/],
   [deb, { manager: { nodes: noCluster } }, /no cluster to join\. Use --init/],
+  [deb, { manager: { nodes: forbidden } }, /To create a new cluster instead, use --init/],
   [deb, { found: { ...member("other"), ...installed("1.0.0") } }, /belongs to another cluster/],
   [deb, { found: installed("2.0.0"), daemon: daemonOf("other") }, /belongs to another cluster/],
   ["--init", { found: member("x", "worker") }, /is already a worker/],

@@ -1,5 +1,5 @@
-// Follows docs/guides/three-machines.md with real SSH, systemd and WireGuard, using busybox instead of Docker
-// Hub images. weft is preinstalled, because each install takes ten minutes in a VM.
+// Follows docs/guides/three-machines.md with real SSH, systemd and WireGuard, using busybox instead of an app
+// and Traefik. weft is preinstalled, because each install takes ten minutes in a VM.
 // test/packaging/laptop.full.test.ts covers installation.
 
 import assert from "node:assert/strict";
@@ -35,7 +35,6 @@ test("creates a three-node cluster over SSH, with one node behind NAT, and deplo
       const { run, start, dir, hosts } = laptop;
       await moveBehindNat(laptop);
 
-      await run("weft context create prod --host ssh://root@a && weft context use prod");
       for (const args of ["root@a --init --wireguard", "root@b", "root@home"])
         await run(`weft node add ${args}`);
       let paths = "";
