@@ -93,7 +93,10 @@ export function putService(
   const isRetry =
     previous !== undefined &&
     (retryFailedSlots(transaction, deps.index, previous) || hasFailedUpdate(previous));
-  if (previous !== undefined && deepEqual(spec, previous.spec) && !isRetry) return previous;
+  if (previous !== undefined && deepEqual(spec, previous.spec) && !isRetry) {
+    skipBackoff(transaction, deps.index, previous);
+    return previous;
+  }
   const service =
     previous === undefined
       ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
@@ -184,6 +187,13 @@ function retryFailedSlots(transaction: Transaction, index: TaskIndex, service: S
   for (const task of failed)
     taskTable.put(transaction, taskKey(task), { ...task, spec: { ...task.spec, isRetryRequested: true } });
   return failed.length > 0;
+}
+
+/** Retries failed tasks now. A user who repeats a request has probably fixed the cause, such as a missing file. */
+function skipBackoff(transaction: Transaction, index: TaskIndex, service: ServiceRecord): void {
+  for (const task of index.tasksOf(service.id))
+    if (task.status.state === "pending" && task.spec.failures > 0)
+      taskTable.put(transaction, taskKey(task), { ...task, spec: { ...task.spec, notBefore: 0 } });
 }
 
 function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {

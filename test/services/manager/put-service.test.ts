@@ -4,7 +4,7 @@ import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { networkTable } from "../../../src/cluster/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { virtualTable } from "../../../src/services/model/records.ts";
-import { ServiceWorld } from "./service-world.ts";
+import { ServiceWorld, worldOf } from "./service-world.ts";
 
 const Command = { Args: ["httpd"] };
 const on = (...names: readonly string[]) => ({ Command, Networks: names.map((Network) => ({ Network })) });
@@ -206,4 +206,16 @@ test("a task on a dead node does not block detaching a service from a network", 
   assert.equal(networksIn(world), "app dual");
   await world.run(15_000);
   assert.equal(networksIn(world), "dual");
+});
+
+test("repeating a request retries failed tasks immediately, instead of reporting their old error", async () => {
+  const world = await worldOf(1);
+  world.fault = () => "network already exists";
+  await world.put({ Restart: { Delay: 60 } });
+  await world.run(5000);
+  world.fault = () => undefined;
+  await world.put({});
+  assert.deepEqual(world.services.status()[0]?.problems, []);
+  await world.run(2000);
+  assert.equal(world.running.length, 1);
 });
