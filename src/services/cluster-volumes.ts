@@ -31,6 +31,7 @@ import {
   type VolumeClaims,
 } from "./model/storage.ts";
 import { assertNotMoving } from "./model/volume-move.ts";
+import { matches } from "./scheduler/constraints.ts";
 
 const allNodes = { nodes: "all", idleMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
@@ -48,7 +49,7 @@ export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]):
 
 /**
  * Asks every node for copies of the volumes in `users`, which maps volume names to services. Ignores copies
- * in a container engine that the service wouldn't use.
+ * in a container engine that the service wouldn't use, but see {@link assertNoDataInDocker}.
  */
 async function survey(
   { manager, nodeRpc }: ClusterNode,
@@ -68,7 +69,15 @@ async function survey(
       const known = claimTable.get(manager.store, name)?.find((claim) => claim.node === node);
       if (failure !== undefined) return [known ?? { node, content: "unknown" }];
       const volume = items.find((item) => item.Name === name && isUsable(item));
-      if (volume === undefined) return [];
+      if (volume === undefined) {
+        assertNoDataInDocker(
+          manager.store,
+          node,
+          users.get(name),
+          items.filter(({ Name }) => Name === name),
+        );
+        return [];
+      }
       const created = volume.Created;
       if (known?.content === "released" && (known.created ?? created) === created)
         return [{ ...known, created }];
@@ -76,6 +85,28 @@ async function survey(
       return [{ node, content: volume.IsEmpty ? "empty" : "data", created }];
     });
   return new Map(names.map((name) => [name, claimsFor(name)]));
+}
+
+/**
+ * Throws VOLUME_CONFLICT if a service's first start would ignore data that Swarm or Compose left on an eligible
+ * node, because Docker has not been added there. `copies` are the node's copies of one volume.
+ */
+function assertNoDataInDocker(
+  reader: StoreReader,
+  id: Id,
+  spec: ServiceSpec | undefined,
+  copies: readonly NodeVolume[],
+): void {
+  const copy = copies.find(
+    ({ Engine, Kind, IsEmpty }) => Engine === "docker" && Kind === "local" && !IsEmpty,
+  );
+  const node = nodeTable.get(reader, id);
+  if (copy === undefined || node === undefined || spec?.Container.Command.Image === undefined) return;
+  if (!matches(node, spec.Constraints) || bindingTable.find(reader, "volume", copy.Name).length > 0) return;
+  throw new WeftError(
+    "VOLUME_CONFLICT",
+    `volume ${copy.Name} has data in Docker on ${node.hostname}, but Docker is not connected to weft there. To use the data, run weft engine add docker on ${node.hostname}. To start empty, run weft volume create ${copy.Name} there`,
+  );
 }
 
 /** Lists each node's volumes and reports missing ones. Throws NOT_A_MANAGER or INVALID_OPTION. */

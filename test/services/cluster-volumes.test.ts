@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { HostServices } from "../../src/services/index.ts";
+import { MemoryExecutor } from "../cluster/simulation/memory-executor.ts";
 import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
 import { nfs, specWith, volume } from "./manager/stateful-world.ts";
 
@@ -172,4 +173,18 @@ test("refuses to unpin a volume from its node while another node is unreachable"
   await fixture.host(3).stop();
   await assert.rejects(run(services.releaseVolume("data", {})), /cannot check whether node host3/);
   assert.deepEqual(await list(), ["host1 present db.1"]);
+});
+
+test("refuses to start with an empty volume if the data is in a Docker Engine that was not added", async (t) => {
+  const { fixture, services, run, addVolume } = await threeHosts();
+  t.mock.method(MemoryExecutor.prototype, "unaddedVolumes", async () => [
+    { Name: "data", Labels: {}, Options: {}, Engine: "docker", Driver: "local", Mountpoint: "/" },
+  ]);
+  const base = specWith("db", [volume()], { Constraints: ["node.hostname==host2"] });
+  const Command = { ...base.Container.Command, Image: "postgres" };
+  const create = () => run(services.createService({ ...base, Container: { ...base.Container, Command } }));
+  await assert.rejects(create(), { code: "VOLUME_CONFLICT", message: /weft engine add docker on host2/ });
+  addVolume(2);
+  await create();
+  assert.deepEqual(fixture.counts(), [0, 1, 0]);
 });

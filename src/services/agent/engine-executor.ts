@@ -16,6 +16,8 @@ import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.t
 
 /** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
 const startTimeoutMs = 300_000;
+/** Short, so that a Docker Engine that weft doesn't use can't hold up a deploy. */
+const unaddedTimeoutMs = 5000;
 
 const Created = z.object({ Id: z.string() });
 const Listed = z.array(
@@ -33,6 +35,7 @@ const EngineVolume = z.object({
   Labels: OptionalMap,
   Options: OptionalMap,
 });
+const VolumeList = z.object({ Volumes: z.array(EngineVolume).nullish() });
 
 /**
  * Runs image-based tasks on the Docker Engine registered with weft, falling back to Podman. The engine
@@ -144,11 +147,19 @@ export class EngineExecutor implements TaskExecutor {
 
   async volumes(): Promise<readonly StoredVolume[]> {
     const api = this.#requireApi();
-    const { Volumes } = await api.get("/volumes", z.object({ Volumes: z.array(EngineVolume).nullish() }));
+    const { Volumes } = await api.get("/volumes", VolumeList);
     return (Volumes ?? []).map((volume) => ({
       ...volume,
       Engine: api.name === "Docker" ? "docker" : "podman",
     }));
+  }
+
+  async unaddedVolumes(): Promise<readonly StoredVolume[]> {
+    if (this.#engines.docker !== undefined) return [];
+    const list = await new EngineApi(this.#engines.dockerSocket)
+      .find("/volumes", VolumeList, AbortSignal.timeout(unaddedTimeoutMs))
+      .catch(() => undefined); // Docker is usually not installed
+    return (list?.Volumes ?? []).map((volume) => ({ ...volume, Engine: "docker" }));
   }
 
   async usersOf(volume: string): Promise<readonly string[]> {

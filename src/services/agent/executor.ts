@@ -70,7 +70,11 @@ export type TaskLogLine = Omit<LogLine, "Task">;
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
 export interface Executors {
   readonly runtime: TaskExecutor & { has(task: string): boolean };
-  readonly engine: TaskExecutor & { readonly isAdded: boolean };
+  readonly engine: TaskExecutor & {
+    readonly isAdded: boolean;
+    /** Lists the volumes of a Docker Engine that is running but has not been added to weft. */
+    unaddedVolumes?(): Promise<readonly StoredVolume[]>;
+  };
 }
 
 /** Picks Docker or Podman for tasks with an image, unless the built-in runtime already runs them. */

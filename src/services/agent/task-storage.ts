@@ -92,21 +92,20 @@ export async function nodeVolumes(
   const found: NodeVolume[] = [];
   for (const executor of executors)
     for (const volume of await executor.volumes()) {
-      const { Name, Labels, Engine } = volume;
-      if (names?.includes(Name) === false) continue;
-      const UsedBy = names === undefined ? [...(await executor.usersOf(Name))] : [];
-      const RunsImages = executor === executors[0];
-      found.push({
-        Name,
-        Labels,
-        Engine,
-        RunsImages,
-        Kind: kindOfVolume(volume),
-        UsedBy,
-        ...contentOf(volume),
-      });
+      if (names?.includes(volume.Name) === false) continue;
+      const UsedBy = names === undefined ? [...(await executor.usersOf(volume.Name))] : [];
+      found.push({ ...describeVolume(volume), RunsImages: executor === executors[0], UsedBy });
     }
+  if (names === undefined) return found;
+  // Tasks can't mount these, but the manager must know that they exist before it starts with an empty volume.
+  for (const volume of (await engine.unaddedVolumes?.()) ?? [])
+    if (names.includes(volume.Name)) found.push({ ...describeVolume(volume), RunsImages: false, UsedBy: [] });
   return found;
+}
+
+function describeVolume(volume: StoredVolume): Omit<NodeVolume, "RunsImages" | "UsedBy"> {
+  const { Name, Labels, Engine } = volume;
+  return { Name, Labels, Engine, Kind: kindOfVolume(volume), ...contentOf(volume) };
 }
 
 /** Returns whether a volume is empty, and when its directory was created. */

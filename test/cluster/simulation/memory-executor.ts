@@ -73,6 +73,10 @@ export class MemoryExecutor implements TaskExecutor {
     return [...this.#init.containers.volumes.values()];
   }
 
+  async unaddedVolumes(): Promise<readonly StoredVolume[]> {
+    return [];
+  }
+
   async usersOf(): Promise<readonly string[]> {
     return [];
   }
