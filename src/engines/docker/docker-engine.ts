@@ -157,7 +157,7 @@ export class DockerEngine {
     try {
       // Subscribe before listing, so that no event is missed.
       const events = await this.api.events(
-        ["start", "die", "rename", "connect", "disconnect", "create", "destroy"],
+        ["start", "die", "rename", "connect", "disconnect", "create", "destroy", "remove"],
         attempt.signal,
       );
       job.succeed();
@@ -197,9 +197,9 @@ export class DockerEngine {
     // Docker's gateway bridge.
     if (Type === "network" && (Action === "connect" || Action === "disconnect"))
       await this.#describe(Attributes.container ?? "");
-    // Removing any network may free a name that a weft network needs.
-    if (Type === "network" && (Action === "destroy" || (Action === "create" && isWeftNetwork)))
-      await this.sync();
+    // Removing any network may free a name that a weft network needs. Swarm's event for this is "remove".
+    const isRemoval = Action === "destroy" || Action === "remove";
+    if (Type === "network" && (isRemoval || (Action === "create" && isWeftNetwork))) await this.sync();
     await this.#names.refresh(this.api);
   }
 

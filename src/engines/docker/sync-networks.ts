@@ -60,7 +60,11 @@ export async function syncNetworks({
 
   for (const network of inWeft.filter((one) => isForEngines(one) && !known.has(one.id)))
     await createInDocker(api, network).catch((error: unknown) => {
-      problems.set(network.name, `cannot create network ${network.name} in Docker: ${reasonOf(error)}`);
+      const { name } = network;
+      const reason = all.some(({ Name, Driver }) => Name === name && Driver === "overlay")
+        ? `Swarm has a network with that name. Remove the Swarm stacks that use it, and run docker network rm ${name} if it remains`
+        : reasonOf(error);
+      problems.set(name, `cannot create network ${name} in Docker: ${reason}`);
     });
 
   if (!all.some(({ Name }) => Name === gwbridge))

@@ -93,6 +93,15 @@ dockerTest(
   },
 );
 
+dockerTest("takes over a network name as soon as Swarm releases it", async (docker, host) => {
+  host.engine.networks.set(NetworkID, { Name: "proxy", Driver: "overlay", IPAM: { Config: [] } });
+  await docker.createNetwork("proxy");
+  assert.match((await problems(host)).join(), /Swarm has a network with that name.*docker network rm proxy/);
+  host.engine.networks.delete(NetworkID);
+  host.engine.emit("network", "remove", NetworkID);
+  await host.until(() => namesInDocker(host).includes("proxy"));
+});
+
 dockerTest("mirrors the creation and deletion of a Docker network in weft", async (_docker, host) => {
   const { engine, controller } = host;
   const PoolID = await createByDocker(host, "mine");
