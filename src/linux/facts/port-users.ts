@@ -36,7 +36,7 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
     .flatMap((family) => inNetns(netnsFd, () => boundSockets("udp", family, port)));
   const owners = socketOwners(sockets);
   const unknown = sockets.length > 0 && links.length + owners.length === 0;
-  return [...links, ...owners, ...(unknown ? ["a kernel or container socket"] : [])];
+  return [...new Set(links), ...owners, ...(unknown ? ["a kernel or container socket"] : [])];
 }
 
 /** Describes the processes listening on a TCP port in the `netnsFd` namespace. */

@@ -39,7 +39,7 @@ test("reports a process bound to the UDP port on any IPv4 or IPv6 address", () =
   }));
 
 test("reports other programs' VXLAN interfaces that use a given UDP port", () =>
-  withNetns(2, ([host, other]) => {
+  withNetns(["host", "other", "third"], ({ host, other, third }) => {
     addTunnel(host, "ours", 1, "up", "group", `${linkGroup}`);
     addTunnel(other, "unrelated", 2, "up");
     host.exec("ip", "link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", other.path);
@@ -48,6 +48,8 @@ test("reports other programs' VXLAN interfaces that use a given UDP port", () =>
     assert.deepEqual(usersIn(host), ["VXLAN interface theirs"]);
     assert.deepEqual(usersIn(host, port + 1), []);
     host.exec("ip", "link", "set", "theirs", "netns", other.path, "up");
+    addTunnel(host, "theirs", 4); // Swarm uses the same name in every network's namespace
+    host.exec("ip", "link", "set", "theirs", "netns", third.path, "up");
     assert.deepEqual(usersIn(host), ["VXLAN interface theirs in another network namespace"]);
     assert.deepEqual(usersIn(other), ["VXLAN interface unrelated"]);
   }));
