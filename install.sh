@@ -473,6 +473,8 @@ offer_engines() {
   for engine in $(local_weft doctor --format '{{.Reason}} {{.Subject}}' | sed -n 's|^engine/not-added ||p'); do
     if confirm "Make weft networks available to $engine, and use it to run this host's service tasks?"; then
       local_weft engine add "$engine" || fail "weft is installed, but weft engine add $engine failed"
+    else
+      echo "To use weft networks in $engine later, run weft engine add $engine"
     fi
   done
 }

@@ -152,6 +152,7 @@ test("install.sh adds an engine only with consent, and never over existing data"
   const answer = (text: string) =>
     `echo ${text} | script -qec 'cat install.sh | sh -s -- --from 2.0.0 3>&1' /dev/null`;
   assert.equal(addsDocker("run --from 2.0.0"), false);
+  assert.match(onHost("FINDING='engine/not-added docker'; run --from 2.0.0"), /run weft engine add docker/);
   assert.equal(addsDocker("run --from 2.0.0 --yes"), true);
   assert.equal(addsDocker(answer("y")), true);
   assert.equal(addsDocker(answer("n")), false);
