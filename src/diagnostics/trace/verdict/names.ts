@@ -193,7 +193,7 @@ function explainUnresolved({ origin, to, target, owner }: NameEvidence): QueryFa
   return fail(
     "unknown-name",
     `No container or service is named ${to}, and the DNS servers for ${name} cannot resolve it either.`,
-    "Container names resolve only while the container is running. Check `weft ps -a --all-nodes` and `weft service ls`.",
+    "Container names resolve only while the container is running and on a weft network. Check `weft ps -a --all-nodes` and `weft service ls`.",
   );
 }
 
