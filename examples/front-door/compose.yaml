@@ -17,7 +17,7 @@ services:
       - --certificatesResolvers.acme.acme.email=${EMAIL:?set it to an email address for certificate notices}
       - --certificatesResolvers.acme.acme.caServer=${ACME_SERVER:-https://acme-v02.api.letsencrypt.org/directory}
       - --certificatesResolvers.acme.acme.storage=/certificates/acme.json
-      - --certificatesResolvers.acme.acme.tlsChallenge=true
+      - --certificatesResolvers.acme.acme.httpChallenge.entryPoint=http
     ports: ["80:80", "443:443"]
     networks: [public]
     volumes:
