@@ -1,4 +1,4 @@
-import { type Clock, type Id, systemCodeOf, unlessAborted } from "../../core/index.ts";
+import { type Clock, type Id, systemCodeOf, unlessAborted, within } from "../../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 import { isFatalSignal, nonFatal } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
@@ -101,21 +101,10 @@ export class OciContainer implements Container {
   async stop({ graceMs, signal = "SIGTERM", abort }: StopOptions): Promise<number | null> {
     abort?.throwIfAborted();
     await this.kill(signal);
-    const ended = new AbortController();
-    const grace = graceMs === Infinity ? undefined : this.#killAfter(graceMs, ended.signal);
-    try {
-      return await (abort === undefined ? this.exited : unlessAborted(abort, this.exited));
-    } finally {
-      ended.abort();
-      await grace;
-    }
-  }
-
-  async #killAfter(graceMs: number, signal: AbortSignal): Promise<void> {
-    const ended = await this.#clock.sleep(Math.min(graceMs, maxTimerMs), signal).then(
-      () => false,
-      () => true, // the container exited or the caller aborted
-    );
-    if (!ended) await this.kill("SIGKILL");
+    const exited = abort === undefined ? this.exited : unlessAborted(abort, this.exited);
+    if (graceMs === Infinity) return exited;
+    const code = await within(this.#clock, Math.min(graceMs, maxTimerMs), exited);
+    if (code === undefined) await this.kill("SIGKILL");
+    return exited;
   }
 }

@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { closeSync, constants, existsSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
-import { type Clock, WeftError } from "../../core/index.ts";
+import { type Clock, WeftError, within } from "../../core/index.ts";
 import { closeFd, isKernelError, lockFile } from "../../linux/kernel/index.ts";
 import type { RuntimeBinaries } from "./binaries.ts";
 import type { ContainerInit } from "./container-init.ts";
@@ -29,13 +29,12 @@ export const createTimeoutMs = 60_000;
  * PID of the container's init process. Throws the same errors as `Launcher.create`.
  */
 export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
-  const { init, programs, dir, exitDir } = monitorInit;
+  const { init, programs, dir, exitDir, clock } = monitorInit;
   // conmon inherits this lock, so a held lock means that conmon is alive. It also keeps the sandbox's files
   // open for writing, which stops the container from taking a lease on them (F_SETLEASE in fcntl(2)) and
   // blocking weft.
   const lock = lockFile(join(dir, "lock"));
   const files: number[] = [];
-  const done = new AbortController();
   try {
     for (const { source } of init.sandbox.files)
       files.push(openSync(source, constants.O_WRONLY | constants.O_NONBLOCK));
@@ -46,9 +45,11 @@ export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
     });
     const failed = new Promise<never>((_, reject) => child.once("error", reject));
     const reply = firstLine(child.stdio[3] as Readable); // "pipe" in stdio above
-    return pidIn(await Promise.race([reply, failed, timeout(monitorInit, done.signal)]), init.command);
+    const line = await within(clock, createTimeoutMs, Promise.race([reply, failed]));
+    if (line !== undefined) return pidIn(line, init.command);
+    killMonitor(dir); // also kills the OCI runtime
+    throw new WeftError("LAUNCH", `container creation timed out after ${createTimeoutMs / 1000}s`);
   } finally {
-    done.abort();
     for (const fd of files) closeSync(fd);
     closeFd(lock);
   }
@@ -78,12 +79,6 @@ function argumentsOf({ id, init, programs, runtimeOptions, dir, exitDir }: Monit
     ...(input === "none" ? [] : ["--stdin"]),
     ...(input === "kept" ? ["--leave-stdin-open"] : []),
   ];
-}
-
-async function timeout({ clock, dir }: MonitorInit, signal: AbortSignal): Promise<never> {
-  await clock.sleep(createTimeoutMs, signal);
-  killMonitor(dir); // also kills the OCI runtime
-  throw new WeftError("LAUNCH", `container creation timed out after ${createTimeoutMs / 1000}s`);
 }
 
 /** Parses the PID from conmon's response, or throws the error that conmon reported. */

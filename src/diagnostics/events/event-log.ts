@@ -1,8 +1,9 @@
 import type { EventQuery, NewEvent } from "../../api/index.ts";
 import { Event, type FilterKeys, filterBy, hasLabel, parseEnum } from "../../api/index.ts";
-import type { DaemonLog } from "../../core/index.ts";
 import {
   type Clock,
+  type DaemonLog,
+  Events,
   messageOf,
   newId,
   parseTime,
@@ -10,11 +11,14 @@ import {
   shortId,
   timeText,
   WeftError,
+  within,
 } from "../../core/index.ts";
 import type { ControllerEvent } from "../../network/cnm/index.ts";
 
 /** Number of events retained so that clients can resume after a disconnect. */
 const maxEvents = 10_000;
+/** Node fires a timer immediately if it is longer than about 24 days. */
+const maxWaitMs = 20 * 86_400_000;
 
 const filterKeys: FilterKeys<Event> = {
   type: {
@@ -72,7 +76,7 @@ export class EventLog {
   readonly #events: Event[] = [];
   /** Sequence number of the oldest retained event. */
   #first = 1;
-  readonly #readers = new Set<() => void>();
+  readonly #added = new Events<void>();
 
   constructor(clock: Pick<Clock, "now" | "sleep">, run: string) {
     this.#clock = clock;
@@ -93,7 +97,7 @@ export class EventLog {
       this.#events.splice(0, maxEvents);
       this.#first += maxEvents;
     }
-    for (const wake of [...this.#readers]) wake();
+    this.#added.emit();
   }
 
   /**
@@ -148,20 +152,9 @@ export class EventLog {
 
   /** Resolves on a new event, at time `end`, or when `signal` aborts. */
   async #wait(end: number | undefined, signal: AbortSignal): Promise<void> {
-    const waiting = new AbortController();
-    const woken = new Promise<void>((resolve) => {
-      const wake = () => {
-        this.#readers.delete(wake);
-        signal.removeEventListener("abort", wake);
-        resolve();
-      };
-      this.#readers.add(wake);
-      signal.addEventListener("abort", wake, { once: true });
-      if (end !== undefined)
-        this.#clock.sleep(Math.max(0, end - this.#clock.now()), waiting.signal).then(wake, () => {});
-    });
-    await woken;
-    waiting.abort();
+    const added = this.#added.next(signal).catch(() => {}); // the caller checks the signal
+    if (end === undefined) await added;
+    else await within(this.#clock, Math.min(end - this.#clock.now(), maxWaitMs), added);
   }
 
   /** Returns the sequence number of the first event after an event ID or timestamp. */

@@ -184,3 +184,15 @@ test("since and until ignore events that were logged while the clock was ahead",
   assert.deepEqual(await namesSince("2023-01-01"), ["recent"]);
   assert.deepEqual(await namesSince("2019-01-01"), ["first", "old", "recent"]);
 });
+
+test("a distant until time does not overflow the timer", async () => {
+  let time = 0;
+  const sleep = async (ms: number) => {
+    assert.ok(ms < 2 ** 31);
+    time += ms;
+  };
+  const log = new EventLog({ now: () => time, sleep }, "run");
+  const query = { since: undefined, until: "1970-03-01", filters: {}, signal: new AbortController().signal };
+  for await (const event of log.follow(query)) assert.fail(event.Id);
+  assert.equal(time, Date.parse(query.until));
+});
