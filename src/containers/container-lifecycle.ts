@@ -35,7 +35,7 @@ export interface ContainerLifecycleInit {
   readonly images: Pick<Images, "layersOf">;
   readonly volumes: Pick<Volumes, "open" | "release">;
   /** Called for each running container, including those started by a previous daemon. */
-  readonly onRun: (record: ContainerRecord, run: Container) => void;
+  readonly onRun?: (record: ContainerRecord, run: Container) => void;
   readonly clock: Clock;
   readonly jobs: Jobs;
   /** Per-container lock, keyed by ID and held for every operation. */
@@ -206,7 +206,7 @@ export class ContainerLifecycle {
   monitor(record: ContainerRecord, run: Container): void {
     const { id } = record;
     this.#runs.set(id, run);
-    this.#init.onRun(record, run);
+    this.#init.onRun?.(record, run);
     run.exited
       .then((code) => this.#onExit(id, run, code))
       .catch((error: unknown) => this.#init.onError("wait for container exit", error));

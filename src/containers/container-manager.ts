@@ -6,9 +6,7 @@ import type {
   NewEvent,
 } from "../api/index.ts";
 import {
-  type Clock,
   type Id,
-  type Jobs,
   KeyedLock,
   newId,
   type Random,
@@ -18,14 +16,9 @@ import {
   WeftError,
 } from "../core/index.ts";
 import { type Controller, checkName } from "../network/cnm/index.ts";
-import {
-  ContainerLifecycle,
-  type ContainerLifecycleInit,
-  type ContainerRunner,
-} from "./container-lifecycle.ts";
+import { ContainerLifecycle, type ContainerLifecycleInit } from "./container-lifecycle.ts";
 import { ContainerNetworks, type EngineMetadata } from "./container-networks.ts";
 import { assertAttachable, type ContainerRecord, requireCommand, stopSignalOf } from "./container-record.ts";
-import type { ContainerRegistry } from "./container-registry.ts";
 import type { ContainerDefaults } from "./container-request.ts";
 import {
   checkCapabilities,
@@ -40,20 +33,13 @@ import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
 import { restoreContainers } from "./restore-containers.ts";
 import { parseSignal } from "./runtime/index.ts";
 
-export interface ContainerManagerInit {
+export interface ContainerManagerInit
+  extends Omit<ContainerLifecycleInit, "openSandboxes" | "lock" | "emit"> {
   readonly controller: Controller;
-  readonly registry: ContainerRegistry;
-  readonly runner: ContainerRunner;
   readonly images: Pick<Images, "find" | "layersOf">;
-  readonly volumes: ContainerLifecycleInit["volumes"];
-  readonly onRun?: ContainerLifecycleInit["onRun"];
-  readonly clock: Clock;
-  readonly jobs: Jobs;
   readonly random: Random;
   readonly config: ContainerDefaults;
   readonly emit: (event: NewEvent) => void;
-  /** Receives background errors. */
-  readonly onError: (what: string, error: unknown) => void;
 }
 
 interface CreateOptions {
@@ -74,22 +60,15 @@ export class ContainerManager implements ContainerOperations {
   readonly #drafts = new Map<Id, ContainerRecord>();
 
   constructor(init: ContainerManagerInit) {
-    const { controller, registry, runner, images, volumes, onRun = () => {}, clock, jobs, onError } = init;
+    const { controller, registry } = init;
     this.#init = init;
     this.#openSandboxes = new OpenSandboxes(controller, registry);
     this.#networks = new ContainerNetworks(controller, registry, this.#openSandboxes);
     this.#lifecycle = new ContainerLifecycle({
-      registry,
+      ...init,
       openSandboxes: this.#openSandboxes,
-      runner,
-      images,
-      volumes,
-      onRun,
-      clock,
-      jobs,
       lock: this.#lock,
       emit: (action, record, attributes) => this.#emit(action, record, attributes),
-      onError,
     });
   }
 
@@ -310,11 +289,8 @@ export class ContainerManager implements ContainerOperations {
 
   /** Restores containers at daemon startup: monitors running ones, and restarts or closes the rest. */
   restore(): Promise<void> {
-    const { registry, runner, onError } = this.#init;
     return restoreContainers({
-      registry,
-      runner,
-      onError,
+      ...this.#init,
       openSandboxes: this.#openSandboxes,
       networks: this.#networks,
       lifecycle: this.#lifecycle,

@@ -294,14 +294,14 @@ export class Images implements ImageOperations {
 
   removeImage(reference: string, { force }: { readonly force: boolean }): Promise<ImageRemoval> {
     const { records, usersOf } = this.#init;
-    return this.#changes.remove(() =>
+    return this.#changes.change(() =>
       records.transact((transaction) => removeImage(transaction, reference, { force, usersOf })),
     );
   }
 
   pruneImages({ all }: { readonly all: boolean }): Promise<ImageRemoval> {
     const { records, usersOf } = this.#init;
-    return this.#changes.remove(() =>
+    return this.#changes.change(() =>
       records.transact((transaction) => pruneImages(transaction, all, usersOf)),
     );
   }
@@ -317,7 +317,7 @@ export class Images implements ImageOperations {
     return imageTable
       .list(records)
       .filter(isUnused)
-      .map(({ id, names }) => ({ id, names, remove: () => this.#changes.remove(() => remove(id)) }));
+      .map(({ id, names }) => ({ id, names, remove: () => this.#changes.change(() => remove(id)) }));
   }
 
   checkAuth(login: AuthConfig, signal: AbortSignal): Promise<void> {

@@ -43,14 +43,14 @@ export class StoreChanges {
       .list(records)
       .filter(({ layers }) => !layers.every((id) => existsSync(store.filesOf(id))));
     if (lost.length === 0) return this.#sweepAfterwards();
-    await this.remove(() =>
+    await this.change(() =>
       records.transact((transaction) => lost.map(({ id }) => imageTable.delete(transaction, id))),
     ).catch((error: unknown) => this.#init.job.fail(error));
   }
 
   /** Runs `work`, which unpacks and records images. Aborts it if the disk is nearly full. */
   add<T>(signal: AbortSignal, work: (unpacking: UnpackContext) => Promise<T>): Promise<T> {
-    return this.#change(async (dir) => {
+    return this.change(async (dir) => {
       const done = new AbortController();
       const unpacking = {
         ...this.#init,
@@ -62,18 +62,14 @@ export class StoreChanges {
     });
   }
 
-  /** Runs `work`, which deletes image records. The next sweep removes their layers. */
-  remove<T>(work: () => Promise<T>): Promise<T> {
-    return this.#change(work);
-  }
-
   /** Aborts all in-flight changes and waits for the final sweep. */
   async close(reason: Error): Promise<void> {
     this.#closing.abort(reason);
     await Promise.allSettled(this.#running);
   }
 
-  async #change<T>(work: (scratch: string) => Promise<T>): Promise<T> {
+  /** Runs `work`, which adds or deletes image records. The next sweep removes any unreferenced layers. */
+  async change<T>(work: (scratch: string) => Promise<T>): Promise<T> {
     const change = this.#changeNow(work);
     this.#running.add(change);
     return change.finally(() => this.#running.delete(change));

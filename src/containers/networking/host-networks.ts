@@ -287,16 +287,14 @@ export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
   if (invalid.length > 0)
     throw new WeftError("INVALID_OPTION", `cannot use ${invalid.join(" or ")} for ${what}`);
   return {
-    ...{
-      name: Name,
-      driver: Driver,
-      ipv6: EnableIPv6,
-      internal: Internal,
-      subnets,
-      options,
-      labels,
-      configFrom,
-    },
+    name: Name,
+    driver: Driver,
+    ipv6: EnableIPv6,
+    internal: Internal,
+    subnets,
+    options,
+    labels,
+    configFrom,
     ipam: driver === "default" ? undefined : { driver, options: ipamOptions },
   };
 }

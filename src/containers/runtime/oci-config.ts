@@ -111,7 +111,7 @@ export function ociConfig(init: ContainerInit, facts: ContainerFacts) {
     root: { path: facts.rootPath, readonly: init.readOnly === true },
     process: {
       terminal: init.terminal === true,
-      ...ociProcess(init, { user: facts.user, capabilities, hostname }),
+      ...ociProcess(init, facts.user, capabilities, hostname),
       args: facts.initProgram === undefined ? init.command : [initTarget, "--", ...init.command],
       rlimits: rlimitsOf(init.ulimits ?? []),
       ...(facts.appArmorProfile !== undefined && { apparmorProfile: facts.appArmorProfile }),
@@ -160,19 +160,12 @@ export function checkContainer(initIn: (sandbox: ContainerInit["sandbox"]) => Co
 }
 
 function ociProcess(
-  {
-    command,
-    environment = {},
-    cwd = "/",
-    noNewPrivileges = false,
-    terminal = false,
-  }: Pick<ContainerInit, "command" | "environment" | "cwd" | "noNewPrivileges" | "terminal">,
-  {
-    user,
-    capabilities,
-    hostname,
-  }: { readonly user: ResolvedUser; readonly capabilities: readonly string[]; readonly hostname: string },
+  init: ContainerInit,
+  user: ResolvedUser,
+  capabilities: readonly string[],
+  hostname: string,
 ) {
+  const { command, environment = {}, cwd = "/", noNewPrivileges = false, terminal = false } = init;
   checkCommand(command, environment);
   const names = capabilities.map((name) => `CAP_${name}`);
   const variables = {
@@ -185,7 +178,6 @@ function ociProcess(
   return {
     user: { uid: user.uid, gid: user.gid, additionalGids: user.groups },
     cwd,
-    args: command,
     env: Object.entries(variables).map(([name, value]) => `${name}=${value}`),
     noNewPrivileges,
     // A non-root user starts with no capabilities. Only setuid binaries can then gain those in the bounding
@@ -335,11 +327,10 @@ function seccompOf({ seccomp, privileged }: ContainerInit, capabilities: readonl
 }
 
 /** Resource names from setrlimit(2). */
-const ulimitNames = [
-  ..."core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack".split(
+const ulimitNames =
+  "core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime sigpending stack".split(
     " ",
-  ),
-];
+  );
 
 /** Default soft limit on open files, matching systemd's. Processes can raise it if they need more. */
 const defaultNofile = 1024;

@@ -62,19 +62,17 @@ export function containerConfig({ container, ports }: FilledTask) {
   }
   const isAnonymous = ({ Type, Source }: Mount) => Type === "volume" && Source === "";
   return {
-    ...{
-      Image: Image && engineImageName(Image),
-      Labels,
-      Hostname,
-      Domainname,
-      StopSignal,
-      StopTimeout,
-      Env,
-      WorkingDir,
-      User,
-      Tty,
-      OpenStdin,
-    },
+    Image: Image && engineImageName(Image),
+    Labels,
+    Hostname,
+    Domainname,
+    StopSignal,
+    StopTimeout,
+    Env,
+    WorkingDir,
+    User,
+    Tty,
+    OpenStdin,
     Entrypoint: Entrypoint?.length === 0 ? [""] : Entrypoint, // [] would use the image's entrypoint
     ...(Args.length > 0 && { Cmd: Args }),
     Healthcheck: { Test: ["NONE"] }, // weft runs the check itself
