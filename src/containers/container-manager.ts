@@ -11,8 +11,8 @@ import {
   newId,
   type Random,
   rejectShortId,
+  settleAll,
   shortId,
-  throwAll,
   WeftError,
 } from "../core/index.ts";
 import { type Controller, checkName } from "../network/cnm/index.ts";
@@ -211,16 +211,11 @@ export class ContainerManager implements ContainerOperations {
 
   /** Stops and removes all containers, even if some fail, then throws any errors. */
   async removeAll(): Promise<void> {
-    const results = await Promise.allSettled(
-      Array.from(this.#init.registry.all(), async ({ id }) => {
-        await this.stopContainer(id, { timeout: undefined });
-        if (this.#init.registry.get(id) !== undefined) await this.removeContainer(id, { force: true });
-      }),
-    );
-    throwAll(
-      "remove containers",
-      results.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
-    );
+    const removals = Array.from(this.#init.registry.all(), async ({ id }) => {
+      await this.stopContainer(id, { timeout: undefined });
+      if (this.#init.registry.get(id) !== undefined) await this.removeContainer(id, { force: true });
+    });
+    await settleAll("remove containers", removals);
   }
 
   /**

@@ -1,4 +1,4 @@
-import { throwAll } from "../core/index.ts";
+import { settleAll } from "../core/index.ts";
 import type { ContainerRunner } from "./container-lifecycle.ts";
 import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 
@@ -14,16 +14,11 @@ export async function stopContainers(
   records: Iterable<ContainerRecord>,
   runner: Pick<ContainerRunner, "find">,
 ): Promise<void> {
-  const results = await Promise.allSettled(
-    Array.from(records, async ({ id, process, config }) => {
-      const found = process && (await runner.find(id, process.identity));
-      if (found?.state !== "running") return;
-      const graceMs = Math.min(config.StopTimeout, maxGraceSeconds) * 1000;
-      await found.container.stop({ signal: stopSignalOf({ config }), graceMs });
-    }),
-  );
-  throwAll(
-    "stop containers",
-    results.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
-  );
+  const stops = Array.from(records, async ({ id, process, config }) => {
+    const found = process && (await runner.find(id, process.identity));
+    if (found?.state !== "running") return;
+    const graceMs = Math.min(config.StopTimeout, maxGraceSeconds) * 1000;
+    await found.container.stop({ signal: stopSignalOf({ config }), graceMs });
+  });
+  await settleAll("stop containers", stops);
 }

@@ -75,6 +75,13 @@ export async function runAll(what: string, steps: readonly (() => unknown)[]): P
   throwAll(what, errors);
 }
 
+/** Like {@link runAll}, for steps that are already running concurrently. */
+export async function settleAll(what: string, steps: readonly Promise<unknown>[]): Promise<void> {
+  const failures = (await Promise.allSettled(steps)).filter((result) => result.status === "rejected");
+  const errors = failures.map(({ reason }) => reason);
+  throwAll(what, errors);
+}
+
 /**
  * Rethrows a single error, or combines several into one TEARDOWN error without duplicates. Does nothing if
  * `errors` is empty.

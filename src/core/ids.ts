@@ -40,6 +40,13 @@ export function findByPrefix(ids: Iterable<Id>, prefix: string): Id | undefined 
   return matches[0];
 }
 
+/** Like {@link findByPrefix}, but searches records. */
+export function findRecordByPrefix<T extends { readonly id: Id }>(records: readonly T[], prefix: string) {
+  const ids = records.map(({ id }) => id);
+  const match = findByPrefix(ids, prefix);
+  return records.find(({ id }) => id === match);
+}
+
 /** The minimum ID prefix length accepted for deletions. */
 const minDeletePrefix = 4;
 

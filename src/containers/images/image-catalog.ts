@@ -1,5 +1,5 @@
 import type { ImageRemoval } from "../../api/index.ts";
-import { compact, findByPrefix, type Id, shortId, WeftError } from "../../core/index.ts";
+import { compact, findRecordByPrefix, type Id, shortId, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { type ImageRecord, imageTable, isTag } from "./image-record.ts";
 import { fullName, parseImageName, shortName } from "./registry/index.ts";
@@ -16,11 +16,7 @@ export function lookUp(reader: StoreReader, reference: string): ImageRecord | un
   // Treat short hex strings such as `db` or `cafe` as names. Matching them as ID prefixes would run the wrong
   // image instead of pulling the right one.
   const digits = /^(?:sha256:)?([0-9a-f]{12,64})$/.exec(reference)?.[1] ?? "";
-  const id = findByPrefix(
-    images.map((image) => image.id),
-    digits,
-  );
-  return images.find((image) => image.id === id);
+  return findRecordByPrefix(images, digits);
 }
 
 /** Like {@link lookUp}, but throws IMAGE_NOT_FOUND. */

@@ -1,10 +1,10 @@
 import {
   deepEqual,
   type Id,
+  settleAll,
   shortId,
   systemClock,
   systemRandom,
-  throwAll,
   WeftError,
 } from "../../core/index.ts";
 import { type DnsCounters, newCounters } from "./counters.ts";
@@ -165,11 +165,8 @@ export class DnsHost {
   /** Stops serving all sandboxes, even if some fail, then throws any errors. */
   async close(): Promise<void> {
     this.#forwarder.close();
-    const results = await Promise.allSettled([...this.#sandboxes.keys()].map((id) => this.stop(id)));
-    throwAll(
-      "closing the DNS servers",
-      results.flatMap((result) => (result.status === "rejected" ? [result.reason] : [])),
-    );
+    const stops = [...this.#sandboxes.keys()].map((id) => this.stop(id));
+    await settleAll("closing the DNS servers", stops);
   }
 
   #sandbox(id: Id): Sandbox {

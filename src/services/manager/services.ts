@@ -12,7 +12,7 @@ import {
 import { configuredIps } from "../../containers/index.ts";
 import {
   deepEqual,
-  findByPrefix,
+  findRecordByPrefix,
   type Id,
   newId,
   rejectShortId,
@@ -293,11 +293,7 @@ function findIn(reader: StoreReader, reference: string): ServiceRecord {
   const services = serviceTable.list(reader);
   const named = services.find(({ spec }) => spec.Name === reference);
   if (named !== undefined) return named;
-  const id = findByPrefix(
-    services.map((service) => service.id),
-    reference,
-  );
-  const found = services.find((service) => service.id === id);
+  const found = findRecordByPrefix(services, reference);
   if (found !== undefined) return found;
   throw new WeftError(
     "SERVICE_NOT_FOUND",

@@ -1,6 +1,13 @@
 import { resolve } from "node:path";
 import type { SecretCreate, SecretReference } from "../../api/index.ts";
-import { type Clock, deepEqual, findByPrefix, type Id, stackLabel, WeftError } from "../../core/index.ts";
+import {
+  type Clock,
+  deepEqual,
+  findRecordByPrefix,
+  type Id,
+  stackLabel,
+  WeftError,
+} from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 import { dataTable, type SecretKind, type SecretRecord, secretTable } from "./records.ts";
@@ -27,11 +34,7 @@ export function findSecret(reader: StoreReader, kind: SecretKind, reference: str
   const named = latestSecrets(reader, kind).find(({ name }) => name === reference);
   if (named !== undefined) return named;
   const versions = secretTable.list(reader).filter((secret) => secret.kind === kind);
-  const id = findByPrefix(
-    versions.map((secret) => secret.id),
-    reference,
-  );
-  const found = versions.find((secret) => secret.id === id);
+  const found = findRecordByPrefix(versions, reference);
   if (found === undefined) throw notFound(kind, reference);
   return found;
 }
