@@ -50,10 +50,10 @@ export {
   enumFilter,
   type FilterKeys,
   filterBy,
+  flagFilter,
   hasLabel,
   identityKeys,
   parseEnum,
-  parseFlag,
   parsePorts,
 } from "./listing-filters.ts";
 export type { NewEvent } from "./new-event.ts";

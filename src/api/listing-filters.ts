@@ -91,6 +91,16 @@ export function parseFlag(key: string, value: string): boolean {
   );
 }
 
+/** Builds a boolean filter. `flagOf` returns the item's value to compare. */
+export function flagFilter<T>(key: string, flagOf: (item: T) => boolean): FilterKey<T> {
+  return {
+    read: (value) => {
+      const expected = parseFlag(key, value);
+      return (item) => flagOf(item) === expected;
+    },
+  };
+}
+
 /** Returns `value` if it is one of `known`. Throws INVALID_OPTION. */
 export function parseEnum(key: string, value: string, known: readonly string[]): string {
   if (known.includes(value)) return value;

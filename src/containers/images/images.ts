@@ -6,6 +6,7 @@ import {
   type AuthConfig,
   type Filters,
   filterBy,
+  flagFilter,
   hasLabel,
   type Image,
   type ImageImport,
@@ -14,7 +15,6 @@ import {
   type ImagePull,
   type ImageRemoval,
   type PullProgress,
-  parseFlag,
 } from "../../api/index.ts";
 import {
   type Clock,
@@ -132,12 +132,7 @@ export class Images implements ImageOperations {
     const passes = filterBy<ImageRecord>(filters, {
       reference: ({ names }, pattern) => names.some((name) => matches(shortName(name), pattern)),
       label: ({ config }, value) => hasLabel(config.Labels, value),
-      dangling: {
-        read: (value) => {
-          const isDangling = parseFlag("dangling", value);
-          return ({ names }) => names.some(isTag) !== isDangling;
-        },
-      },
+      dangling: flagFilter("dangling", ({ names }) => !names.some(isTag)),
     });
     const found = imageTable.list(this.#init.records).filter(passes);
     return found.sort((a, b) => b.created - a.created).map(imageView);

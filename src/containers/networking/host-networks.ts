@@ -1,16 +1,22 @@
-import type {
-  Created,
-  Exposure,
-  Filters,
-  NetworkConnect,
-  NetworkCreate,
-  NetworkDisconnect,
-  Network as NetworkDocument,
-  NetworkOperations,
-  NewEvent,
-  PruneReport,
+import {
+  type Created,
+  type Exposure,
+  enumFilter,
+  type FilterKeys,
+  type Filters,
+  filterBy,
+  flagFilter,
+  hasLabel,
+  identityKeys,
+  type NetworkConnect,
+  type NetworkCreate,
+  type NetworkDisconnect,
+  type Network as NetworkDocument,
+  type NetworkOperations,
+  type NewEvent,
+  type PruneReport,
+  parseEnum,
 } from "../../api/index.ts";
-import { type FilterKeys, filterBy, hasLabel, identityKeys, parseEnum, parseFlag } from "../../api/index.ts";
 import type { AbsentNetwork, ClusterNetworkRequest, ClusterNetworks } from "../../cluster/index.ts";
 import {
   type Clock,
@@ -248,13 +254,10 @@ export class HostNetworks implements NetworkOperations {
           return ({ Scope }) => Scope === wanted;
         },
       },
-      type: {
-        read: (value) => {
-          const isBuiltin = parseEnum("type", value, ["builtin", "custom"]) === "builtin";
-          return ({ Name }) => isBuiltin === predefined.has(Name);
-        },
-      },
-      dangling: (network, value) => dangling(network) === parseFlag("dangling", value),
+      type: enumFilter("type", ["builtin", "custom"], ({ Name }) =>
+        predefined.has(Name) ? "builtin" : "custom",
+      ),
+      dangling: flagFilter("dangling", dangling),
     };
   }
 

@@ -5,9 +5,9 @@ import { z } from "zod";
 import {
   type Filters,
   filterBy,
+  flagFilter,
   hasLabel,
   identityKeys,
-  parseFlag,
   type Volume,
   VolumeCreate,
   type VolumeOperations,
@@ -200,12 +200,7 @@ export function volumeFilter(
   const passes = filterBy<Pick<Volume, "Labels" | "UsedBy"> & { id: string; name: string }>(filters, {
     name: identityKeys.name,
     label: ({ Labels }, value) => hasLabel(Labels, value),
-    dangling: {
-      read: (value) => {
-        const isDangling = parseFlag("dangling", value);
-        return ({ UsedBy }) => (UsedBy.length === 0) === isDangling;
-      },
-    },
+    dangling: flagFilter("dangling", ({ UsedBy }) => UsedBy.length === 0),
   });
   return (volume) => passes({ ...volume, id: volume.Name, name: volume.Name });
 }

@@ -2,32 +2,30 @@ import { createReadStream } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import os from "node:os";
 import { join } from "node:path";
-import type {
-  Container,
-  ContainerConsole,
-  ContainerProcess,
-  ContainerSummary,
-  DriftItem,
-  Engine,
-  Filters,
-  Finding,
-  HostOperations,
-  Info,
-  LogQuery,
-  Plan,
-  PlanRequest,
-  RepairReport,
-  Version,
-  WaitResult,
-} from "../../api/index.ts";
 import {
+  type Container,
+  type ContainerConsole,
+  type ContainerProcess,
+  type ContainerSummary,
+  type DriftItem,
+  type Engine,
+  enumFilter,
   type FilterKeys,
+  type Filters,
+  type Finding,
   filterBy,
+  flagFilter,
+  type HostOperations,
   hasLabel,
+  type Info,
   identityKeys,
-  parseEnum,
-  parseFlag,
+  type LogQuery,
+  type Plan,
+  type PlanRequest,
   parsePorts,
+  type RepairReport,
+  type Version,
+  type WaitResult,
 } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { ContainerManager, ContainerRegistry, HealthWatch } from "../../containers/index.ts";
@@ -249,12 +247,7 @@ export class Host implements HostOperations {
   readonly #filterKeys: FilterKeys<ContainerRecord> = {
     ...identityKeys,
     label: ({ config }, value) => hasLabel(config.Labels, value),
-    status: {
-      read: (value) => {
-        const status = parseEnum("status", value, dockerStates);
-        return (record) => statusOf(record) === status;
-      },
-    },
+    status: enumFilter("status", dockerStates, statusOf),
     exited: ({ ending, process }, value) => process === undefined && String(ending?.code ?? "") === value,
     before: {
       read: (value) => {
@@ -268,12 +261,7 @@ export class Host implements HostOperations {
         return ({ created }) => created > other.created;
       },
     },
-    "is-task": {
-      read: (value) => {
-        const isTask = parseFlag("is-task", value);
-        return ({ config }) => hasLabel(config.Labels, taskLabel) === isTask;
-      },
-    },
+    "is-task": flagFilter("is-task", ({ config }) => hasLabel(config.Labels, taskLabel)),
     network: {
       read: (value) => {
         const name = this.#networkName(value);

@@ -1,5 +1,12 @@
-import type { EventQuery, NewEvent } from "../../api/index.ts";
-import { Event, type FilterKeys, filterBy, hasLabel, parseEnum } from "../../api/index.ts";
+import {
+  Event,
+  type EventQuery,
+  enumFilter,
+  type FilterKeys,
+  filterBy,
+  hasLabel,
+  type NewEvent,
+} from "../../api/index.ts";
 import {
   type Clock,
   type DaemonLog,
@@ -21,21 +28,12 @@ const maxEvents = 10_000;
 const maxWaitMs = 20 * 86_400_000;
 
 const filterKeys: FilterKeys<Event> = {
-  type: {
-    read: (value) => {
-      const wanted = parseEnum("type", value, Event.shape.Type.options);
-      return ({ Type }) => Type === wanted;
-    },
-  },
+  type: enumFilter("type", Event.shape.Type.options, ({ Type }) => Type),
   event: ({ Action }, value) => Action === value,
-  network: ({ Type, Actor }, value) =>
-    Type === "network" ? isActor(Actor, value) : Actor.Attributes.network === value,
-  container: ({ Type, Actor }, value) =>
-    Type === "container" ? isActor(Actor, value) : Actor.Attributes.container === value,
-  node: ({ Type, Actor }, value) =>
-    Type === "node" ? isActor(Actor, value) : Actor.Attributes.node === value,
-  service: ({ Type, Actor }, value) =>
-    Type === "service" ? isActor(Actor, value) : Actor.Attributes.service === value,
+  network: actorFilter("network"),
+  container: actorFilter("container"),
+  node: actorFilter("node"),
+  service: actorFilter("service"),
   label: ({ Actor }, value) => hasLabel(Actor.Attributes, value),
 };
 
@@ -181,8 +179,12 @@ export function withNode(event: Event, node: string): Event {
   return { ...event, Actor: { ...event.Actor, Attributes: { ...event.Actor.Attributes, node } } };
 }
 
-function isActor({ Id, Name }: Event["Actor"], value: string): boolean {
-  return Name === value || (value !== "" && Id.startsWith(value));
+/** Matches an object's own events by name or ID prefix, and other events by the attribute that names it. */
+function actorFilter(type: Event["Type"]) {
+  return ({ Type, Actor }: Event, value: string) => {
+    if (Type !== type) return Actor.Attributes[type] === value;
+    return Actor.Name === value || (value !== "" && Actor.Id.startsWith(value));
+  };
 }
 
 function eventsLost(): WeftError {
