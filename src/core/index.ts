@@ -22,6 +22,7 @@ export * from "./json.ts";
 export { composeProjectLabel, composeServiceLabel, serviceLabel, stackLabel, taskLabel } from "./labels.ts";
 export * from "./lock.ts";
 export * from "./mac.ts";
+export { memoize } from "./memoize.ts";
 export * from "./name-pattern.ts";
 export * from "./plain-data.ts";
 export * from "./prefix.ts";

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import type { IpAddress } from "../../core/index.ts";
+import { type IpAddress, memoize } from "../../core/index.ts";
 import type { BalancerTarget } from "./virtual-service.ts";
 
 const maxSlots = 12_288;
@@ -96,13 +96,7 @@ export function slotsByKey(
 }
 
 /** Sandboxes are planned in batches that share their targets, so each batch hashes a target only once. */
-const targetHashes = new WeakMap<BalancerTarget, number>();
-
-function hashOfTarget(target: BalancerTarget): number {
-  const hash = targetHashes.get(target) ?? hashOf(target.address);
-  targetHashes.set(target, hash);
-  return hash;
-}
+const hashOfTarget = memoize(({ address }: BalancerTarget) => hashOf(address));
 
 function hashOf(text: string): number {
   return createHash("sha256").update(text).digest().readInt32BE();

@@ -1,11 +1,11 @@
 // Policy evaluation. The semantics follow Kubernetes NetworkPolicy:
 // kubernetes.io/docs/concepts/services-networking/network-policies
 
-import { type IpAddress, matchesName, protocolNumbers } from "../../core/index.ts";
+import { type IpAddress, matchesName, memoize, protocolNumbers } from "../../core/index.ts";
 import { type PolicyContainer, selects } from "./labels.ts";
 import type { Policy } from "./policy.ts";
 import { isWithin, type PortRange, pointOf, portProtocols } from "./ranges.ts";
-import { type Direction, isolationOf, memoize, type PeerMatch, type PolicyRule } from "./rules.ts";
+import { type Direction, isolationOf, type PeerMatch, type PolicyRule } from "./rules.ts";
 
 /** One side of a connection, with the attributes that a network's rules can match on. */
 export interface PolicyEnd {

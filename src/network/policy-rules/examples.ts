@@ -1,9 +1,9 @@
-import { addressFromBigInt, type IpAddress, matchesName, parseAddress } from "../../core/index.ts";
+import { addressFromBigInt, type IpAddress, matchesName, memoize, parseAddress } from "../../core/index.ts";
 import type { PolicyEnd } from "./decide.ts";
 import { type PolicyContainer, selects, split } from "./labels.ts";
 import { type Policy, type PolicyPeer, peersOf } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
-import { matchOf, memoize, patternsOf } from "./rules.ts";
+import { matchOf, patternsOf } from "./rules.ts";
 
 export interface NamedContainer extends PolicyContainer {
   /** For a task, this is the service name. */

@@ -2,11 +2,11 @@
 // the kernel can check a port with a set lookup.
 
 import { createHash } from "node:crypto";
-import type { PrefixRange } from "../../core/index.ts";
+import { memoize, type PrefixRange } from "../../core/index.ts";
 import { hasPort, type Port } from "./decide.ts";
 import type { LabelDigests } from "./labels.ts";
 import { merged, type PortRange, portProtocols } from "./ranges.ts";
-import { type Isolation, memoize, type PeerMatch, patternsOf } from "./rules.ts";
+import { type Isolation, type PeerMatch, patternsOf } from "./rules.ts";
 
 /** A set of peers identified by one group number in nftables. */
 export interface PeerGroup {

@@ -20,7 +20,7 @@ export { type PolicyPlan, planPolicies } from "./plan.ts";
 export type { PolicyEndpoint, PolicyInput, ProxiedPort } from "./plan-input.ts";
 export { Policy, PolicyPeer, type PolicyTest, peersOf } from "./policy.ts";
 export { parsePorts, portsText } from "./ranges.ts";
-export { type Direction, directions, enforced, isolationOf, memoize, namesOf } from "./rules.ts";
+export { type Direction, directions, enforced, isolationOf, namesOf } from "./rules.ts";
 export { guardNetwork } from "./source-guard.ts";
 export { denialSeconds, denialSets, learnedAddress, policySection } from "./tables.ts";
 export { planTracking } from "./tracking.ts";

@@ -1,4 +1,4 @@
-import { familyOf, type IpAddress, type PrefixRange } from "../../core/index.ts";
+import { familyOf, type IpAddress, memoize, type PrefixRange } from "../../core/index.ts";
 import type { KernelObject } from "../../linux/kernel/index.ts";
 import { matches } from "./decide.ts";
 import { usableAddresses } from "./extra-addresses.ts";
@@ -8,7 +8,7 @@ import type { PolicyEndpoint, PolicyInput } from "./plan-input.ts";
 import { planRules, type RulesPlan } from "./plan-rules.ts";
 import type { Policy } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
-import { directions, isolationOf, memoize } from "./rules.ts";
+import { directions, isolationOf } from "./rules.ts";
 import { guardNetwork, guardPort, openPort } from "./source-guard.ts";
 import { element, policySection } from "./tables.ts";
 

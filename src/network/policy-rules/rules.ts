@@ -1,6 +1,6 @@
 // Compiles policies into the rules that apply to a single container.
 
-import { defaultPrefix, type PrefixRange, parseBlock, rangeOf } from "../../core/index.ts";
+import { defaultPrefix, memoize, type PrefixRange, parseBlock, rangeOf } from "../../core/index.ts";
 import { digestsOf, type LabelDigests, type PolicyContainer, selects } from "./labels.ts";
 import type { Policy, PolicyPeer } from "./policy.ts";
 import { type PortRange, parsePorts, without } from "./ranges.ts";
@@ -87,18 +87,6 @@ function compilePolicy({ name, select, ingress, egress }: Policy): CompiledPolic
     selector: digestsOf(select),
     ingress: ingress?.map(({ from, ports }, at) => ruleOf(at, from, ports)),
     egress: egress?.map(({ to, ports }, at) => ruleOf(at, to, ports)),
-  };
-}
-
-/** Memoizes a function by the identity of its argument, which must be immutable. */
-export function memoize<Argument extends object, Result>(
-  compute: (argument: Argument) => Result,
-): (argument: Argument) => Result {
-  const results = new WeakMap<Argument, Result>();
-  return (argument) => {
-    const result = results.get(argument) ?? compute(argument);
-    results.set(argument, result);
-    return result;
   };
 }
 

@@ -14,6 +14,7 @@ import {
   deepEqual,
   findRecordByPrefix,
   type Id,
+  memoize,
   newId,
   rejectShortId,
   WeftError,
@@ -50,9 +51,6 @@ const maxSleepMs = 5000;
 const handoverTimeoutMs = 5000;
 const handoverPollMs = 200;
 
-/** One shared instance per manager, because each instance indexes every task. */
-const instances = new WeakMap<ManagerDeps, Services>();
-
 /** Manager-side operations on services and tasks. */
 export class Services {
   readonly #manager: ManagerDeps;
@@ -68,17 +66,15 @@ export class Services {
     this.#deps = { ...deps, index: new TaskIndex(manager.store) };
   }
 
-  static of(manager: ManagerDeps): Services {
-    const services =
-      instances.get(manager) ??
+  /** Returns the manager's instance, which is shared because each one indexes every task. */
+  static readonly of = memoize(
+    (manager: ManagerDeps): Services =>
       new Services(manager, {
         clock: manager.clock,
         newId: () => newId(manager.random),
         createNetwork: (transaction, request) => addNetwork(transaction, manager, request),
-      });
-    instances.set(manager, services);
-    return services;
-  }
+      }),
+  );
 
   all(): readonly ServiceRecord[] {
     return serviceTable.list(this.#store);

@@ -1,5 +1,5 @@
 import type { NodeRecord } from "../../cluster/index.ts";
-import { architectureOf, isId, shortId, WeftError } from "../../core/index.ts";
+import { architectureOf, isId, memoize, shortId, WeftError } from "../../core/index.ts";
 import type { ServiceRecord } from "../model/records.ts";
 
 /** A placement constraint, such as `node.labels.zone==a`. */
@@ -25,7 +25,7 @@ const labelPrefix = "node.labels.";
 const engineLabelPrefix = "engine.labels.";
 
 /** Cached because placement evaluates the same constraints for every node. */
-const parsed = new WeakMap<readonly string[], readonly Constraint[]>();
+const parseAll = memoize((constraints: readonly string[]) => constraints.map(parseConstraint));
 
 /** Parses a placement constraint. Throws INVALID_REQUEST. */
 export function parseConstraint(text: string): Constraint {
@@ -75,8 +75,7 @@ export function isEligible(node: NodeRecord, constraints: readonly string[]): bo
 
 /** Whether a node matches constraints, regardless of its availability. */
 export function matches(node: NodeRecord, constraints: readonly string[]): boolean {
-  if (!parsed.has(constraints)) parsed.set(constraints, constraints.map(parseConstraint));
-  const all = parsed.get(constraints) ?? [];
+  const all = parseAll(constraints);
   return all.every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual);
 }
 

@@ -1,5 +1,5 @@
 import type { ServicePort } from "../../api/index.ts";
-import { type Id, selectorsMayOverlap } from "../../core/index.ts";
+import { type Id, memoize, selectorsMayOverlap } from "../../core/index.ts";
 import {
   hasEnded,
   mayReturn,
@@ -89,18 +89,10 @@ export class NodeLoad {
 
 /** Backend counter keys by network and desired state. Reusing strings speeds up Map lookups. */
 type BackendNames = ReadonlyMap<Id, Readonly<Record<TaskRecord["spec"]["desiredState"], string>>>;
-const backendNames = new WeakMap<TaskTemplate, BackendNames>();
-
-function backendNamesOf(template: TaskTemplate): BackendNames {
-  const known = backendNames.get(template);
-  if (known !== undefined) return known;
-  const { service, networks } = template;
-  const names = new Map(
-    networks.map((id) => [
-      id,
-      { running: `serving ${service} ${id}`, shutdown: `stopping ${service} ${id}` },
-    ]),
-  );
-  backendNames.set(template, names);
-  return names;
-}
+const backendNamesOf = memoize(({ service, networks }: TaskTemplate): BackendNames => {
+  const namesOn = (id: Id) => ({
+    running: `serving ${service} ${id}`,
+    shutdown: `stopping ${service} ${id}`,
+  });
+  return new Map(networks.map((id) => [id, namesOn(id)]));
+});

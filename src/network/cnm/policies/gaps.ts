@@ -1,6 +1,14 @@
 // Finds cases where policies cannot be enforced or don't behave as their author would expect.
 
-import { addressPart, contains, type Id, messageOf, sizeOf, WeftError } from "../../../core/index.ts";
+import {
+  addressPart,
+  contains,
+  type Id,
+  memoize,
+  messageOf,
+  sizeOf,
+  WeftError,
+} from "../../../core/index.ts";
 import { isLan } from "../../drivers/index.ts";
 import {
   allowedAddressesLabel,
@@ -9,7 +17,6 @@ import {
   extraAddresses,
   isolationOf,
   labelsOf,
-  memoize,
   type Policy,
   peersOf,
 } from "../../policy-rules/index.ts";

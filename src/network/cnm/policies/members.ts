@@ -6,12 +6,12 @@ import {
   type Id,
   type IpAddress,
   isNodeMac,
+  memoize,
   type Prefix,
 } from "../../../core/index.ts";
 import {
   digestsOf,
   extraAddresses,
-  memoize,
   type Policy,
   type PolicyContainer,
   type Port,

@@ -1,8 +1,14 @@
-import { type Family, familyOf, type Id, type IpAddress, parseAddress } from "../../../core/index.ts";
+import {
+  type Family,
+  familyOf,
+  type Id,
+  type IpAddress,
+  memoize,
+  parseAddress,
+} from "../../../core/index.ts";
 import { type DriverBridging, dockerGatewayBridge } from "../../drivers/index.ts";
 import {
   enforced,
-  memoize,
   type PolicyContainer,
   type PolicyEndpoint,
   type PolicyInput,

@@ -1,12 +1,12 @@
 // Policy rules depend on every container on a network, so the reconciler recomputes them on each change
 // instead of relying on each operation to do so.
 
-import { deepEqual, type Id, isNodeMac } from "../../../core/index.ts";
+import { deepEqual, type Id, isNodeMac, memoize } from "../../../core/index.ts";
 import { hostNetns, type KernelObject, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Changes, OwnerId, PlannedObject, Wanted } from "../../../linux/reconciler/index.ts";
 import type { DriverBridging } from "../../drivers/index.ts";
 import { hostTable } from "../../drivers/index.ts";
-import { enforced, memoize, type PolicyPlan, planPolicies, planTracking } from "../../policy-rules/index.ts";
+import { enforced, type PolicyPlan, planPolicies, planTracking } from "../../policy-rules/index.ts";
 import { type CnmContext, driverOf, endpointOwner, policyOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
