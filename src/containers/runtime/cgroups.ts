@@ -1,7 +1,7 @@
 import { accessSync, constants, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { listDir } from "../../core/index.ts";
-import { deviceFilter, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
+import { deviceFilter, listMounts, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
 import type { RuntimeBinaries } from "./binaries.ts";
 import type { FoundDevice } from "./devices.ts";
 import { isKernelAtLeast } from "./seccomp.ts";
@@ -69,9 +69,9 @@ export function supportedLimits({ Memory, NanoCpus, PidsLimit }: Limits, dir = c
 
 /** Returns the cgroup v1 hierarchies mounted in `dir`. */
 function hierarchiesIn(dir: string): readonly string[] {
-  const mounts = readFileSync("/proc/self/mountinfo", "utf8");
-  const names = listDir(dir);
-  return names.map((name) => join(dir, name)).filter((path) => mounts.includes(` ${path} `));
+  const points = listMounts().map(({ point }) => point);
+  const paths = listDir(dir).map((name) => join(dir, name));
+  return paths.filter((path) => points.includes(path));
 }
 
 function isWritable(path: string): boolean {

@@ -6,14 +6,13 @@ import {
   lstatSync,
   mkdirSync,
   readdirSync,
-  readFileSync,
   rmdirSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { WeftError } from "../../core/index.ts";
-import { isKernelError, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
+import { isKernelError, listMounts, runsInUserNamespace, sys } from "../../linux/kernel/index.ts";
 
 /** An overlay mount that gives a container a copy-on-write view of a directory. Writes go to `upper`. */
 export interface OverlayLayer {
@@ -246,23 +245,10 @@ function copyRunDirs(root: OverlayLayer): void {
     if (entry.isDirectory()) makeUpperDir(root, join("/run", entry.name));
 }
 
-interface HostMount {
-  readonly point: string;
-  readonly type: string;
-}
-
-/** Returns the host's directory mounts, parents first (proc_pid_mountinfo(5)). */
-function hostMounts(): readonly HostMount[] {
-  const mounts = new Map<string, string>();
-  for (const line of readFileSync("/proc/self/mountinfo", "utf8").split("\n")) {
-    const [before = "", after = ""] = line.split(" - ");
-    const point = before
-      .split(" ")[4]
-      ?.replaceAll(/\\(\d{3})/g, (_, code) => String.fromCharCode(Number.parseInt(code, 8)));
-    if (point !== undefined && point !== "") mounts.set(point, after.split(" ")[0] ?? ""); // hides earlier mounts
-  }
-  return [...mounts]
-    .map(([point, type]) => ({ point, type }))
+/** Returns the host's directory mounts, parents first. */
+function hostMounts() {
+  const mounts = new Map(listMounts().map((mount) => [mount.point, mount])); // a mount hides earlier ones
+  return [...mounts.values()]
     .filter(({ point }) => lstatSync(point, { throwIfNoEntry: false })?.isDirectory() === true)
     .sort((a, b) => a.point.length - b.point.length);
 }

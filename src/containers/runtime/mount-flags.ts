@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { sys } from "../../linux/kernel/index.ts";
+import { listMounts, sys } from "../../linux/kernel/index.ts";
 
 const restrictions: readonly string[] = ["ro", "nosuid", "nodev", "noexec"];
 
@@ -9,13 +9,9 @@ const restrictions: readonly string[] = ["ro", "nosuid", "nodev", "noexec"];
  * KernelError.
  */
 export function lockedMountFlags(path: string): readonly string[] {
-  const fd = sys.open(path, sys.O_PATH);
-  try {
+  return sys.withFd(sys.open(path, sys.O_PATH), (fd) => {
     const id = /^mnt_id:\s*(\d+)$/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, "utf8"))?.[1];
-    const mounts = readFileSync("/proc/self/mountinfo", "utf8").split("\n");
-    const options = mounts.find((line) => line.startsWith(`${id} `))?.split(" ")[5] ?? "";
-    return options.split(",").filter((option) => restrictions.includes(option));
-  } finally {
-    sys.close(fd);
-  }
+    const options = listMounts().find((mount) => mount.id === id)?.options ?? [];
+    return options.filter((option) => restrictions.includes(option));
+  });
 }

@@ -183,17 +183,23 @@ export function unmountPrivateDir(path: string): void {
   rmSync(path, { recursive: true, force: true });
 }
 
+/** Lists the mounts in this mount namespace (proc_pid_mountinfo(5)). */
+export function listMounts() {
+  const lines = readFileSync("/proc/self/mountinfo", "utf8").trimEnd().split("\n");
+  return lines.map((line) => {
+    const [id, , , , escaped = "", options = "", ...rest] = line.split(" ");
+    const point = escaped.replaceAll(/\\(\d{3})/g, (_, code) =>
+      String.fromCharCode(Number.parseInt(code, 8)),
+    );
+    return { id, point, options: options.split(","), type: rest[rest.indexOf("-") + 1] ?? "" };
+  });
+}
+
 /** Whether `path` is a mount point in this mount namespace. */
 export function isMountPoint(path: string): boolean {
   if (!existsSync(path)) return false;
-  const wanted = realpathSync(path) // mountinfo paths have symlinks resolved
-    .replaceAll("\\", "\\134")
-    .replaceAll(" ", "\\040")
-    .replaceAll("\t", "\\011")
-    .replaceAll("\n", "\\012");
-  return readFileSync("/proc/self/mountinfo", "utf8")
-    .split("\n")
-    .some((line) => line.split(" ")[4] === wanted);
+  const wanted = realpathSync(path); // mountinfo paths have symlinks resolved
+  return listMounts().some(({ point }) => point === wanted);
 }
 
 /** CapEff bits for the capabilities that weft requires (include/uapi/linux/capability.h). */
