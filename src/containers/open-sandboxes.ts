@@ -1,6 +1,14 @@
 import { hostname } from "node:os";
 import type { EndpointConfig } from "../api/index.ts";
-import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../core/index.ts";
+import {
+  compact,
+  type Id,
+  type IpAddress,
+  isWeftError,
+  shortId,
+  unlessError,
+  WeftError,
+} from "../core/index.ts";
 import { mappedIds } from "../linux/kernel/index.ts";
 import type {
   Controller,
@@ -135,12 +143,8 @@ export class OpenSandboxes {
   }
 
   #restoreGuest(record: ContainerRecord): void {
-    try {
-      const owner = this.ownerOf(record);
-      if (owner !== record) this.#guests.set(record.id, owner.id);
-    } catch (error) {
-      if (!isWeftError(error, "CONTAINER_NOT_FOUND")) throw error; // the owner was force-removed
-    }
+    const owner = unlessError("CONTAINER_NOT_FOUND", () => this.ownerOf(record)); // it may have been force-removed
+    if (owner !== undefined && owner !== record) this.#guests.set(record.id, owner.id);
   }
 
   #share({ id }: ContainerRecord, owner: ContainerRecord): ModelSandbox {
@@ -214,18 +218,16 @@ function existingNetwork(controller: Pick<Controller, "network">, name: string, 
 
 /** Converts an API endpoint config to controller options. Throws INVALID_OPTION. */
 export function endpointOptions(endpoint: Omit<EndpointConfig, "Network">): EndpointOptions & JoinOptions {
-  const { IPv4Address, IPv6Address, LinkLocalIPs, MacAddress, Aliases, DriverOpts, GwPriority, Links } =
-    endpoint;
-  return {
-    ...(IPv4Address === undefined ? {} : { ipv4Address: IPv4Address }),
-    ...(IPv6Address === undefined ? {} : { ipv6Address: IPv6Address }),
-    ...(LinkLocalIPs === undefined ? {} : { linkLocalAddresses: LinkLocalIPs }),
-    ...(MacAddress === undefined ? {} : { macAddress: MacAddress }),
-    ...(Aliases === undefined ? {} : { aliases: Aliases }),
-    ...(DriverOpts === undefined ? {} : { options: DriverOpts }),
-    ...(GwPriority === undefined ? {} : { priority: GwPriority }),
-    ...(Links === undefined ? {} : { links: linksByAlias(Links) }),
-  };
+  return compact({
+    ipv4Address: endpoint.IPv4Address,
+    ipv6Address: endpoint.IPv6Address,
+    linkLocalAddresses: endpoint.LinkLocalIPs,
+    macAddress: endpoint.MacAddress,
+    aliases: endpoint.Aliases,
+    options: endpoint.DriverOpts,
+    priority: endpoint.GwPriority,
+    links: endpoint.Links && linksByAlias(endpoint.Links),
+  });
 }
 
 /** Parses links in the form `name:alias`. Throws INVALID_OPTION. */

@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
@@ -179,13 +179,9 @@ const idleBytes = 256;
 
 /** Returns the total bytes a process has read and written, including sockets and pipes (proc_pid_io(5)). */
 function ioBytesOf(pid: number): number | undefined {
-  try {
-    const [, read, written] =
-      /^rchar: (\d+)\nwchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, "utf8")) ?? [];
-    return Number(read) + Number(written);
-  } catch {
-    return undefined; // process exited, or I/O accounting is unavailable
-  }
+  const io = readOrEmpty(`/proc/${pid}/io`); // empty if the process exited, or without I/O accounting
+  const [, read, written] = /^rchar: (\d+)\nwchar: (\d+)/.exec(io) ?? [];
+  return read === undefined ? undefined : Number(read) + Number(written);
 }
 
 function environmentOf(pid: string): readonly string[] {

@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { statfsSync } from "node:fs";
-import { byteSizeText, type Clock, WeftError } from "../../core/index.ts";
+import { byteSizeText, type Clock, tryParseJson, WeftError } from "../../core/index.ts";
 import { sys } from "../../linux/kernel/index.ts";
 import { ImageConfiguration, type ImageRecord } from "./image-record.ts";
 import type { LayerStore } from "./layer-store.ts";
@@ -64,12 +64,8 @@ export async function unpack(
 
 function parseConfiguration(text: Buffer) {
   if (text.length > maxConfigBytes) throw unusable("the image configuration exceeds 1 MiB");
-  let content: unknown;
-  try {
-    content = JSON.parse(text.toString());
-  } catch {
-    throw unusable("the image configuration is not valid JSON");
-  }
+  const content = tryParseJson(text.toString());
+  if (content === undefined) throw unusable("the image configuration is not valid JSON");
   const { data, error } = ImageConfiguration.safeParse(content);
   if (data !== undefined) return data;
   const [issue] = error.issues;

@@ -20,6 +20,7 @@ import {
 import type { AbsentNetwork, ClusterNetworkRequest, ClusterNetworks } from "../../cluster/index.ts";
 import {
   type Clock,
+  compact,
   isWeftError,
   parseTime,
   rejectShortId,
@@ -315,14 +316,10 @@ export function networkOptions(request: NetworkCreate): NetworkOptions {
     ...(request.Scope === undefined ? {} : { scope: request.Scope }),
     ...(ConfigFrom === undefined || ConfigFrom === "" ? {} : { configFrom: ConfigFrom }),
     ipam: {
-      ...(IPAM?.Driver === undefined ? {} : { driver: IPAM.Driver }),
-      ...(IPAM?.Options === undefined ? {} : { options: IPAM.Options }),
-      subnets: (IPAM?.Config ?? []).map(({ Subnet, IPRange, Gateway, AuxiliaryAddresses }) => ({
-        ...(Subnet === undefined ? {} : { subnet: Subnet }),
-        ...(IPRange === undefined ? {} : { ipRange: IPRange }),
-        ...(Gateway === undefined ? {} : { gateway: Gateway }),
-        ...(AuxiliaryAddresses === undefined ? {} : { auxAddresses: AuxiliaryAddresses }),
-      })),
+      ...compact({ driver: IPAM?.Driver, options: IPAM?.Options }),
+      subnets: (IPAM?.Config ?? []).map(({ Subnet, IPRange, Gateway, AuxiliaryAddresses }) =>
+        compact({ subnet: Subnet, ipRange: IPRange, gateway: Gateway, auxAddresses: AuxiliaryAddresses }),
+      ),
     },
   };
 }

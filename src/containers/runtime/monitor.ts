@@ -1,8 +1,8 @@
 import { spawn } from "node:child_process";
-import { closeSync, constants, existsSync, openSync, readFileSync } from "node:fs";
+import { closeSync, constants, openSync } from "node:fs";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
-import { type Clock, WeftError, within } from "../../core/index.ts";
+import { type Clock, readOrEmpty, sendSignal, WeftError, within } from "../../core/index.ts";
 import { closeFd, isKernelError, lockFile } from "../../linux/kernel/index.ts";
 import type { RuntimeBinaries } from "./binaries.ts";
 import type { ContainerInit } from "./container-init.ts";
@@ -114,11 +114,6 @@ export function hasMonitor(dir: string): boolean {
 
 /** Kills a container's conmon process if it is still running. */
 export function killMonitor(dir: string): void {
-  const file = join(dir, "conmon.pid");
-  if (!hasMonitor(dir) || !existsSync(file)) return;
-  try {
-    process.kill(Number(readFileSync(file, "utf8")), "SIGKILL");
-  } catch {
-    // conmon has already exited.
-  }
+  const pid = Number(readOrEmpty(join(dir, "conmon.pid")));
+  if (pid > 0 && hasMonitor(dir)) sendSignal(pid, "SIGKILL");
 }

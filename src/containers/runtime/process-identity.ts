@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { tryRead } from "../../core/index.ts";
 
 /** A serializable process identifier that stays unique across PID reuse and reboots. */
 export interface ProcessIdentity {
@@ -32,13 +33,9 @@ export type ProcessState =
 /** Returns the state of a process. Reports "gone" if the PID has been reused. */
 export function processState(identity: ProcessIdentity): ProcessState {
   if (identity.bootId !== bootId()) return { state: "gone" };
-  try {
-    const { startTicks, waitStatus } = statOf(identity.pid);
-    if (startTicks !== identity.startTicks) return { state: "gone" };
-    return waitStatus === undefined ? { state: "running" } : { state: "zombie", waitStatus };
-  } catch {
-    return { state: "gone" }; // reaped
-  }
+  const { startTicks, waitStatus } = tryRead(() => statOf(identity.pid)) ?? {}; // fails once it is reaped
+  if (startTicks !== identity.startTicks) return { state: "gone" };
+  return waitStatus === undefined ? { state: "running" } : { state: "zombie", waitStatus };
 }
 
 function statOf(pid: number): { readonly startTicks: number; readonly waitStatus: number | undefined } {

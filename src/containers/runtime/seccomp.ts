@@ -1,5 +1,5 @@
 import os from "node:os";
-import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { hostArchitecture, isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import { allowedSyscalls, restrictedSyscalls } from "./allowed-syscalls.ts";
 
 /** A system call filter: `linux.seccomp` of the OCI runtime specification. */
@@ -140,7 +140,7 @@ function includedBy(condition: Condition = {}, capabilities: readonly string[]):
   const { caps = [], arches = [], minKernel } = condition;
   return (
     caps.every((name) => capabilities.includes(withoutPrefix(name))) &&
-    (arches.length === 0 || arches.includes(dockerArch())) &&
+    (arches.length === 0 || arches.includes(hostArchitecture)) &&
     (minKernel === undefined || isKernelAtLeast(minKernel))
   );
 }
@@ -150,19 +150,13 @@ function excludedBy(condition: Condition = {}, capabilities: readonly string[]):
   const { caps = [], arches = [], minKernel } = condition;
   return (
     caps.some((name) => capabilities.includes(withoutPrefix(name))) ||
-    arches.includes(dockerArch()) ||
+    arches.includes(hostArchitecture) ||
     (minKernel !== undefined && isKernelAtLeast(minKernel))
   );
 }
 
 function withoutPrefix(capability: string): string {
   return capability.replace(/^CAP_/, "");
-}
-
-/** Returns Go's name for this machine's architecture. */
-function dockerArch(): string {
-  const names: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386", ppc64: "ppc64le" };
-  return names[process.arch] ?? process.arch;
 }
 
 /** Whether the running kernel is at least the given version, such as `5.12`. */

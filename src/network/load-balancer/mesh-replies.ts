@@ -49,22 +49,15 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
     expressionClause({ kind: "meta", key: "mark", into: 0 }),
     expressionClause({ kind: "payload-set", base: "link", offset: destination.number, length: 2, from: 0 }),
   ];
-  const filter = { type: "filter", policy: "accept" } as const;
   const chains = {
-    remember: {
-      hook: { ...filter, hook: "prerouting", priority: priorities.raw },
-      rules: rules("inet", [remember]),
-    },
-    answer: {
-      hook: { ...filter, hook: "postrouting", priority: afterAllRules },
-      rules: rules("inet", [mark]),
-    },
+    remember: nftables.filterChain("inet", "prerouting", priorities.raw, [remember]),
+    answer: nftables.filterChain("inet", "postrouting", afterAllRules, [mark]),
     // Two connections that arrive through different ingress nodes can have the same client port. An empty NAT
     // chain makes the kernel give one of them a different port.
-    ports: { hook: { type: "nat", hook: "input", priority: priorities.srcnat, policy: "accept" }, rules: [] },
+    ports: nftables.natChain("inet", "input", priorities.srcnat, []),
   } as const;
   const egress = {
-    hook: { ...filter, hook: "egress", priority: priorities.filter, devices: [link] },
+    hook: { type: "filter", hook: "egress", priority: priorities.filter, policy: "accept", devices: [link] },
     rules: rules("netdev", [redirect]),
   } as const;
   const table = { table: meshTableName, sets: {} };

@@ -100,7 +100,7 @@ export const balancerTables = [vipTables, exposedTables, meshTables, boundTables
 function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts: boolean }): BalancerTable {
   const [address, field] = [addressType[family], `${family} daddr` as const];
   const vip = payload(field);
-  const entry = rules(family, [[verdictMap(vip, "services")]]);
+  const entry = [[verdictMap(vip, "services")]];
   return {
     family,
     table: forHost ? exposedTableName : serviceTableName,
@@ -115,10 +115,10 @@ function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts:
     },
     chains: {
       ...(!forHost && {
-        prerouting: { hook: natHook("prerouting"), rules: entry },
+        prerouting: nftables.natChain(family, "prerouting", priorities.dstnat, entry),
         postrouting: recordUsedTasks(family),
       }),
-      output: { hook: natHook("output"), rules: entry },
+      output: nftables.natChain(family, "output", priorities.dstnat, entry),
       ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
     },
   };
@@ -166,16 +166,12 @@ function meshTable(family: TableFamily, { isBound }: { readonly isBound: boolean
       },
     },
     chains: {
-      prerouting: { hook: natHook("prerouting"), rules: rules(family, [...fromWire, ...entry]) },
-      output: { hook: natHook("output"), rules: rules(family, entry) },
+      prerouting: nftables.natChain(family, "prerouting", priorities.dstnat, [...fromWire, ...entry]),
+      output: nftables.natChain(family, "output", priorities.dstnat, entry),
       [byClient.chain]: { rules: rules(family, [[translate(client)], [goTo(chainFor(1))]]) },
       ...slotChains(family, translate),
     },
   };
-}
-
-function natHook(hook: "prerouting" | "output"): nftables.ChainHook {
-  return { type: "nat", hook, priority: priorities.dstnat, policy: "accept" };
 }
 
 /**

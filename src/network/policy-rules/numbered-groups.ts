@@ -1,3 +1,4 @@
+import { groupBy } from "../../core/index.ts";
 import type { PeerGroup } from "./grants.ts";
 import { type LabelDigests, selects, split } from "./labels.ts";
 
@@ -33,14 +34,10 @@ export class NumberedGroups {
 
   /** Builds an index for finding a container's group numbers without scanning every group. */
   byLabels(): (labels: LabelDigests | undefined) => readonly number[] {
-    const byFirstDigest = new Map<string, (readonly [LabelDigests, number])[]>();
-    for (const [number, { selectors }] of this.#groups)
-      for (const selector of selectors) {
-        const [first = ""] = split(selector);
-        const others = byFirstDigest.get(first) ?? [];
-        byFirstDigest.set(first, others);
-        others.push([selector, number]);
-      }
+    const entries = [...this.#groups].flatMap(([number, { selectors }]) =>
+      selectors.map((selector) => [selector, number] as const),
+    );
+    const byFirstDigest = groupBy(entries, ([selector]) => split(selector)[0] ?? "");
     return (labels) => {
       const candidates = ["", ...split(labels ?? "")].flatMap((digest) => byFirstDigest.get(digest) ?? []);
       return [

@@ -4,7 +4,7 @@
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import { type FilterKeys, filterBy, hasLabel } from "../../api/index.ts";
-import { WeftError, weftVersion } from "../../core/index.ts";
+import { tryParseJson, WeftError, weftVersion } from "../../core/index.ts";
 import type { Swarm } from "./swarm.ts";
 import { withVipLabel } from "./traefik-labels.ts";
 
@@ -96,11 +96,7 @@ function selector(id: string | undefined, filters: string | null) {
 }
 
 function parseFilters(text: string | null) {
-  try {
-    return DockerFilters.parse(JSON.parse(text || "{}"));
-  } catch (cause) {
-    throw new WeftError("INVALID_REQUEST", 'invalid filters: expected JSON such as {"name":{"web":true}}', {
-      cause,
-    });
-  }
+  const { data } = DockerFilters.safeParse(tryParseJson(text || "{}"));
+  if (data !== undefined) return data;
+  throw new WeftError("INVALID_REQUEST", 'invalid filters: expected JSON such as {"name":{"web":true}}');
 }

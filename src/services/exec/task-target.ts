@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../cluster/index.ts";
 import { identityOf, processState } from "../../containers/runtime/index.ts";
-import { WeftError } from "../../core/index.ts";
+import { tryRead, WeftError } from "../../core/index.ts";
 import { type Executors, executorFor, localTask, type TaskAgent } from "../index.ts";
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
@@ -22,12 +22,9 @@ export async function taskTarget(deps: TaskTargetDeps, id: string): Promise<Chan
   const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
   if (task === undefined || container?.pid === undefined) throw notRunning();
   // Guard against PID reuse, since the client's connection can outlive the task.
-  let identity: ReturnType<typeof identityOf>;
-  try {
-    identity = identityOf(container.pid);
-  } catch {
-    throw notRunning(); // the process just exited
-  }
+  const { pid } = container;
+  const identity = tryRead(() => identityOf(pid));
+  if (identity === undefined) throw notRunning(); // the process just exited
   const requireRunning = () => {
     const shouldRun = localTask(node.records, id)?.spec.desiredState === "running";
     if (!shouldRun || processState(identity).state !== "running") throw notRunning();

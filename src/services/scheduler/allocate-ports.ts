@@ -1,5 +1,12 @@
 import type { ServicePort } from "../../api/index.ts";
-import { compact, parseSelector, selectorPrefix, selectorsMayOverlap, WeftError } from "../../core/index.ts";
+import {
+  compact,
+  groupBy,
+  parseSelector,
+  selectorPrefix,
+  selectorsMayOverlap,
+  WeftError,
+} from "../../core/index.ts";
 import type { MeshPort } from "../../network/load-balancer/index.ts";
 import type { ServiceRecord } from "../model/records.ts";
 
@@ -35,10 +42,8 @@ export function allocatePorts(
   previous: readonly ServicePort[],
   others: readonly ServiceRecord[],
 ): ServicePort[] {
-  const holders = new Map<number, (ServicePort & { readonly name: string })[]>();
-  for (const { spec } of others)
-    for (const port of spec.Ports)
-      holders.set(port.Published, [...(holders.get(port.Published) ?? []), { ...port, name: spec.Name }]);
+  const held = others.flatMap(({ spec }) => spec.Ports.map((port) => ({ ...port, name: spec.Name })));
+  const holders = groupBy(held, ({ Published }) => Published);
   const holdersOf = (port: ServicePort) =>
     (holders.get(port.Published) ?? []).filter((holder) => portsOverlap(holder, port));
   const ports = desired.map(withCanonicalAddress);

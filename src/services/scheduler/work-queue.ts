@@ -1,6 +1,6 @@
 import { isGlobal } from "../../api/index.ts";
 import { fabricTable } from "../../cluster/index.ts";
-import { Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
+import { groupBy, Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
 import {
   hasEnded,
@@ -225,12 +225,8 @@ export class WorkQueue {
 
 /** Returns up to `count` slots for each blocking reason. */
 function sampleByReason(waiting: ReadonlyMap<SlotKey, string>, count: number): readonly SlotKey[] {
-  const chosen = new Map<string, SlotKey[]>();
-  for (const [key, what] of waiting) {
-    const keys = chosen.get(what) ?? [];
-    if (keys.length < count) chosen.set(what, [...keys, key]);
-  }
-  return [...chosen.values()].flat();
+  const byReason = groupBy(waiting.keys(), (key) => waiting.get(key));
+  return [...byReason.values()].flatMap((keys) => keys.slice(0, count));
 }
 
 /** Returns a key that changes only when a task starts or stops consuming node capacity. */

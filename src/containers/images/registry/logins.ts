@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import type { AuthConfig } from "../../../api/index.ts";
-import { WeftError } from "../../../core/index.ts";
+import { unlessError, WeftError } from "../../../core/index.ts";
 import { type ImageName, registryOf } from "./image-name.ts";
 
 type Env = Readonly<Record<string, string | undefined>>;
@@ -38,12 +38,9 @@ export function findLogin(
   return undefined;
 }
 
+/** Another tool's corrupt file must not break `weft run`. Pulls report the missing credentials. */
 function tryReadLogins(file: string): Map<string, string> {
-  try {
-    return readLogins(file);
-  } catch {
-    return new Map(); // another tool's corrupt file must not break `weft run`; pulls report missing auth
-  }
+  return unlessError("INVALID_CONFIG", () => readLogins(file)) ?? new Map();
 }
 
 /** Saves credentials to weft's auth file (mode 0600) and returns its path. Throws INVALID_CONFIG. */

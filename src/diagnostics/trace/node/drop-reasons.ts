@@ -12,13 +12,14 @@ const udpAndVxlanBytes = 16;
 export function watchDrops({ probes }: Pick<ProbeRound, "probes">, clock: Clock): () => NodeReport["drops"] {
   const ended = new AbortController();
   let stop: ReturnType<typeof monitorDrops>;
+  // The trace goes without reasons if the monitor is in use or overflows.
   const start = () => {
-    if (!ended.signal.aborted) stop = bestEffort(monitorDrops);
+    if (!ended.signal.aborted) stop = unlessError("KERNEL", monitorDrops);
   };
   clock.sleep(startAfterMs, ended.signal).then(start, () => {}); // canceled when the trace ends
   return () => {
     ended.abort();
-    const drops = stop && bestEffort(stop);
+    const drops = stop && unlessError("KERNEL", stop);
     stop = undefined;
     return (
       drops &&
@@ -28,11 +29,6 @@ export function watchDrops({ probes }: Pick<ProbeRound, "probes">, clock: Clock)
       })
     );
   };
-}
-
-/** The trace goes without reasons if the monitor is in use or overflows. */
-function bestEffort<T>(work: () => T): T | undefined {
-  return unlessError("KERNEL", work);
 }
 
 /** Whether a frame, or the frame that it tunnels, has `tag` as a port or ICMP echo ID. */
