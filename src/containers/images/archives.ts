@@ -28,15 +28,18 @@ const maxTags = 256;
  * Returns a path to the archive that can be mounted for skopeo. Throws IMAGE_UNAVAILABLE if the archive is
  * not a regular file.
  */
-export async function mountableArchive(file: string, { scratch, signal }: UnpackContext): Promise<string> {
+export async function mountableArchive(file: string, unpacking: UnpackContext): Promise<string> {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isFile() !== true) throw new WeftError("IMAGE_UNAVAILABLE", "no such file on the daemon host");
   if (found.nlink > 0) return realpathSync(file);
-  const copy = join(scratch, "archive"); // the CLI passes its standard input as an unnamed file
-  await pipeline(createReadStream(file), createWriteStream(copy), { signal }).finally(() =>
-    signal.throwIfAborted(),
-  );
-  return copy;
+  return saveArchive(createReadStream(file), unpacking); // the CLI passes its standard input as an unnamed file
+}
+
+/** Writes an archive to the scratch directory and returns its path. */
+export async function saveArchive(content: AsyncIterable<Buffer>, { scratch, signal }: UnpackContext) {
+  const file = join(scratch, "archive");
+  await pipeline(content, createWriteStream(file), { signal }).finally(() => signal.throwIfAborted());
+  return file;
 }
 
 /**

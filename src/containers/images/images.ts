@@ -1,7 +1,5 @@
-import { createWriteStream } from "node:fs";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
-import { pipeline } from "node:stream/promises";
 import {
   type AuthConfig,
   type Filters,
@@ -27,7 +25,7 @@ import {
 } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
 import { confinedInput } from "../runtime/index.ts";
-import { mountableArchive, unpackArchive } from "./archives.ts";
+import { mountableArchive, saveArchive, unpackArchive } from "./archives.ts";
 import { findImage, lookUp, pruneImages, putImage, removeImage, type UsersOf } from "./image-catalog.ts";
 import { type ImageRecord, imageTable, imageView, isTag } from "./image-record.ts";
 import { LayerStore } from "./layer-store.ts";
@@ -202,10 +200,7 @@ export class Images implements ImageOperations {
     const content = await archive();
     await wrapErrors(`load image ${name}`, () =>
       this.#changes.add(signal, async (unpacking) => {
-        const file = join(unpacking.scratch, "archive");
-        await pipeline(content, createWriteStream(file), { signal: unpacking.signal }).finally(() =>
-          unpacking.signal.throwIfAborted(),
-        );
+        const file = await saveArchive(content, unpacking);
         const image = await unpack(unpacking, { reference: `docker-archive:${file}` });
         await this.#put(image, [fullName(parseImageName(name))], name);
       }),
@@ -221,9 +216,8 @@ export class Images implements ImageOperations {
   ): Promise<ImageRecord> {
     return this.#changes.add(signal, async (unpacking) => {
       onStep("copying from Docker", unpacking.scratch);
-      const archive = join(unpacking.scratch, "archive");
       const saved = await this.#init.docker.save(dockerId, unpacking.signal);
-      await pipeline(saved, createWriteStream(archive)).finally(() => unpacking.signal.throwIfAborted());
+      const archive = await saveArchive(saved, unpacking);
       const image = await unpack(unpacking, { reference: `docker-archive:${archive}` });
       return this.#put({ ...image, dockerId }, [fullName(name)]);
     });
