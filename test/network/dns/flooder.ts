@@ -95,7 +95,7 @@ export class TcpFlooder {
         this.close();
         return;
       }
-      this.#framer.push(buffer.subarray(0, length));
+      this.#framer.push(Buffer.from(buffer.subarray(0, length))); // the framer keeps partial frames
       for (let frame = this.#framer.next(); frame?.kind === "message"; frame = this.#framer.next()) {
         this.#onReply(Buffer.from(frame.message));
       }
