@@ -5,7 +5,16 @@ import { type ImageArchive, ImageHealth, type UnusedImage } from "../../containe
 import { runCheck } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
-import { compact, deepEqual, isId, shortId, taskLabel, WeftError } from "../../core/index.ts";
+import {
+  compact,
+  deepEqual,
+  isId,
+  isWeftError,
+  shortId,
+  systemCodeOf,
+  taskLabel,
+  WeftError,
+} from "../../core/index.ts";
 import type { HostEngines } from "../../engines/index.ts";
 import { EngineApi, EngineTaskImages, nameOption, publishOption } from "../../engines/index.ts";
 import type { Controller, Endpoint } from "../../network/cnm/index.ts";
@@ -158,7 +167,11 @@ export class EngineExecutor implements TaskExecutor {
     if (this.#engines.docker !== undefined) return [];
     const list = await new EngineApi(this.#engines.dockerSocket)
       .find("/volumes", VolumeList, AbortSignal.timeout(unaddedTimeoutMs))
-      .catch(() => undefined); // Docker is usually not installed
+      .catch((error: unknown) => {
+        // Docker is usually not installed. If it runs but doesn't respond, it may hold data.
+        const code = isWeftError(error) && systemCodeOf(error.cause);
+        if (code !== "ENOENT" && code !== "ECONNREFUSED") throw error;
+      });
     return (list?.Volumes ?? []).map((volume) => ({ ...volume, Engine: "docker" }));
   }
 

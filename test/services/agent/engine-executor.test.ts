@@ -1,10 +1,15 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
+import { join } from "node:path";
+import { test } from "node:test";
 import { Attach, ContainerCreate } from "../../../src/api/index.ts";
 import { newId, systemRandom, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 import { engineTest } from "../../engines/engine-fixture.ts";
 
@@ -116,4 +121,15 @@ engineTest("does not treat Podman tasks as removed while the Podman socket is mi
   await serve("web");
   await assert.rejects(executor.tasks(), /its socket \/not\/there is missing/);
   await assert.rejects(executor.find("t1"), { code: "ENGINE" });
+});
+
+test("assumes that an unadded Docker has no volumes only if it isn't running", async (t) => {
+  const dockerSocket = join(temporaryDir(t), "docker.sock");
+  // Listing volumes uses only the socket path.
+  const executor = new EngineExecutor({ dockerSocket } as HostEngines, {} as never, {} as never);
+  assert.deepEqual(await executor.unaddedVolumes(), []);
+  const server = createServer((socket) => socket.destroy());
+  t.after(() => server.close());
+  await once(server.listen(dockerSocket), "listening");
+  await assert.rejects(executor.unaddedVolumes(), { code: "ENGINE" });
 });
