@@ -25,6 +25,7 @@ import {
   virtualTable,
 } from "../model/records.ts";
 import { allocatePorts, meshPorts } from "../scheduler/allocate-ports.ts";
+import { matches } from "../scheduler/constraints.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
 import { taskSettings } from "../scheduler/task-template.ts";
 import { loginTable, type SecretDeps } from "../secrets/index.ts";
@@ -72,6 +73,7 @@ export function putService(
 ): ServiceRecord {
   checkSpec(desired, previous?.spec);
   checkTaskHostname(desired, nodeTable.list(transaction));
+  if (previous !== undefined) checkGlobalConstraints(transaction, desired, previous.spec);
   const isOther = ({ id }: ServiceRecord) => id !== previous?.id;
   if (serviceTable.find(transaction, "name", desired.Name.toLowerCase()).some(isOther))
     throw new WeftError("SERVICE_EXISTS", `service with name ${desired.Name} already exists`);
@@ -194,6 +196,17 @@ function skipBackoff(transaction: Transaction, index: TaskIndex, service: Servic
   for (const task of index.tasksOf(service.id))
     if (task.status.state === "pending" && task.spec.failures > 0)
       taskTable.put(transaction, taskKey(task), { ...task, spec: { ...task.spec, notBefore: 0 } });
+}
+
+/** Throws INVALID_OPTION if new constraints would stop every task of a global service, as a typo would. */
+function checkGlobalConstraints(reader: StoreReader, desired: ServiceSpec, previous: ServiceSpec): void {
+  const fits = ({ Constraints }: ServiceSpec) =>
+    nodeTable.list(reader).some((node) => matches(node, Constraints));
+  if (desired.Mode === "global" && fits(previous) && !fits(desired))
+    throw new WeftError(
+      "INVALID_OPTION",
+      `no node satisfies ${desired.Constraints.join(" and ")}, so all tasks of ${desired.Name} would stop. Fix the constraints, label a node first, or remove the service`,
+    );
 }
 
 function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {

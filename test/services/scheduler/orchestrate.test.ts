@@ -227,10 +227,12 @@ test("a rolling update has no downtime when the new task's node loses a required
 test("reports a problem when no node satisfies a global service's constraints", async () => {
   const world = await worldOf(2);
   const problems = () => world.services.status(world.services.all())[0]?.problems;
-  await world.put({ Mode: "global" });
+  const node = await world.addNode({ labels: { zone: "a" } });
+  await world.put({ Mode: "global", Constraints: ["node.labels.zone==a"] });
   await world.run(2000);
   assert.deepEqual(problems(), []);
-  await world.put({ Constraints: ["node.labels.zone==typo"] });
+  await assert.rejects(world.put({ Constraints: ["node.labels.zone==typo"] }), /all tasks of web would stop/);
+  await world.changeNode(node, { labels: {} });
   await world.run(2000);
   assert.deepEqual(problems(), [
     "service web has no tasks: no active node satisfies the placement constraints",
