@@ -15,7 +15,7 @@ test("the soak checker tells a leak from warm-up and garbage", () => {
   const samples = Array.from({ length: 40 }, (_, round) => ({
     heapMb: 50 + (round % 4) * 100,
     rssMb: Math.min(round * 40, 300),
-    descriptors: 100 + 10 * round,
+    descriptors: 100 + 2 * round,
     mounts: 40,
     diskMb: 500,
   }));

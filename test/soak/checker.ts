@@ -41,8 +41,8 @@ export function checkRecords(text: string): RecordSummary {
   };
 }
 
-/** How much each resource may grow, beyond 25%. The number of tasks on a node varies. */
-const allowance = { heapMb: 10, rssMb: 50, descriptors: 50, mounts: 30, diskMb: 50 };
+/** How much each resource may grow. The number of tasks on a node varies, and so does uncollected garbage. */
+const allowance = { heapMb: 15, rssMb: 50, descriptors: 25, mounts: 10, diskMb: 30 };
 export type Usage = typeof allowance;
 const resources = Object.keys(allowance) as (keyof Usage)[]; // Object.keys() widens to string
 
@@ -52,6 +52,6 @@ export function trendsOf(samples: readonly Usage[]) {
   return resources.map((resource) => {
     const lowest = (part: readonly Usage[]) => Math.min(...part.map((sample) => sample[resource]));
     const [early, late] = [lowest(samples.slice(quarter, 2 * quarter)), lowest(samples.slice(-quarter))];
-    return { resource, early, late, isLeak: late > 1.25 * early + allowance[resource] };
+    return { resource, early, late, isLeak: late > early + allowance[resource] };
   });
 }

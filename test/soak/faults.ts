@@ -12,8 +12,9 @@ export interface Fault {
   inject(lab: TestLab, node: TestNode, others: readonly TestNode[]): Promise<(() => unknown) | undefined>;
 }
 
-async function kill(lab: TestLab, { name }: TestNode, program: string): Promise<undefined> {
-  await lab.run("exec", name, "busybox", "killall", "-KILL", program); // fails if the node doesn't run it
+/** Returns false if the node doesn't run the program. */
+async function kill(lab: TestLab, { name }: TestNode, program: string): Promise<boolean> {
+  return (await lab.run("exec", name, "busybox", "killall", "-KILL", program)).status === 0;
 }
 
 export const faults: readonly Fault[] = [
@@ -28,7 +29,8 @@ export const faults: readonly Fault[] = [
     inject: (lab, { name }) => lab.ok("exec", name, "weft", "down").then(() => () => lab.ok("start", name)),
   },
   {
-    name: "power loss",
+    name: "host crash", // the page cache survives, so this can't reveal a missing fsync
+
     restartsDaemon: true,
     inject: (lab, { name }) => lab.ok("reboot", name).then(() => undefined),
   },
@@ -41,7 +43,14 @@ export const faults: readonly Fault[] = [
       return () => process.kill(pid, "SIGCONT");
     },
   },
-  { name: "etcd crash", restartsDaemon: false, inject: (lab, node) => kill(lab, node, "etcd") },
+  {
+    name: "etcd crash",
+    restartsDaemon: false,
+    async inject(lab, node, others) {
+      for (const one of [node, ...others]) if (await kill(lab, one, "etcd")) return undefined;
+      return assert.fail("no node runs etcd");
+    },
+  },
   {
     name: "database crash",
     restartsDaemon: false,
@@ -50,7 +59,11 @@ export const faults: readonly Fault[] = [
       return undefined;
     },
   },
-  { name: "task crashes", restartsDaemon: false, inject: (lab, node) => kill(lab, node, "sh") },
+  {
+    name: "task crashes",
+    restartsDaemon: false,
+    inject: (lab, node) => kill(lab, node, "sh").then(() => undefined),
+  },
   ...[1, 3].map(
     (count): Fault => ({
       name: `partition from ${count} of 3 nodes`,

@@ -27,7 +27,7 @@ import { busyboxLayer, imageOf } from "../containers/images/crafted-image.ts";
 import { DatabaseClient } from "../e2e/cluster/database/database-scenario.ts";
 import { type ExampleUser, withExample } from "../e2e/cluster/example-stacks.ts";
 import { LabNetns, TestNode } from "../e2e/cluster/test-cluster.ts";
-import { startLoad } from "../e2e/cluster/test-services.ts";
+import { httpGet, startLoad } from "../e2e/cluster/test-services.ts";
 import { postgresImage } from "../support/peers/debian-images.ts";
 import { seededBelow } from "../support/seeded-random.ts";
 import { checkRecords, trendsOf, type Usage } from "./checker.ts";
@@ -86,7 +86,7 @@ try {
 
 async function soak(user: ExampleUser): Promise<void> {
   const deploy = await prepare(user);
-  await deploy();
+  await deploy(0);
   await untilConverged();
   await database.sql("create table commits (n int)");
   database.start();
@@ -114,7 +114,7 @@ async function soak(user: ExampleUser): Promise<void> {
     );
     let recoverySeconds = 0;
     const disturbed = await withTraffic(async () => {
-      await deploy("--detach");
+      await deploy(2 * round - 1, "--detach");
       await delay(afterMs);
       const end = await fault.inject(
         lab,
@@ -126,10 +126,20 @@ async function soak(user: ExampleUser): Promise<void> {
     });
 
     const known = problems.size;
+    const { Spec } = await first.client.service("app_web");
+    if (!Spec.Container.Command.Env.includes(`RELEASE=${2 * round - 1}`))
+      problems.add(`round ${round}: the cluster lost an acknowledged deploy`);
     const calm = await withTraffic(() =>
-      deploy().catch((error: unknown) => problems.add(`round ${round}: ${messageOf(error)}`)),
+      deploy(2 * round).catch((error: unknown) => problems.add(`round ${round}: ${messageOf(error)}`)),
     );
     await untilConverged();
+    for (const url of urls) {
+      const release = (await httpGet(fixture.outside, url)).trim();
+      if (release !== String(2 * round)) problems.add(`round ${round}: ${url} serves release "${release}"`);
+    }
+    const answers = [disturbed, calm].flatMap((load) => Object.entries(load.answers));
+    for (const [body] of answers)
+      if (!/^\d+$/.test(body)) problems.add(`round ${round}: web responded with "${body}"`);
     await database.verify(`round ${round}`);
     records = readRecords();
     for (const problem of [...records.violations, ...calm.failures]) problems.add(problem);
@@ -138,7 +148,7 @@ async function soak(user: ExampleUser): Promise<void> {
 
     usage.push(await Promise.all(nodes.map(usageOf)));
     const requests = {
-      ok: (disturbed.answers.ok ?? 0) + (calm.answers.ok ?? 0),
+      ok: answers.reduce((sum, [, times]) => sum + times, 0),
       failedDuringFault: disturbed.failures.length,
     };
     const figures = { round, fault: fault.name, recoverySeconds, starts: records.starts, requests };
@@ -160,7 +170,7 @@ async function soak(user: ExampleUser): Promise<void> {
   assert.deepEqual([...problems, ...trends.filter(({ isLeak }) => isLeak)], []);
 }
 
-/** Pushes the images, and returns a function that deploys the next release. */
+/** Pushes the images, and returns a function that deploys a release. */
 async function prepare({ registry, dir, weft, override }: ExampleUser) {
   for (const node of nodes) {
     registry.trustOn(`/proc/${node.pid}/root`);
@@ -172,9 +182,8 @@ async function prepare({ registry, dir, weft, override }: ExampleUser) {
     postgres: await registry.push("postgres:1", postgresImage()),
     busybox: await registry.push("busybox:1", imageOf([busyboxLayer()])),
   };
-  let release = 0;
-  return (...flags: readonly string[]) => {
-    override(soakStack(images, release++));
+  return (release: number, ...flags: readonly string[]) => {
+    override(soakStack(images, release));
     return weft([
       ..."stack deploy -q --with-registry-auth -c compose.yaml -c test.yaml".split(" "),
       ...flags,

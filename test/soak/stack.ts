@@ -49,7 +49,11 @@ export function soakStack(
         deploy: { update_config: { monitor: "0s" }, restart_policy: { delay: "1s" } },
       },
       web: {
-        ...busybox(24, release, script(`echo ok > /tmp/index.html; httpd -h /tmp; ${call(9000, "web")}`)),
+        ...busybox(
+          24,
+          release,
+          script(`echo $RELEASE > /tmp/index.html; httpd -h /tmp; ${call(9000, "web")}`),
+        ),
         ports: ["8080:80"],
       },
       intruder: busybox(8, release, script(":", `${call(9000, "intruder")}; ${call(9001, "intruder")}`)),
