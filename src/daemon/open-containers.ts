@@ -5,6 +5,7 @@ import { Launcher } from "../containers/runtime/index.ts";
 import { Volumes } from "../containers/volumes/index.ts";
 import type { DockerImages } from "../engines/index.ts";
 import type { DiscoverySocket } from "../services/docker-api/index.ts";
+import { boundVolumes } from "../services/index.ts";
 import type { HostDeps } from "./host-deps.ts";
 import type { Networking } from "./open-networking.ts";
 
@@ -13,7 +14,7 @@ export type Containers = Awaited<ReturnType<typeof openContainers>>;
 /** Initializes the built-in container runtime and reattaches to containers started by a previous daemon. */
 export async function openContainers(
   deps: HostDeps,
-  { controller, registry }: Networking,
+  { controller, node, registry }: Networking,
   docker: DockerImages,
   discovery: DiscoverySocket,
 ) {
@@ -39,6 +40,7 @@ export async function openContainers(
     root,
     records: controller.own("volumes"),
     usersOf: (name) => manager.namesOf((record) => volumesOf(record).includes(name)),
+    reserved: () => boundVolumes(node),
     clock,
   });
 

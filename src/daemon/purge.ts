@@ -40,7 +40,8 @@ export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<stri
     // Podman's network plugin calls the API to disconnect a container.
     const server = await serveHttp(service, { socketPath: socketPath(dirs.run), group: config.group, log });
     await removeWorkloads(host, engines, onLeftover).finally(() => server.close(0));
-    if (options.volumes) await service.volumes.pruneVolumes({});
+    if (options.volumes)
+      for (const { Name } of service.volumes.volumes({})) await service.volumes.removeVolume(Name);
     await service.images.pruneImages({ all: true });
     await controller.purge();
   } finally {

@@ -13,6 +13,7 @@ import { type ClusterNode, nodeTable } from "../cluster/index.ts";
 import { checkVolume, volumeFilter } from "../containers/volumes/index.ts";
 import { type Id, WeftError } from "../core/index.ts";
 import type { StoreReader } from "../core/store/index.ts";
+import { listBoundVolumes } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
 import { assertNodesChecked, checkVolumePlacement } from "./manager/volume-checks.ts";
 import { type NodeVolume, volumesRpc } from "./model/protocol.ts";
@@ -66,7 +67,7 @@ async function survey(
   };
   const claimsFor = (name: string) =>
     responses.flatMap(({ node, items, failure }): readonly Claim[] => {
-      const known = claimTable.get(manager.store, name)?.find((claim) => claim.node === node);
+      const known = claimOf(manager.store, name, node);
       if (failure !== undefined) return [known ?? { node, content: "unknown" }];
       const volume = items.find((item) => item.Name === name && isUsable(item));
       if (volume === undefined) {
@@ -79,8 +80,7 @@ async function survey(
         return [];
       }
       const created = volume.Created;
-      if (known?.content === "released" && (known.created ?? created) === created)
-        return [{ ...known, created }];
+      if (isReleased(known, volume)) return [{ node, content: "released", created }];
       if (volume.Kind === "network") return [{ node, content: "network" }];
       return [{ node, content: volume.IsEmpty ? "empty" : "data", created }];
     });
@@ -107,6 +107,20 @@ function assertNoDataInDocker(
     "VOLUME_CONFLICT",
     `volume ${copy.Name} has data in Docker on ${node.hostname}, but Docker is not connected to weft there. To use the data, run weft engine add docker on ${node.hostname}. To start empty, run weft volume create ${copy.Name} there`,
   );
+}
+
+function claimOf(reader: StoreReader, volume: string, node: Id): Claim | undefined {
+  return claimTable.get(reader, volume)?.find((claim) => claim.node === node);
+}
+
+/** Whether the operator released this copy, rather than an earlier one with the same name. */
+function isReleased(claim: Claim | undefined, { Created }: NodeVolume): boolean {
+  return claim?.content === "released" && (claim.created ?? Created) === Created;
+}
+
+/** Lists this node's volumes that are bound to a service, even a stopped one. Throws manager errors. */
+export async function boundVolumes(node: ClusterNode): Promise<readonly string[]> {
+  return node.member === undefined ? [] : (await node.managers.call(listBoundVolumes)).Names;
 }
 
 /** Lists each node's volumes and reports missing ones. Throws NOT_A_MANAGER or INVALID_OPTION. */
@@ -139,6 +153,7 @@ export async function listVolumes(
       Status: found ? "present" : projects.includes(Name) ? "directory" : absence,
       UsedBy: found?.UsedBy ?? [],
       BoundTo: bound.filter(({ volume }) => volume === Name).map(({ service, slot }) => `${service}.${slot}`),
+      ...(found && isReleased(claimOf(manager.store, Name, node), found) && { IsReleased: true }),
     });
     const absent = new Set(
       bound.map(({ volume }) => volume).filter((name) => !items.some(({ Name }) => Name === name)),

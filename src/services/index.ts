@@ -10,6 +10,7 @@ export { localTask } from "./agent/local-tasks.ts";
 export { type AttachDeps, attachProcess } from "./agent/runtime-attach.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
+export { boundVolumes } from "./cluster-volumes.ts";
 export { HostServices } from "./host-services.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";

@@ -2,7 +2,7 @@ import type { ClusterFeature } from "../cluster/index.ts";
 import { checkBackends } from "./agent/backend-claims.ts";
 import { balancingJob } from "./agent/balancing-job.ts";
 import { assertNoServices } from "./manager/put-service.ts";
-import { fetchLogin, fetchSecret, isImageRetained, reportTasks } from "./manager/routes.ts";
+import { fetchLogin, fetchSecret, isImageRetained, listBoundVolumes, reportTasks } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
 import {
   backendTable,
@@ -34,7 +34,7 @@ export const serviceFeature: ClusterFeature = {
     pendingServiceTable,
     moveTable,
   ],
-  routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained],
+  routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained, listBoundVolumes],
   leaderJobs: (manager, signal, nodeRpc) => [
     Services.of(manager).orchestratorJob(signal),
     moveJob(manager, nodeRpc, signal),

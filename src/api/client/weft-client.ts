@@ -280,8 +280,10 @@ export class WeftClient extends BaseClient {
   /** Removes a volume and its data. If the volume was created with mount options, the data is kept. */
   readonly removeVolume = (volume: string): Promise<void> =>
     this.json("DELETE", "/v1/volumes/{volume}", { reference: volume });
-  /** Removes unused volumes. */
+  /** Removes volumes that no container or service uses. */
   readonly pruneVolumes = (query?: {
+    /** Include named volumes, which are otherwise kept. */
+    readonly all?: boolean | undefined;
     readonly filters?: api.Filters | undefined;
   }): Promise<api.VolumeRemoval> => this.json("POST", "/v1/volumes/prune", { query });
   /** Lists volumes on all nodes, including Docker and Podman volumes. */

@@ -41,6 +41,10 @@ export const ClusterVolume = z
     BoundTo: z
       .array(z.string())
       .meta({ description: "Task slots that the volume pins to this node, such as db.1." }),
+    IsReleased: z
+      .boolean()
+      .optional()
+      .meta({ description: "Set on the old copy of a moved or released volume." }),
   })
   .meta({ id: "ClusterVolume" });
 export type ClusterVolume = z.infer<typeof ClusterVolume>;

@@ -204,7 +204,7 @@ async function waitForNodes(context: CliContext): Promise<void> {
  */
 async function warnAboutVolumeCopies(context: CliContext): Promise<void> {
   const volumes = itemsOf(await context.client.clusterVolumes());
-  const unbound = volumes.filter(({ BoundTo }) => BoundTo.length === 0);
+  const unbound = volumes.filter(({ BoundTo, IsReleased }) => BoundTo.length === 0 && !IsReleased);
   const warnings = unbound.flatMap(({ Name, Node }) => {
     const bound = volumes.filter((other) => other.Name === Name && other.BoundTo.length > 0);
     if (bound.length === 0) return [];

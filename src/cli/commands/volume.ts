@@ -172,7 +172,7 @@ function pruneCommand(command: Command, context: CliContext): void {
         ]);
       if (!force && !(await context.confirm("This will remove all unused volumes and their data.")))
         throw new ExitError(1, "volume prune has been cancelled");
-      const { VolumesDeleted: names } = await context.client.pruneVolumes({ filters });
+      const { VolumesDeleted: names } = await context.client.pruneVolumes({ all, filters });
       if (names.length > 0)
         await context.print(`Deleted Volumes:\n${names.map((name) => `${name}\n`).join("")}`);
     });

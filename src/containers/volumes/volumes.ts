@@ -31,6 +31,8 @@ export interface VolumesInit {
   readonly records: Pick<Store, "get" | "range" | "transact">;
   /** Returns the names of the containers that use a volume, including stopped ones. */
   readonly usersOf: (volume: string) => readonly string[];
+  /** Returns the volumes that a prune must keep, although no container may be using them. */
+  readonly reserved: () => Promise<readonly string[]>;
   readonly clock: Pick<Clock, "now">;
 }
 
@@ -135,7 +137,9 @@ export class Volumes implements VolumeOperations {
   }
 
   async pruneVolumes(filters: Filters): Promise<VolumeRemoval> {
-    const VolumesDeleted = this.volumes({ ...filters, dangling: ["true"] }).map(({ Name }) => Name);
+    const reserved = await this.#init.reserved();
+    const unused = this.volumes({ ...filters, dangling: ["true"] }).map(({ Name }) => Name);
+    const VolumesDeleted = unused.filter((name) => !reserved.includes(name));
     await runAll(
       "remove volumes",
       VolumesDeleted.map((name) => () => this.removeVolume(name)),

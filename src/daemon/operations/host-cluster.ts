@@ -40,7 +40,7 @@ import {
   wireguardFindings,
 } from "../../diagnostics/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
-import { assertNoWriters } from "../../services/index.ts";
+import { assertNoWriters, boundVolumes } from "../../services/index.ts";
 
 /** Implements the cluster API. As in Docker Swarm, most operations require a manager. */
 export class HostCluster implements ClusterOperations {
@@ -102,7 +102,14 @@ export class HostCluster implements ClusterOperations {
     };
   }
 
-  leave(options: { readonly force: boolean }): Promise<void> {
+  async leave(options: { readonly force: boolean }): Promise<void> {
+    // If no manager responds, leaving fails too, unless this node has already been removed.
+    const [volume] = options.force ? [] : await boundVolumes(this.#node).catch(() => []);
+    if (volume !== undefined)
+      throw new WeftError(
+        "CLUSTER_IN_USE",
+        `cannot leave the cluster: a service's volume ${volume} is on this node. Run weft volume move ${volume} NODE on a manager, or use --force to leave anyway`,
+      );
     return this.#membership.run("", () => this.#node.leave(options));
   }
 

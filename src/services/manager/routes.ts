@@ -10,6 +10,7 @@ import {
   TaskReports,
 } from "../model/protocol.ts";
 import { serviceTable } from "../model/records.ts";
+import { bindingTable } from "../model/storage.ts";
 import { loginOfTask, secretOfTask } from "./service-secrets.ts";
 import { Services } from "./services.ts";
 
@@ -47,6 +48,20 @@ export const isImageRetained = nodeRoute({
   run: ({ manager }, { Name }) =>
     manager.store.transact((transaction) => ({
       Retained: retainedImages(transaction).map(canonicalName).includes(Name),
+    })),
+});
+
+/** Lists the calling node's volumes that are bound to an existing service. */
+export const listBoundVolumes = nodeRoute({
+  name: "bound-volumes",
+  response: z.object({ Names: z.array(z.string()) }),
+  run: ({ manager, node }) =>
+    manager.store.transact((transaction) => ({
+      Names: bindingTable
+        .list(transaction)
+        .filter((binding) => binding.node.id === node)
+        .filter(({ service }) => serviceTable.find(transaction, "name", service.toLowerCase()).length > 0)
+        .map(({ volume }) => volume),
     })),
 });
 

@@ -626,7 +626,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "pruneVolumes",
-    ask: (client) => client.pruneVolumes({ filters: { label: ["a"] } }),
+    ask: (client) => client.pruneVolumes({ all: true, filters: { label: ["a"] } }),
     call: ["pruneVolumes", { label: ["a"] }],
     answer: VolumeRemoval,
   },
@@ -792,3 +792,8 @@ describe("API routes", () => {
     });
   });
 });
+
+it("prunes named volumes only on request", () =>
+  withServer(fakeService().service, async ({ client }) =>
+    assert.deepEqual(await client.pruneVolumes(), { VolumesDeleted: [] }),
+  ));

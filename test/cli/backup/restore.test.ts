@@ -11,6 +11,7 @@ function volume(Name: string, ...BoundTo: string[]): ClusterVolume {
 test("cluster restore warns about a volume that may have moved since the backup", async (t) => {
   const clusterVolumes = async () => [
     { Node: "old", Items: [volume("data", "db.1"), volume("shard", "search.1"), volume("cache")] },
+    { Node: "older", Items: [{ ...volume("data"), IsReleased: true }] },
     { Node: "new", Items: [volume("data"), volume("shard", "search.2"), volume("cache")] },
   ];
   const file = setUp(t).write("backup", data);

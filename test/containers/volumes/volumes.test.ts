@@ -30,7 +30,13 @@ function volumeTest(
     sys.mount("tmpfs", root, "tmpfs", 0, "size=4m");
     try {
       await work(
-        new Volumes({ root, records: new MemoryStore(), usersOf, clock: { now: () => 0 } }),
+        new Volumes({
+          root,
+          records: new MemoryStore(),
+          usersOf,
+          reserved: async () => ["bound"],
+          clock: { now: () => 0 },
+        }),
         root,
         used,
       );
@@ -119,4 +125,9 @@ volumeTest("registers volume directories that have no record", async (volumes, r
     volumes.volumes({}).map(({ Name }) => Name),
     ["db"],
   );
+});
+
+volumeTest("doesn't prune the volume of a stopped service", async (volumes) => {
+  for (const name of ["bound", "other"]) await volumes.createVolume(volume(name));
+  assert.deepEqual(await volumes.pruneVolumes({}), { VolumesDeleted: ["other"] });
 });

@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
+import { boundVolumes, listVolumes } from "../../../src/services/cluster-volumes.ts";
 import { HostVolumeData } from "../../../src/services/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
 import { moveFixture } from "./move-fixture.ts";
 
 test("picks the chosen node, the bound copy, the only copy, or else this host", async (t) => {
@@ -21,4 +24,23 @@ test("a worker only exports its own volumes", async (t) => {
   const worker = new HostVolumeData(fixture.host(3).node);
   assert.equal((await during(worker.exportVolume("data", undefined))).peer, "volume data on host3");
   await assert.rejects(during(worker.exportVolume("data", "host2")), { code: "NOT_A_MANAGER" });
+});
+
+test("protects a service's current copy until the volume moves or the service is removed", async (t) => {
+  const { fixture, during, move } = await moveFixture(t);
+  const bound = () => during(Promise.all([2, 3].map((number) => boundVolumes(fixture.host(number).node))));
+  assert.deepEqual(await bound(), [["data"], []]);
+  const leaving = new HostCluster(fixture.host(2).node).leave({ force: false });
+  await assert.rejects(during(leaving), /weft volume move data/);
+
+  await move();
+  assert.deepEqual(await bound(), [[], ["data"]]);
+  const listed = await during(listVolumes(fixture.host(1).node, {}));
+  assert.deepEqual(
+    listed.flatMap(({ Node, Items }) => (Items[0]?.IsReleased ? Node : [])),
+    ["host2"],
+  );
+
+  await during(Services.of(fixture.manager).remove("db"));
+  assert.deepEqual(await bound(), [[], []]);
 });

@@ -9,7 +9,7 @@ import {
   VolumeRelease,
   VolumeRemoval,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersParam, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
 const NodeQuery = z.strictObject({
   node: z.string().optional().meta({ description: "Default: the node that has the volume." }),
@@ -54,10 +54,14 @@ export const volumeRoutes: readonly AnyRoute[] = [
     method: "POST",
     path: "/v1/volumes/prune",
     operation: "pruneVolumes",
-    summary: "Removes unused volumes.",
-    query: z.strictObject({ filters: FiltersParam }),
+    summary: "Removes volumes that no container or service uses.",
+    query: z.strictObject({
+      all: flag("Include named volumes, which are otherwise kept."),
+      filters: FiltersParam,
+    }),
     response: { kind: "json", status: 200, schema: VolumeRemoval },
-    run: ({ volumes }, { query }) => volumes.pruneVolumes(query.filters),
+    run: ({ volumes }, { query }) =>
+      query.all ? volumes.pruneVolumes(query.filters) : { VolumesDeleted: [] },
   }),
   route({
     method: "GET",
