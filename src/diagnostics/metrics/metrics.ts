@@ -55,16 +55,13 @@ export class DaemonMetrics {
   }
 }
 
-/** A counter's last raw value and its total across component restarts. */
-type Count = { readonly value: number; readonly total: number };
-
 /** The metrics registry, created once prom-client has loaded. */
 class LoadedMetrics {
   readonly #prometheus: typeof Prometheus;
   readonly #registry: Prometheus.Registry;
   readonly #operations: Prometheus.Histogram<"operation" | "outcome">;
   readonly #gauges = new Map<string, Prometheus.Gauge | Prometheus.Counter>();
-  #counted = new Map<string, Count>();
+
   readonly #collect: MetricSource;
 
   constructor(prometheus: typeof Prometheus, source: MetricSource) {
@@ -96,14 +93,12 @@ class LoadedMetrics {
     // enough, because prom-client then exports a metric that has no labels as 0.
     for (const name of this.#gauges.keys()) this.#registry.removeSingleMetric(name);
     this.#gauges.clear();
-    const last = this.#counted;
-    this.#counted = new Map();
-    for (const sample of samples) this.#set(sample, last);
+
+    for (const sample of samples) this.#set(sample);
     return this.#registry.metrics();
   }
 
-  /** Component counters reset on restart, so accumulate deltas to keep exported counters monotonic. */
-  #set({ name, help, counter, value, labels = {} }: MetricValue, counted: ReadonlyMap<string, Count>): void {
+  #set({ name, help, counter, value, labels = {} }: MetricValue): void {
     const { Counter, Gauge } = this.#prometheus;
     const full = `weft_${name}`;
     const registers = [this.#registry];
@@ -114,14 +109,7 @@ class LoadedMetrics {
         ? new Counter({ name: full, help, labelNames, registers })
         : new Gauge({ name: full, help, labelNames, registers }));
     this.#gauges.set(full, metric);
-    if (metric instanceof Gauge) {
-      metric.set(labels, value);
-      return;
-    }
-    const key = `${full} ${JSON.stringify(labels)}`;
-    const last = counted.get(key) ?? { value: 0, total: 0 };
-    const total = last.total + (value >= last.value ? value - last.value : value);
-    metric.inc(labels, total);
-    this.#counted.set(key, { value, total });
+    if (metric instanceof Gauge) metric.set(labels, value);
+    else metric.inc(labels, value);
   }
 }
