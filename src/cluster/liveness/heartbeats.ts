@@ -17,7 +17,7 @@ import {
   shutdownNoticeBytes,
 } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { defaultTimes, heartbeatsPerTimeout } from "../records/node-status.ts";
+import { heartbeatsPerTimeout } from "../records/node-status.ts";
 import type { ManagerCaller } from "../rpc/manager-route.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 
@@ -89,7 +89,7 @@ export class Heartbeats {
   }
 
   get #intervalMs(): number {
-    return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
+    return this.#init.records.heartbeatTimeout / heartbeatsPerTimeout;
   }
 
   async #send(): Promise<void> {

@@ -17,7 +17,7 @@ import { nodeOf, removeNode } from "../membership/nodes.ts";
 import { topologyIn, whyRelayIsNeeded, withRelayBlock } from "../membership/relays.ts";
 import { skipAhead } from "../records/addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "../records/cluster-records.ts";
-import type { AnyTable } from "../records/cluster-table.ts";
+import { type AnyTable, tableOf } from "../records/cluster-table.ts";
 import { resetKeyring } from "../records/keyring.ts";
 import { awaitingReconnect, livenessTable, statusOf, statusTables } from "../records/node-status.ts";
 import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "../records/records.ts";
@@ -67,7 +67,7 @@ export async function createBackup(
 
 function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[]): void {
   for (const { key, value } of entries) {
-    const table = tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
+    const table = tableOf(tables, key);
     table?.read(key.slice(table.keyPrefix.length), value);
   }
 }

@@ -1,6 +1,5 @@
 import type { X509Certificate } from "node:crypto";
 import type { Duplex } from "node:stream";
-import type * as z from "zod";
 import { check } from "../../api/index.ts";
 import { type Id, isWeftError, WeftError, weftVersion, within } from "../../core/index.ts";
 import type { TlsPeer } from "../certificates/index.ts";
@@ -118,13 +117,13 @@ export class NodeSession {
     if (!(isForwarded && isManager)) limitRate(this.#deps, this.#client, 1 + bytes / bytesPerToken);
 
     if (name === "join") {
-      const { Token, ...join } = parseBody(JoinRequest, request);
+      const { Token, ...join } = check(JoinRequest, request.body, "body");
       return { kind: "result", value: await manager.authority.join(Token, join, source) };
     }
     const peer = await this.#admit(route, isForwarded || route?.isForManagers === true);
     manager.sources.set(peer.id, source);
     if (name === "records") {
-      const { Known } = parseBody(RecordsRequest, request);
+      const { Known } = check(RecordsRequest, request.body, "body");
       await manager.catchUp(); // the node may have newer records from another manager
       return { kind: "stream", serve: (stream) => void this.#streamRecords(peer.id, Known, stream) };
     }
@@ -138,7 +137,7 @@ export class NodeSession {
     const maxBytes = route.bodyBytes ?? maxRequestBytes;
     if (bytes > maxBytes)
       throw new WeftError("BODY_TOO_LARGE", `request body is too large: the limit is ${maxBytes} bytes`);
-    const body = route.body && parseBody(route.body, request);
+    const body = route.body && check(route.body, request.body, "body");
     const forwarded = route.prefersLeader && !isForwarded && (await this.#forward(route, request, peer.id));
     if (forwarded) return forwarded;
     const node = (isForwarded && request.node) || peer.id;
@@ -266,8 +265,4 @@ export class NodeSession {
     this.connection.refuse(error);
     void this.#deps.manager.clock.sleep(lingerMs).then(() => this.connection.destroy());
   }
-}
-
-function parseBody<T>(schema: z.ZodType<T>, { body }: RpcRequest): T {
-  return check(schema, body, "body");
 }

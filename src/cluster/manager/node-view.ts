@@ -1,6 +1,6 @@
 import type { Id } from "../../core/index.ts";
 import type { StoreEntry, StoreKey, StoreReader } from "../../core/store/index.ts";
-import type { AnyTable, Audience } from "../records/cluster-table.ts";
+import { type AnyTable, type Audience, tableOf } from "../records/cluster-table.ts";
 
 /** Identifies which nodes receive a record: an audience, followed by a node or topic ID if needed. */
 export type RecordScope = `${Audience} ${string}`;
@@ -100,8 +100,4 @@ export class NodeView {
     else this.#refs.set(topic, refs);
     return [topic];
   }
-}
-
-function tableOf(tables: readonly AnyTable[], key: StoreKey): AnyTable | undefined {
-  return tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
 }

@@ -12,19 +12,10 @@ import { advertisedAddressOf, nodeTable } from "../records/records.ts";
 import { localAddressFor } from "../rpc/managers.ts";
 import { usesSecondDir } from "./local-stores.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
-import { prepareHost } from "./prepare-host.ts";
+import { type AdvertiseOptions, prepareHost } from "./prepare-host.ts";
 
 /** The default manager TCP port, the same as Docker Swarm's. */
 export const managerPort = 2377;
-
-/** User-specified addresses for a manager. */
-export interface AdvertiseOptions {
-  readonly listen?: ManagerAddress | undefined;
-  /** A local IP address or interface name. */
-  readonly advertise?: string | undefined;
-  readonly dataPath?: string | undefined;
-  readonly wireguardPort?: number | undefined;
-}
 
 /**
  * Registers this host as a node of a new or restored cluster that it will manage. Propagates errors from

@@ -8,9 +8,11 @@ import { newPrivateKey } from "../wireguard/keys.ts";
 
 const defaultWireguardPort = 51_820;
 
-/** User options whose validity depends on whether the cluster uses WireGuard. */
-interface HostOptions {
+/** User-specified addresses for a node. */
+export interface AdvertiseOptions {
   readonly listen?: ManagerAddress | undefined;
+  /** A local IP address or interface name. */
+  readonly advertise?: string | undefined;
   readonly dataPath?: string | undefined;
   readonly wireguardPort?: number | undefined;
 }
@@ -23,7 +25,7 @@ export function prepareHost(
   facts: Pick<HostFacts, "udpPortUsers" | "missingFeature">,
   random: Random,
   token: string,
-  { listen, dataPath, wireguardPort }: HostOptions,
+  { listen, dataPath, wireguardPort }: AdvertiseOptions,
 ): MemberRecord["wireguard"] {
   const { dataPort, usesWireguard } = parseJoinToken(token);
   const invalid = (why: string) => new WeftError("INVALID_OPTION", why);

@@ -2,7 +2,6 @@ import { type Clock, isWeftError, type Job, type Jobs, type WeftError, waitUntil
 import type { Controller } from "../../network/cnm/index.ts";
 import type { RecordChanges } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { defaultTimes } from "../records/node-status.ts";
 import { clusterMtu } from "../records/records.ts";
 import type { Managers } from "../rpc/managers.ts";
 
@@ -97,9 +96,7 @@ export class RecordFollower {
     if (code !== "NODE_CLONED") return code === "NODE_REMOVED";
     const { clock, records } = this.#init;
     this.#clonedSince ??= clock.monotonic();
-    return (
-      clock.monotonic() - this.#clonedSince > 1.5 * (records.fabric?.times ?? defaultTimes).heartbeatTimeout
-    );
+    return clock.monotonic() - this.#clonedSince > 1.5 * records.heartbeatTimeout;
   }
 
   async #apply(changes: RecordChanges): Promise<void> {

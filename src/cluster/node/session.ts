@@ -23,7 +23,7 @@ import { notReadyReasonOf } from "../liveness/not-ready-reason.ts";
 import { NetworkController } from "../overlay/network-controller.ts";
 import { TunnelController } from "../overlay/tunnel-controller.ts";
 import { type Heartbeat, maxMessageLength, type ShutdownNotice } from "../protocol.ts";
-import { defaultTimes, type NodeStatus, nodeStatus } from "../records/node-status.ts";
+import { type NodeStatus, nodeStatus } from "../records/node-status.ts";
 import { Managers } from "../rpc/managers.ts";
 import type { NodeRpc } from "../rpc/node-rpc.ts";
 import { ReverseConnections } from "../rpc/reverse-connections.ts";
@@ -89,7 +89,7 @@ export class Session {
   #markReady = () => {};
 
   constructor(init: SessionInit) {
-    const { records, controller, overlay, wireguard, facts, network, clock, features } = init;
+    const { records, controller, overlay, features } = init;
     const jobs = init.jobs.group(this.#stop.signal, "cluster");
     this.#init = init;
     this.#group = jobs;
@@ -104,33 +104,18 @@ export class Session {
       ...deps,
       wake: () => void this.update(),
     });
-    this.tunnels = new TunnelController({ controller, overlay, facts, jobs });
-    this.#wireguard = new WireguardController({
-      records,
-      wireguard,
-      controller,
-      facts,
-      network,
-      clock,
-      jobs,
-    });
-    this.networks = new NetworkController({ records, controller, overlay, jobs });
-    this.paths = new Paths({ records, facts, network, clock });
+    this.tunnels = new TunnelController(deps);
+    this.#wireguard = new WireguardController(deps);
+    this.networks = new NetworkController(deps);
+    this.paths = new Paths(deps);
     this.remotes = new RemoteEndpoints(deps);
     this.follower = new RecordFollower({
-      records,
-      managers,
-      controller,
-      clock,
-      jobs,
+      ...deps,
       onRecords: (update) => this.#onRecords(update),
       onRemoved: (error) => void this.#onRemoved(error),
     });
     this.addresses = new AddressController({
-      records,
-      managers,
-      clock,
-      jobs,
+      ...deps,
       ipam: overlay.ipam,
       isFollowing: () => this.follower.isFollowing,
       sendNodeInfo: () => this.#nodeInfo.reconcileNow(),
@@ -348,7 +333,7 @@ export class Session {
       infoFailure: this.#jobs.facts.failure,
       streamFailure: this.removal ?? this.follower.job.failure,
       streamDownMs,
-      heartbeatTimeout: (records.fabric?.times ?? defaultTimes).heartbeatTimeout,
+      heartbeatTimeout: records.heartbeatTimeout,
     });
   }
 }

@@ -1,6 +1,6 @@
 import type { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
-import { type StoreValue, Table, type Transaction } from "../../core/store/index.ts";
+import { type StoreKey, type StoreValue, Table, type Transaction } from "../../core/store/index.ts";
 
 /**
  * Which nodes receive a table's records, in addition to the managers.
@@ -33,20 +33,12 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
   /** Caches the results of `readCopies`, since reads far outnumber updates. */
   readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
 
-  constructor({
-    name,
-    schema,
-    audience,
-    deleteWithNode,
-    isEphemeral,
-    topicOf,
-    indexes,
-  }: ClusterTableInit<R, Index>) {
-    super(name, schema, indexes);
-    this.audience = audience;
-    this.deleteWithNode = deleteWithNode ?? false;
-    this.isEphemeral = isEphemeral ?? false;
-    this.#topicOf = topicOf;
+  constructor(init: ClusterTableInit<R, Index>) {
+    super(init.name, init.schema, init.indexes);
+    this.audience = init.audience;
+    this.deleteWithNode = init.deleteWithNode ?? false;
+    this.isEphemeral = init.isEphemeral ?? false;
+    this.#topicOf = init.topicOf;
   }
 
   /** Returns the topic that a stored record subscribes its node to. Throws STORE. */
@@ -87,3 +79,8 @@ export type AnyTable = Pick<
   | "deleteAll"
   | "watch"
 >;
+
+/** Returns the table that a store key belongs to. */
+export function tableOf(tables: readonly AnyTable[], key: StoreKey): AnyTable | undefined {
+  return tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
+}

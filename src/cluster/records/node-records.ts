@@ -13,9 +13,9 @@ import type { RecordChanges, ShutdownNotice } from "../protocol.ts";
 import { AddressHolders } from "./address-holders.ts";
 import { type AssignedAddresses, assignedTable, subscriptionTable } from "./addresses.ts";
 import { type FabricRecord, fabricTable, settingsKey } from "./cluster-records.ts";
-import type { AnyTable, ClusterTable } from "./cluster-table.ts";
+import { type AnyTable, type ClusterTable, tableOf } from "./cluster-table.ts";
 import { MemberRecord } from "./member-record.ts";
-import { shutdownNoticeTable } from "./node-status.ts";
+import { defaultTimes, shutdownNoticeTable } from "./node-status.ts";
 import {
   type ClusterNetwork,
   type NodeRecord,
@@ -116,6 +116,11 @@ export class NodeRecords {
     return this.get(fabricTable, settingsKey);
   }
 
+  /** In ms. The default applies until the first records arrive. */
+  get heartbeatTimeout(): number {
+    return (this.fabric?.times ?? defaultTimes).heartbeatTimeout;
+  }
+
   get nodes(): readonly NodeRecord[] {
     return [...this.all(nodeTable).values()];
   }
@@ -169,13 +174,13 @@ export class NodeRecords {
   apply({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
       const all = Object.entries(Records);
-      const changes = all.filter(([key]) => this.#tableOf(key) !== undefined); // a newer manager may have more tables
+      const changes = all.filter(([key]) => tableOf(this.#tables, key) !== undefined); // a newer manager may have more tables
       const copies = parseResponse(() => this.#withChanges(Complete ? new Map() : this.#copies, changes));
       const assigned = parseResponse(() => assignedIn(all));
       if (Complete) this.addresses.clear();
       for (const [key, record] of assigned) this.addresses.apply(key, record);
       if (!Complete && changes.length === 0) return false;
-      const durable = changes.filter(([key]) => this.#tableOf(key)?.isEphemeral === false);
+      const durable = changes.filter(([key]) => tableOf(this.#tables, key)?.isEphemeral === false);
       const isDurable = Complete || durable.length > 0;
       // Persist first: after a crash, a task container with no stored record would be removed.
       if (isDurable)
@@ -219,10 +224,6 @@ export class NodeRecords {
       this.addresses.clear();
       this.#setCopies(new Map());
     });
-  }
-
-  #tableOf(key: StoreKey): AnyTable | undefined {
-    return this.#tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
   }
 
   /** Returns the replica with `changes` applied. Throws STORE if a value fails validation. */

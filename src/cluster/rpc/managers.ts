@@ -14,7 +14,6 @@ import { maxKnown, type RecordChanges } from "../protocol.ts";
 import { digestOf, withKnown } from "../records/known-records.ts";
 import type { ManagerAddress } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { defaultTimes } from "../records/node-status.ts";
 import { advertisedAddressOf, type NodeRecord } from "../records/records.ts";
 import { AdaptiveTimeout } from "./adaptive-timeout.ts";
 import { ManagerClient } from "./manager-client.ts";
@@ -368,14 +367,10 @@ export class Managers implements ManagerCaller {
     return this.#init.gossip()?.isAlive(id) === true;
   }
 
-  get #heartbeatTimeout(): number {
-    return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout;
-  }
-
   #connect(host: string): ManagerClient {
     const member = this.#init.records.joined;
     const { certificate, ca } = member.credentials;
-    const settings = [certificate, ca, member.manager.port, this.#heartbeatTimeout];
+    const settings = [certificate, ca, member.manager.port, this.#init.records.heartbeatTimeout];
     if (!deepEqual(settings, this.#settings)) this.reconnect();
     this.#settings = settings;
     const connection = this.#connections.get(host) ?? this.#open({ ...member.manager, host });
@@ -392,7 +387,7 @@ export class Managers implements ManagerCaller {
       member: records.joined,
       isRemoved: (id) => records.isRemoved(id),
       daemon: this.#daemon,
-      heartbeatTimeout: this.#heartbeatTimeout,
+      heartbeatTimeout: records.heartbeatTimeout,
     });
   }
 }

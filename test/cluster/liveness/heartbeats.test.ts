@@ -35,7 +35,12 @@ function setUp() {
   const jobs = testJobs(clock).group(end.signal);
   const stream = jobs.add("manager");
   const fake: unknown = {
-    records: { fabric: { times: state }, joined: { credentials: {} } },
+    records: {
+      get heartbeatTimeout() {
+        return state.heartbeatTimeout;
+      },
+      joined: { credentials: {} },
+    },
     managers: { call },
     jobs,
     stream,

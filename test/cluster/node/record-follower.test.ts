@@ -20,6 +20,7 @@ function follower() {
   const seen = { connects: [] as number[], repairs: [] as number[], removals: 0 };
   const next = () => new Promise<Message>((resolve) => messages.subscribe(resolve));
   const records = {
+    heartbeatTimeout: 8000,
     own,
     nodes: [own],
     apply: async (node: Node) => Object.assign(records, { own: node, nodes: [node] }),

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Role } from "../../../src/cluster/certificates/index.ts";
 import { formatPeerPath } from "../../../src/cluster/index.ts";
-import type { AdvertiseOptions } from "../../../src/cluster/node/first-manager.ts";
+import type { AdvertiseOptions } from "../../../src/cluster/node/prepare-host.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { identityOf } from "../../../src/linux/kernel/index.ts";
 import { MemoryCluster, MemoryHost } from "../simulation/memory-cluster.ts";
