@@ -6,10 +6,10 @@
 
 export { networkLossWarnings } from "../engines/index.ts";
 export { sendUnixDatagram } from "../linux/kernel/index.ts";
+export { readConfig } from "./config.ts";
 export { stopWithoutDaemon } from "./host-shutdown.ts";
 export {
   assertNoForeignFiles,
-  checkConfig,
   checkStore,
   examineHost,
   restoreStore,

@@ -28,8 +28,8 @@ export function daemonCommand(command: Command, context: CliContext): void {
 
 async function checkConfigFile({ config }: DaemonOptions, { environment }: CliContext): Promise<void> {
   if (config === undefined) throw new UsageError("--check-config requires --config FILE");
-  const { checkConfig } = await import("../../daemon/index.ts");
-  await checkConfig(resolve(environment.cwd(), config));
+  const { readConfig } = await import("../../daemon/index.ts");
+  readConfig(resolve(environment.cwd(), config));
 }
 
 const stoppingStatus = "Stopping; containers and networks stay up";

@@ -135,28 +135,19 @@ export class HostCluster implements ClusterOperations {
 
   async inspect(): Promise<Cluster> {
     const { manager } = this.#node;
-    const {
-      id,
-      created,
-      dataPort,
-      wireguardSubnet,
-      pools,
-      certificateExpiry,
-      heartbeatTimeout,
-      restartGrace,
-    } = manager.info();
+    const info = manager.info();
     const nodes = manager.nodes();
     const quorum = await this.#node.quorum();
     const { voters, needed, silent, leadership } = quorum;
     return {
-      Id: id,
-      Created: timeText(created),
-      DataPathPort: dataPort,
-      ...compact({ WireguardSubnet: wireguardSubnet }),
-      DefaultAddrPools: pools.map(({ base, size }) => ({ Base: base, Size: size })),
-      CertificateExpiry: certificateExpiry / 1000,
-      HeartbeatTimeout: heartbeatTimeout / 1000,
-      RestartGrace: restartGrace / 1000,
+      Id: info.id,
+      Created: timeText(info.created),
+      DataPathPort: info.dataPort,
+      ...compact({ WireguardSubnet: info.wireguardSubnet }),
+      DefaultAddrPools: info.pools.map(({ base, size }) => ({ Base: base, Size: size })),
+      CertificateExpiry: info.certificateExpiry / 1000,
+      HeartbeatTimeout: info.heartbeatTimeout / 1000,
+      RestartGrace: info.restartGrace / 1000,
       Nodes: nodes.length,
       Managers: nodes.filter(({ role }) => role === "manager").length,
       Quorum: {

@@ -16,7 +16,6 @@ import { diagnose, ruleSets } from "../../diagnostics/index.ts";
 import { LinuxFacts } from "../../linux/facts/index.ts";
 import { isMountPoint, requireRoot } from "../../linux/kernel/index.ts";
 import { checkRecords, restoreRecords } from "../../network/cnm/index.ts";
-import { readConfig } from "../config.ts";
 
 /** The result of a store integrity check. */
 export interface StoreReport {
@@ -68,11 +67,6 @@ export async function removeDir(dir: string, keep?: string): Promise<void> {
     lstatSync(dir, { throwIfNoEntry: false })?.isSymbolicLink();
   const paths = isKept ? unwanted.map((name) => join(dir, name)) : [dir];
   for (const path of paths) await removeTree(path);
-}
-
-/** Validates a config file. Throws INVALID_CONFIG. */
-export async function checkConfig(file: string): Promise<void> {
-  readConfig(file);
 }
 
 /** Runs the kernel and host checks of `weft doctor` without a daemon. Throws ROOT_REQUIRED or KernelError. */
