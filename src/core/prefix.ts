@@ -86,10 +86,6 @@ export function sizeOf(prefix: Prefix): bigint {
   return 1n << BigInt(bitsOf(familyOf(prefix)) - lengthOf(prefix));
 }
 
-export function firstAddress(prefix: Prefix): IpAddress {
-  return addressPart(prefix);
-}
-
 /** Returns the highest address of the prefix, which for IPv4 is the broadcast address. */
 export function lastAddress(prefix: Prefix): IpAddress {
   return addressFromBigInt(familyOf(prefix), addressToBigInt(addressPart(prefix)) + sizeOf(prefix) - 1n);
@@ -132,11 +128,8 @@ export function containsPrefix(outer: Prefix, inner: Prefix): boolean {
 
 /** Whether two prefixes overlap, which implies that one contains the other. */
 export function overlaps(a: Prefix, b: Prefix): boolean {
-  return rangesOverlap(rangeOf(a), rangeOf(b));
-}
-
-function rangesOverlap(a: PrefixRange, b: PrefixRange): boolean {
-  return a.family === b.family && a.first <= b.last && b.first <= a.last;
+  const [one, other] = [rangeOf(a), rangeOf(b)];
+  return one.family === other.family && one.first <= other.last && other.first <= one.last;
 }
 
 /** Orders prefixes by family, then by address, then by length: larger networks come first. */

@@ -1,5 +1,6 @@
 import { isIP } from "node:net";
 import type { AttachInput, ContainerEndpoint, EndpointConfig } from "../api/index.ts";
+import { compact } from "../core/index.ts";
 
 /** A network attachment for a container managed by an external engine. */
 export interface Attachment {
@@ -53,11 +54,7 @@ export function staticAddresses(
   const addresses = given.map((address) => address.replace(/\/.*/, ""));
   const ipv4 = addresses.find((address) => isIP(address) !== 6);
   const ipv6 = addresses.find((address) => isIP(address) === 6);
-  return {
-    ...(ipv4 !== undefined && { IPv4Address: ipv4 }),
-    ...(ipv6 !== undefined && { IPv6Address: ipv6 }),
-    ...(mac !== undefined && { MacAddress: mac }),
-  };
+  return compact({ IPv4Address: ipv4, IPv6Address: ipv6, MacAddress: mac });
 }
 
 /** Formats a port mapping for `weft run --publish`. An empty `hostIp` means all addresses. */

@@ -13,7 +13,6 @@ import {
   containsPrefix,
   defaultPrefix,
   familyOf,
-  firstAddress,
   type IpAddress,
   interfaceAddress,
   isWeftError,
@@ -70,7 +69,7 @@ test("splits an address such as 10.1.2.3/20 into IP, prefix length and subnet", 
 test("a prefix contains its first and last address and nothing outside that range", () => {
   fc.assert(
     fc.property(prefix, (one) => {
-      const first = firstAddress(one);
+      const first = addressPart(one);
       const last = lastAddress(one);
       assert.equal(parsePrefix(one), one);
       assert.equal(addressToBigInt(last) - addressToBigInt(first) + 1n, sizeOf(one));

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { WeftError } from "../index.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
@@ -64,11 +65,7 @@ async function runCheck(dir: string): Promise<CheckResult> {
     timeout: timeoutMs,
     killSignal: "SIGKILL",
   });
-  let output = "";
-  child.stdout.setEncoding("utf8").on("data", (text: string) => {
-    output += text;
-  });
-  await once(child, "close"); // rejects if the process fails to spawn
+  const [output] = await Promise.all([text(child.stdout), once(child, "close")]); // rejects if the process fails to spawn
   // A stalled disk can also cause a timeout, so don't report the store as corrupt.
   if (child.killed)
     throw new WeftError(

@@ -187,12 +187,10 @@ export class DockerEndpoints {
 }
 
 function endpointConfig({ network, addresses, macAddress }: CreatedEndpoint): EndpointConfig {
-  return {
+  return compact({
     Network: network.id,
-    ...compact({
-      IPv4Address: addresses.find(isIpv4),
-      IPv6Address: addresses.find(isIpv6),
-      MacAddress: macAddress,
-    }),
-  };
+    IPv4Address: addresses.find(isIpv4),
+    IPv6Address: addresses.find(isIpv6),
+    MacAddress: macAddress,
+  });
 }

@@ -5,7 +5,6 @@ import {
   defaultPrefix,
   type Family,
   familyOf,
-  firstAddress,
   type IpAddress,
   isWeftError,
   KeyedLock,
@@ -97,7 +96,7 @@ export class DockerIpam {
     const subnet = parsePrefix(pool.subnet);
     const reply = (address: string) => ({ Address: `${address}/${lengthOf(subnet)}`, Data: {} });
     if (Options.RequestAddressType === "com.docker.network.gateway")
-      return reply(Address === "" ? addToAddress(firstAddress(subnet), 1) : Address);
+      return reply(Address === "" ? addToAddress(addressPart(subnet), 1) : Address);
     const network = await this.#networkOf(pool);
     // Docker requests a network's auxiliary addresses before creating the network.
     if (network === undefined && Address !== "") return reply(Address);

@@ -1,4 +1,4 @@
-import { isIpv4, isIpv6, WeftError } from "../../core/index.ts";
+import { defaultPrefix, isIpv4, isIpv6, WeftError } from "../../core/index.ts";
 import { type EndpointRecord, handedOverLink, type Network } from "../../network/cnm/index.ts";
 import { formatPort, type JoinRequest } from "./messages.ts";
 
@@ -81,7 +81,7 @@ export function joinResponse(endpoint: EndpointRecord, publisher: Publisher, pre
     Gateway: gateways.find(isIpv4),
     GatewayIPv6: gateways.find(isIpv6),
     StaticRoutes: defaultOnLink.map((family) => ({
-      Destination: family === 4 ? "0.0.0.0/0" : "::/0",
+      Destination: defaultPrefix(family),
       RouteType: connectedRoute,
     })),
     // Set this flag only if the endpoint has no gateway, because it makes Docker ignore the endpoint's

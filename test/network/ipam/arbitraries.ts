@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import {
   addressFromBigInt,
+  addressPart,
   addressToBigInt,
-  firstAddress,
   type IpAddress,
   type Prefix,
   sizeOf,
@@ -13,5 +13,5 @@ export function addressIn(prefix: Prefix): fc.Arbitrary<IpAddress> {
   const last = sizeOf(prefix) - 1n;
   const offset = fc.oneof(fc.constantFrom(0n, last), fc.bigInt({ min: 0n, max: last }));
   const family = prefix.includes(":") ? 6 : 4;
-  return offset.map((at) => addressFromBigInt(family, addressToBigInt(firstAddress(prefix)) + at));
+  return offset.map((at) => addressFromBigInt(family, addressToBigInt(addressPart(prefix)) + at));
 }

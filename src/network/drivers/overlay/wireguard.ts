@@ -7,8 +7,8 @@
 
 import type { KeyObject } from "node:crypto";
 import {
+  addressPart,
   addToAddress,
-  firstAddress,
   type IpAddress,
   interfaceAddress,
   type Prefix,
@@ -54,7 +54,7 @@ export function probeBlocks({ number: own, relays }: WireguardConfig): ReadonlyM
 
 /** Returns a node's address within a block. */
 export function tunnelAddress(subnet: Prefix, block: number, node: number): IpAddress {
-  return addToAddress(firstAddress(subnet), block * blockSize + node);
+  return addToAddress(addressPart(subnet), block * blockSize + node);
 }
 
 interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "search"> {
