@@ -251,7 +251,7 @@ export class ClusterNode {
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
-    if (!force) assertCanLeave(this.#controller, this.#isLastManager, this.records);
+    if (!force) assertCanLeave(this.#controller, this.isLastManager, this.records);
     if (isWeftError(session.removal, "NODE_CLONED")) return this.#teardown(session); // the original stays in the cluster
     try {
       if (this.isQuorumMember) await this.setRole(this.records.joined.node, "worker", { force });
@@ -265,7 +265,7 @@ export class ClusterNode {
   /** On uninstall, erases local etcd data and force-leaves the cluster. Throws manager errors. */
   async decommission(): Promise<void> {
     await this.#etcd.erase();
-    if (this.member === undefined || this.#isLastManager) return;
+    if (this.member === undefined || this.isLastManager) return;
     const managers = new Managers({
       ...this.#init,
       network: this.#network,
@@ -391,7 +391,7 @@ export class ClusterNode {
     return votersAmong(this.records.nodes).some(({ id }) => id !== this.member?.node);
   }
 
-  get #isLastManager(): boolean {
+  get isLastManager(): boolean {
     return this.member?.management !== undefined && !this.#hasOtherManagers;
   }
 
@@ -420,7 +420,7 @@ export class ClusterNode {
     for (const feature of this.#init.features)
       if (this.#controller !== undefined) await feature.leave?.(this.#controller);
     await deleteClusterNetworks(this.#controller);
-    notifyPlugins(this.#controller, this.records, this.#isLastManager, this.#init.log);
+    notifyPlugins(this.#controller, this.records, this.isLastManager, this.#init.log);
     this.overlay.peers.clear();
     await this.#eraseState();
     for (const part of hostParts) await this.#controller?.planHost(part);

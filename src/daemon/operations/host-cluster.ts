@@ -103,8 +103,9 @@ export class HostCluster implements ClusterOperations {
   }
 
   async leave(options: { readonly force: boolean }): Promise<void> {
+    const skipCheck = options.force || this.#node.isLastManager; // which gets a more important warning
     // If no manager responds, leaving fails too, unless this node has already been removed.
-    const [volume] = options.force ? [] : await boundVolumes(this.#node).catch(() => []);
+    const [volume] = skipCheck ? [] : await boundVolumes(this.#node).catch(() => []);
     if (volume !== undefined)
       throw new WeftError(
         "CLUSTER_IN_USE",

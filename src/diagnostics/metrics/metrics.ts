@@ -61,7 +61,6 @@ class LoadedMetrics {
   readonly #registry: Prometheus.Registry;
   readonly #operations: Prometheus.Histogram<"operation" | "outcome">;
   readonly #gauges = new Map<string, Prometheus.Gauge | Prometheus.Counter>();
-
   readonly #collect: MetricSource;
 
   constructor(prometheus: typeof Prometheus, source: MetricSource) {

@@ -25,7 +25,7 @@ import {
   virtualTable,
 } from "../model/records.ts";
 import { allocatePorts, meshPorts } from "../scheduler/allocate-ports.ts";
-import { matches } from "../scheduler/constraints.ts";
+import { isEligible } from "../scheduler/constraints.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
 import { taskSettings } from "../scheduler/task-template.ts";
 import { loginTable, type SecretDeps } from "../secrets/index.ts";
@@ -201,11 +201,11 @@ function skipBackoff(transaction: Transaction, index: TaskIndex, service: Servic
 /** Throws INVALID_OPTION if new constraints would stop every task of a global service, as a typo would. */
 function checkGlobalConstraints(reader: StoreReader, desired: ServiceSpec, previous: ServiceSpec): void {
   const fits = ({ Constraints }: ServiceSpec) =>
-    nodeTable.list(reader).some((node) => matches(node, Constraints));
+    nodeTable.list(reader).some((node) => isEligible(node, Constraints));
   if (desired.Mode === "global" && fits(previous) && !fits(desired))
     throw new WeftError(
       "INVALID_OPTION",
-      `no node satisfies ${desired.Constraints.join(" and ")}, so all tasks of ${desired.Name} would stop. Fix the constraints, label a node first, or remove the service`,
+      `no active node satisfies ${desired.Constraints.join(" and ")}, so all tasks of ${desired.Name} would stop. Fix the constraints, label a node first, or remove the service`,
     );
 }
 

@@ -231,7 +231,12 @@ test("reports a problem when no node satisfies a global service's constraints", 
   await world.put({ Mode: "global", Constraints: ["node.labels.zone==a"] });
   await world.run(2000);
   assert.deepEqual(problems(), []);
-  await assert.rejects(world.put({ Constraints: ["node.labels.zone==typo"] }), /all tasks of web would stop/);
+  await world.addNode({ labels: { zone: "drained" }, availability: "drain" });
+  for (const zone of ["typo", "drained"])
+    await assert.rejects(
+      world.put({ Constraints: [`node.labels.zone==${zone}`] }),
+      /all tasks of web would stop/,
+    );
   await world.changeNode(node, { labels: {} });
   await world.run(2000);
   assert.deepEqual(problems(), [
