@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { isIP } from "node:net";
 import { addressOf } from "../../../../src/cli/foreground/local-server.ts";
 import { prepareShop, withExample } from "../../../e2e/cluster/example-stacks.ts";
 import { type ClusterFixture, clusterTests } from "../../../e2e/cluster/test-cluster.ts";
@@ -56,6 +57,12 @@ async function timed(what: string, waiting: Promise<unknown>): Promise<void> {
   console.log(`${what} after ${Math.round(performance.now() - start)} ms`);
 }
 
+/** Omits external hosts, whose cards come and go with their flows and may return in another cell. */
+async function lastingPositions(map: MapPage): Promise<Readonly<Record<string, string>>> {
+  const cards = Object.entries(await map.positions());
+  return Object.fromEntries(cards.filter(([name]) => name !== "external clients" && isIP(name) === 0));
+}
+
 async function showsTheShop(map: MapPage): Promise<void> {
   await map.line("allowed", "external clients", "shop_proxy").waitFor(attached);
   await map.line("allowed", "shop_proxy", "shop_app").waitFor(attached);
@@ -73,7 +80,7 @@ async function showsTheShop(map: MapPage): Promise<void> {
 }
 
 async function followsScaling(map: MapPage, { nodes: [one] }: ClusterFixture): Promise<void> {
-  const positions = await map.positions();
+  const positions = await lastingPositions(map);
   const hasFourTasks = map
     .card("shop_proxy")
     .filter({ hasText: "/4 tasks" })
@@ -85,7 +92,7 @@ async function followsScaling(map: MapPage, { nodes: [one] }: ClusterFixture): P
     one.ok("service", "scale", "shop_proxy=4"),
   ]);
   await timed("running tasks shown", map.card("shop_proxy").getByText("4/4 tasks").waitFor());
-  assert.deepEqual(await map.positions(), positions);
+  assert.deepEqual(await lastingPositions(map), positions);
 }
 
 async function showsDenial(map: MapPage, { lab, nodes: [one, , three] }: ClusterFixture): Promise<void> {
@@ -214,7 +221,7 @@ async function showsPartition(map: MapPage, { lab }: ClusterFixture): Promise<vo
 }
 
 async function survivesRestart(map: MapPage, { lab, nodes: [, two] }: ClusterFixture): Promise<void> {
-  const positions = await map.positions();
+  const positions = await lastingPositions(map);
   await lab.ok("kill", "node1");
   await map.page.getByRole("alert").getByText("weft lab start node1").waitFor();
   await lab.ok("start", "node1");
@@ -225,6 +232,6 @@ async function survivesRestart(map: MapPage, { lab, nodes: [, two] }: ClusterFix
     await lab.run(..."exec node2 weft exec newcomer wget -qO- http://proxy/".split(" "));
     return (await map.line("allowed", "newcomer", "shop_proxy").count()) > 0;
   });
-  const { newcomer: _, ...others } = await map.positions();
+  const { newcomer: _, ...others } = await lastingPositions(map);
   assert.deepEqual(others, positions);
 }
