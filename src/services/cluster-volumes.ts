@@ -33,6 +33,8 @@ import {
 } from "./model/storage.ts";
 import { assertNotMoving } from "./model/volume-move.ts";
 import { matches } from "./scheduler/constraints.ts";
+import { engineOf, replicasUsing } from "./volumes/plan-move.ts";
+import { announceMove } from "./volumes/protocol.ts";
 
 const allNodes = { nodes: "all", idleMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
@@ -196,7 +198,8 @@ export async function releaseVolume(
       .map((claim) => node.nodeRpc.hostnameOf(claim.node));
   const copies = move.to === undefined ? nodesWith("data", "network") : [move.to];
 
-  await store.transact(
+  const engine = engineOf(replicasUsing(store, holder.id, [name]));
+  const chosen = await store.transact(
     (transaction) => {
       assertNotMoving(transaction, name);
       putClaims(transaction, new Map([[name, claims]]));
@@ -226,9 +229,11 @@ export async function releaseVolume(
       if (copies.length === 0 && Directory === undefined)
         for (const service of affected) assertNodesChecked(transaction, service, name);
       if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
+      return target;
     },
     { afterWatchers: true },
   );
+  if (chosen !== undefined) await announceMove(node.nodeRpc, { name, engine }, holder.id, chosen.id);
   return {
     Node: holder.hostname,
     Copies: copies,

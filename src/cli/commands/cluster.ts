@@ -198,10 +198,7 @@ async function waitForNodes(context: CliContext): Promise<void> {
   );
 }
 
-/**
- * A restore reverts volume bindings, so a service whose volume has moved since the backup returns to the old
- * copy. Only the operator knows which copy is current.
- */
+/** A restore reverts volume bindings, so one may now point to an old copy. Only the operator can rebind it. */
 async function warnAboutVolumeCopies(context: CliContext): Promise<void> {
   const volumes = itemsOf(await context.client.clusterVolumes());
   const unbound = volumes.filter(({ BoundTo, IsReleased }) => BoundTo.length === 0 && !IsReleased);

@@ -9,11 +9,12 @@ import type { FilledTask } from "../model/placeholders.ts";
 import type { NodeVolume, StorageKind } from "../model/protocol.ts";
 import { mayPersistWrites, volumeKind } from "../model/storage.ts";
 import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
+import { assertCurrent } from "./stale-copies.ts";
 
 /**
  * Checks that a task's mounts will work, creates its new volumes, and returns the kind of each mount. Throws
- * INVALID_OPTION for a missing host path, VOLUME_NOT_FOUND for a bound volume that has disappeared, and the
- * executor's errors.
+ * INVALID_OPTION for a missing host path, VOLUME_NOT_FOUND for a bound volume that has disappeared,
+ * VOLUME_CONFLICT for a stale copy, and the executor's errors.
  */
 export async function prepareMounts(
   { container, spec }: Pick<FilledTask, "container"> & Partial<Pick<FilledTask, "spec">>,
@@ -33,6 +34,8 @@ export async function prepareMounts(
       "VOLUME_NOT_FOUND",
       `volume ${missing} has disappeared from node ${hostname}, or belongs to another engine there (see weft volume ls --all-nodes). Restore it, or start over with an empty volume: weft volume release --node ${hostname} ${missing}`,
     );
+  for (const volume of named.flatMap(({ Source }) => existing.get(Source) ?? []))
+    assertCurrent(volume, hostname);
 
   const kindOf = async (mount: Mount): Promise<StorageKind> => {
     const isFile =

@@ -11,11 +11,13 @@ import type { NodeRpc } from "../../cluster/index.ts";
 import { assertSpace, checkVolume, type VolumeFiles } from "../../containers/volumes/index.ts";
 import { isId, KeyedLock, shortId, WeftError } from "../../core/index.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "../agent/executor.ts";
+import { recordMove } from "../agent/stale-copies.ts";
 import { contentOf, kindOfVolume } from "../agent/task-storage.ts";
 import type { VolumeRef } from "../model/volume-move.ts";
 import {
   assertUnused,
   inspectRpc,
+  movedRpc,
   TransferRequest,
   transferRpc,
   usersOf,
@@ -50,6 +52,11 @@ export class LocalVolumes {
     init.nodeRpc.handle(inspectRpc, async (volume) => {
       const copy = await inspect(await this.#ownerOf(volume), volume.name);
       return copy === undefined ? [] : [copy];
+    });
+    init.nodeRpc.handle(movedRpc, async ({ from, to, ...volume }) => {
+      const directory = await directoryOf(await this.#ownerOf(volume), volume.name);
+      recordMove(init.nodeRpc, directory, from, to);
+      return [];
     });
     init.nodeRpc.handleStream(transferRpc, async (body) => {
       const request = TransferRequest.parse(body);

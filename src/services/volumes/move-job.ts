@@ -25,7 +25,7 @@ import { activeMove, type MoveRecord, moveKey, moveTable, type VolumeRef } from 
 import { movingTasks } from "../scheduler/move-fence.ts";
 import { templateFor } from "../scheduler/task-index.ts";
 import { checkPlacement } from "./plan-move.ts";
-import { assertUnused, callOn, inspectOn, runOn, usersOf } from "./protocol.ts";
+import { announceMove, assertUnused, callOn, inspectOn, runOn, usersOf } from "./protocol.ts";
 
 /** How long after the first interruption a move is still retried. Its services stay down until then. */
 const retryWindowMs = 300_000;
@@ -164,6 +164,7 @@ async function commit(context: MoveContext): Promise<void> {
     }
     moveTable.delete(transaction, moveKey);
   });
+  for (const volume of move.volumes) await announceMove(rpc, volume, move.from, move.to);
 }
 
 /** Lifts the fence. The target may hold complete copies, which go stale as soon as the tasks restart. */

@@ -4,6 +4,7 @@ import { z } from "zod";
 import { type Bytes, transfer } from "../../api/index.ts";
 import { type NodeRpc, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { type Id, isWeftError, readText, WeftError, withErrorContext } from "../../core/index.ts";
+import { IdText } from "../../core/store/index.ts";
 import { VolumeRef } from "../model/volume-move.ts";
 
 /** A node's copy of a volume. */
@@ -21,6 +22,17 @@ export type VolumeCopy = z.infer<typeof VolumeCopy>;
 
 /** Responds with no item if the node doesn't have the volume. */
 export const inspectRpc = nodeMethod({ name: "inspect-volume", body: VolumeRef, item: VolumeCopy });
+
+export const movedRpc = nodeMethod({
+  name: "volume-moved",
+  body: VolumeRef.extend({ from: IdText, to: IdText }),
+  item: z.never(),
+});
+
+/** Tells the nodes which copy is current. Best effort, since `from` may be gone for good. */
+export async function announceMove(rpc: NodeRpc, volume: VolumeRef, from: Id, to: Id): Promise<void> {
+  await rpc.collect(movedRpc, { ...volume, from, to }, { nodes: "all", idleMs: 15_000 });
+}
 
 export const transferRpc = "transfer-volume";
 export const TransferRequest = VolumeRef.extend({

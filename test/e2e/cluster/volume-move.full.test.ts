@@ -4,7 +4,9 @@ import { until } from "../until.ts";
 import { clusterTests } from "./test-cluster.ts";
 import { runningTasks } from "./test-services.ts";
 
-clusterTests()("moves a volume intact when any daemon is killed during the copy", async ({ lab, nodes }) => {
+const labTest = clusterTests();
+
+labTest("moves a volume intact when any daemon is killed during the copy", async ({ lab, nodes }) => {
   const [manager, second, third] = nodes;
   const rootfs = ["--rootfs", "/var/lib/rootfs"];
   const checksum = "busybox md5sum /data/file";
@@ -85,3 +87,27 @@ clusterTests()("moves a volume intact when any daemon is killed during the copy"
     await until(`${name} is back`, async () => (await runningTasks(manager, name))[0]?.Node === third.name);
   assert.equal(await manager.ok("service", "exec", "db", "sh", "-c", checksum), expected);
 });
+
+labTest(
+  "restoring a backup from before a move does not restart a service on its old data",
+  async ({ lab, nodes }) => {
+    const [manager, second, third] = nodes;
+    const options =
+      "--mount src=ledger,dst=/data --update-monitor 0s --stop-grace-period 1s --rootfs /var/lib/rootfs";
+    await second.ok("volume", "create", "ledger");
+    await manager.ok("service", "create", "--name=ledger", ...options.split(" "), "sleep", "100000");
+    const backup = join(lab.dir, "backup");
+    await manager.ok("cluster", "backup", "--plaintext", backup);
+    await manager.ok("volume", "move", "ledger", third.name);
+    await manager.ok("service", "exec", "ledger", "sh", "-c", "echo latest > /data/file");
+
+    await manager.ok("cluster", "restore", backup);
+    const remedy = `volume release --to ${third.name} ledger`;
+    await until("the stale copy is rejected", async () =>
+      (await manager.client.service("ledger")).Problems.join().includes(remedy),
+    );
+    await manager.ok(...remedy.split(" "));
+    await until("the service is back", async () => (await runningTasks(manager, "ledger")).length > 0);
+    assert.equal(await manager.ok("service", "exec", "ledger", "cat", "/data/file"), "latest");
+  },
+);

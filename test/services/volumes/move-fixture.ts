@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 import type { VolumeMoveProgress } from "../../../src/api/index.ts";
 import { HostVolumeData, LocalVolumes, Services } from "../../../src/services/index.ts";
@@ -25,7 +25,7 @@ export async function moveFixture(t: TestContext) {
   const sizes = { bytes: 4 };
   const users: string[] = [];
   const volumesOn = (number: number) => fixture.host(number).containers.volumes;
-  const dirOf = (number: number, name: string) => join(root, `${number}-${name}`);
+  const dirOf = (number: number, name: string) => join(root, `${number}-${name}`, "_data");
   const create = (number: number, Name: string, Labels = {}) => {
     const Mountpoint = dirOf(number, Name);
     mkdirSync(Mountpoint, { recursive: true });
@@ -50,7 +50,7 @@ export async function moveFixture(t: TestContext) {
       prepareVolume: async ({ Name, Labels }) => create(number, Name, Labels),
       async removeVolume(name) {
         volumesOn(number).delete(name);
-        rmSync(dirOf(number, name), { recursive: true });
+        rmSync(dirname(dirOf(number, name)), { recursive: true });
       },
     };
     const files: LocalVolumesInit["files"] = {
