@@ -142,6 +142,25 @@ test("applies policy changes to an open connection without closing it", () =>
     serverEnd.end();
   }));
 
+test("keeps connections that open or half-close while the first policy is applied", () =>
+  withHost(async (host) => {
+    const { create, set } = await setUp(host);
+    host.netns.exec("sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=0");
+    const start = async (name: string, ...args: string[]) => {
+      const { sandbox, ipv4 } = await create(name);
+      const script = fileURLToPath(new URL("./slow-requests-program.js", import.meta.url));
+      const child = host.run(sandbox, [process.execPath, script, ...args], ["pipe", "pipe", "inherit"]);
+      await once(child.stdout ?? assert.fail(), "data");
+      return { child, ipv4 };
+    };
+    const server = await start("db");
+    const client = await start("api", server.ipv4);
+    await set(db);
+    for (const { child } of [client, server]) child.stdin?.end("finish\n");
+    await until("the client has received every reply", () => client.child.exitCode !== null);
+    assert.deepEqual([client.child.exitCode, host.controller.policies.denials().denied], [0, []]);
+  }));
+
 test("a published port accepts only allowed clients, even through the userland proxy", () =>
   withHost(async (host) => {
     const { create, set } = await setUp(host, false);

@@ -86,7 +86,7 @@ function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number)
   });
 }
 
-/** An established TCP socket. */
+/** A TCP socket that is established or half-closed, so it can still carry data. */
 export interface ConnectedSocket {
   readonly address: IpAddress;
   readonly port: number;
@@ -102,13 +102,11 @@ export interface ConnectedSocket {
 /** Start of Linux's default ephemeral port range (ip_local_port_range in ip(7)). */
 const minEphemeralPort = 32_768;
 
-/** Returns a namespace's established TCP connections, up to a fixed limit. Throws KernelError. */
+/** Returns a namespace's open TCP connections, up to a fixed limit. Throws KernelError. */
 export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
-  const selection = {
-    protocol: "tcp",
-    states: (1 << tcpStates.established) | (1 << listenState.tcp),
-    port: 0,
-  } as const;
+  const { established, finWait1, finWait2, closeWait, listen } = tcpStates;
+  const states = (1 << established) | (1 << finWait1) | (1 << finWait2) | (1 << closeWait) | (1 << listen);
+  const selection = { protocol: "tcp", states } as const;
   const sockets = listSockets(netnsPath, selection, limits.connections, ({ payload }) => {
     const { family, address, port, peer, peerPort } = diagMsg.read(payload);
     return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort };

@@ -74,7 +74,12 @@ export async function untrackedFlows(
 }
 
 /** Returns a key that is the same for both directions of a connection. */
-function flowKey({ source, sourcePort, destination, destinationPort }: conntrack.Flow["original"]): string {
+export function flowKey({
+  source,
+  sourcePort,
+  destination,
+  destinationPort,
+}: conntrack.Flow["original"]): string {
   return [`${source} ${sourcePort}`, `${destination} ${destinationPort}`].sort().join(" ");
 }
 

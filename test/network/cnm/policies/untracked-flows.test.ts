@@ -108,3 +108,41 @@ test("tracks a connection in both directions if either end could be the server",
   fixture.facts.sysctls.clear();
   assert.deepEqual(await servers(), []);
 });
+
+for (const [pickedUp, lostRaces, expected] of [
+  ["not at all", 0, ["delete 0, add 10.1.0.9"]],
+  ["from the client", 0, ["delete 0, add 10.1.0.9"]],
+  ["from the server", 0, ["delete 0, add 10.1.0.9", "delete 1, add 10.1.0.9"]],
+  ["from the server", 1, ["delete 0, add 10.1.0.9", "delete 1, add 10.1.0.9", "delete 1, add 10.1.0.9"]],
+] as const)
+  test(`adds a connection that opens just before tracking starts (picked up ${pickedUp}, ${lostRaces} lost races)`, async (t) => {
+    const fixture = new RecordFixture();
+    const { facts, context, effects } = fixture;
+    const network = fixture.network("app");
+    const [client, db] = ["10.1.0.9", "10.1.0.2"];
+    fixture.container("db", { app: db });
+    const correct = flow(client, db);
+    const reversed = flow(db, client);
+    const entries = {
+      "not at all": [],
+      "from the client": [correct],
+      "from the server": [
+        { ...reversed, original: { ...reversed.original, sourcePort: 80, destinationPort: 40_000 } },
+      ],
+    }[pickedUp];
+    const isTracking = () => context.policyState.watchers.has(network.id);
+    t.mock.method(facts, "connectedSockets", () => (isTracking() ? [socket(db, client, true)] : []));
+    t.mock.method(facts, "trackedFlows", async () => {
+      if (!isTracking()) return [];
+      return effects.length > 1 + lostRaces ? [correct] : entries;
+    });
+    await startWatch(context, network);
+    assert.deepEqual(
+      effects.map(
+        (one) =>
+          one.effect === "replace-flows" &&
+          `delete ${one.deleted.length}, add ${one.added.map(({ original }) => original.source)}`,
+      ),
+      expected,
+    );
+  });
