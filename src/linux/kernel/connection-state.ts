@@ -6,14 +6,7 @@ const TCP_INFO = 11;
 const infoBytes = 160;
 
 /** The TCP states that weft distinguishes (include/net/tcp_states.h). */
-export const tcpStates = {
-  established: 1,
-  synSent: 2,
-  finWait1: 4,
-  finWait2: 5,
-  closeWait: 8,
-  listen: 10,
-} as const;
+export const tcpStates = { established: 1, synSent: 2, closeWait: 8, listen: 10 } as const;
 
 /** Decodes struct tcp_info (include/uapi/linux/tcp.h). Sizes are in bytes, and counts are in segments. */
 export function decodeTcpInfo(bytes: Uint8Array) {

@@ -27,7 +27,8 @@ const query = struct({
 });
 const diagMsg = struct({
   family: u8,
-  state: padding(3),
+  state: u8,
+  timer: padding(2),
   port: u16be,
   peerPort: u16be,
   address: { ...bytes, size: 16 },
@@ -86,7 +87,7 @@ function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number)
   });
 }
 
-/** A TCP socket that is established or half-closed, so it can still carry data. */
+/** A TCP socket that is established or closing, so it can still carry data. */
 export interface ConnectedSocket {
   readonly address: IpAddress;
   readonly port: number;
@@ -97,19 +98,23 @@ export interface ConnectedSocket {
    * ephemeral. This is a guess, since the kernel doesn't record which side connected.
    */
   readonly isServer: boolean;
+  /** True once either end has finished sending. */
+  readonly isClosing: boolean;
 }
 
 /** Start of Linux's default ephemeral port range (ip_local_port_range in ip(7)). */
 const minEphemeralPort = 32_768;
+/** FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING (include/net/tcp_states.h). */
+const closingStates = (1 << 4) | (1 << 5) | (1 << 8) | (1 << 9) | (1 << 11);
 
 /** Returns a namespace's open TCP connections, up to a fixed limit. Throws KernelError. */
 export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
-  const { established, finWait1, finWait2, closeWait, listen } = tcpStates;
-  const states = (1 << established) | (1 << finWait1) | (1 << finWait2) | (1 << closeWait) | (1 << listen);
+  const states = (1 << tcpStates.established) | (1 << listenState.tcp) | closingStates;
   const selection = { protocol: "tcp", states } as const;
   const sockets = listSockets(netnsPath, selection, limits.connections, ({ payload }) => {
-    const { family, address, port, peer, peerPort } = diagMsg.read(payload);
-    return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort };
+    const { family, state, address, port, peer, peerPort } = diagMsg.read(payload);
+    const isClosing = state !== tcpStates.established;
+    return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort, isClosing };
   });
   const served = new Set(sockets.filter(({ peerPort }) => peerPort === 0).map(({ port }) => port));
   return sockets

@@ -62,7 +62,8 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
     }),
   );
   for (const network of untracked)
-    for (const { original } of await untrackedFlows(context, network)) {
+    for (const { original, isClosing } of await untrackedFlows(context, network)) {
+      if (isClosing) continue;
       const {
         source: client,
         sourcePort,

@@ -52,7 +52,13 @@ export async function untrackedFlows(
         addresses,
       )) {
         const zone = zoneOf(socket.peer) ?? reported;
-        if (zone !== undefined) found.push({ original: tupleOf(socket), zone, reporter: socket.address });
+        if (zone !== undefined)
+          found.push({
+            original: tupleOf(socket),
+            zone,
+            isClosing: socket.isClosing,
+            reporter: socket.address,
+          });
       }
 
   // A container can forge sockets to fake a connection from a neighbor, so a connection between two local
@@ -70,7 +76,7 @@ export async function untrackedFlows(
     .filter(
       ({ original, reporter }) => reporter === original.destination || !locals.has(original.destination),
     )
-    .map(({ original, zone }) => ({ original, zone }));
+    .map(({ original, zone, isClosing }) => ({ original, zone, isClosing }));
 }
 
 /** Returns a key that is the same for both directions of a connection. */

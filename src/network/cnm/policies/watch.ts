@@ -1,5 +1,5 @@
 import type { Id } from "../../../core/index.ts";
-import type { conntrack } from "../../../linux/kernel/netlink/index.ts";
+import { conntrack } from "../../../linux/kernel/netlink/index.ts";
 import { type CnmContext, isOnHost } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { PolicyEvaluator } from "./evaluator.ts";
@@ -35,12 +35,12 @@ export async function startWatch(
     countWatcher(context, network.id, 1);
   }
   await applyPolicies(context);
-  if (!isNew) return;
 
-  // Containers kept connecting between the first listing and the start of tracking.
-  const known = new Set(added.map(({ original }) => flowKey(original)));
-  const missed = (await listOpen()).filter(({ original }) => !known.has(flowKey(original)));
-  if (missed.length > 0) await addMissedFlows(context, network, missed);
+  // Containers kept opening and closing connections between the first listing and the start of tracking. If
+  // a watcher started it earlier, there was no policy yet to settle which end is the server.
+  const isFirstPolicy = recordedPolicies(context)(network).length === 0 && policiesOf(network).length > 0;
+  if (isNew || (isFirstPolicy && managesFlows(context, network)))
+    await correctFlows(context, network, added, await listOpen());
 }
 
 /** Undoes one {@link startWatch} call, even a failed one. Throws kernel errors. */
@@ -77,19 +77,41 @@ async function replaceFlows(context: CnmContext, deleted: conntrack.Flow[], adde
     await context.reconciler.runEffects([{ effect: "replace-flows", deleted, added }]);
 }
 
-/** Adds entries while tracking is on, replacing any that conntrack has created with the roles reversed. */
-async function addMissedFlows(context: CnmContext, network: NetworkRecord, flows: Flows): Promise<void> {
-  await replaceFlows(context, [], flows);
-  // If a connection is listed in both directions, the first one wins.
-  const wanted = new Map(flows.toReversed().map((flow) => [flowKey(flow.original), flow]));
-  for (let attempt = 0; attempt < maxCorrections; attempt++) {
-    const reversed = (await bridgedFlows(context, network)).filter(
-      ({ original }) => wanted.get(flowKey(original))?.original.destination === original.source,
-    );
+/**
+ * Brings conntrack in line with the `open` connections while tracking is on. Deletes the `added` entries whose
+ * connections closed unseen, adds missing entries, and replaces those that have the roles reversed.
+ */
+async function correctFlows(
+  context: CnmContext,
+  network: NetworkRecord,
+  added: Flows,
+  open: Flows,
+): Promise<void> {
+  if (added.length + open.length === 0) return;
+  const [before, now] = [byConnection(added), byConnection(open)];
+  const closed = (await bridgedFlows(context, network)).filter(
+    ({ original, tcpState }) =>
+      tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED &&
+      before.has(flowKey(original)) &&
+      !now.has(flowKey(original)),
+  );
+  const missed = new Map([...now].filter(([key]) => !before.has(key)));
+  await replaceFlows(context, closed, [...missed.values()]);
+
+  for (let attempt = 0; attempt < maxCorrections && missed.size > 0; attempt++) {
+    const reversed = (await bridgedFlows(context, network)).filter(({ original }) => {
+      const wanted = missed.get(flowKey(original))?.original;
+      return wanted?.destination === original.source && wanted.destinationPort === original.sourcePort;
+    });
     if (reversed.length === 0) return;
-    const corrected = reversed.flatMap(({ original }) => wanted.get(flowKey(original)) ?? []);
+    const corrected = reversed.flatMap(({ original }) => missed.get(flowKey(original)) ?? []);
     await replaceFlows(context, reversed, corrected);
   }
+}
+
+/** Indexes flows by connection. If one is listed in both directions, the first wins. */
+function byConnection(flows: Flows): ReadonlyMap<string, conntrack.UntrackedFlow> {
+  return new Map(flows.toReversed().map((flow) => [flowKey(flow.original), flow]));
 }
 
 /** Sorts denied flows first, so that the denial wins if both ends claim to be the server. */

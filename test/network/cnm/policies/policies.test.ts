@@ -91,6 +91,7 @@ policyTest(
       peer: parseAddress(`10.1.0.${peer}`),
       peerPort,
       isServer,
+      isClosing: false,
     });
     facts.sockets.set(a.key, [socket(2, 40_000, 3, 80, false), socket(2, 81, 3, 40_001, true)]);
     facts.sockets.set(b.key, [socket(3, 80, 2, 40_000, true)]);
@@ -105,7 +106,7 @@ policyTest(
     };
     assert.deepEqual(
       effects.filter(({ effect }) => effect === "replace-flows"),
-      [{ effect: "replace-flows", deleted: [], added: [{ original, zone: 0 }] }],
+      [{ effect: "replace-flows", deleted: [], added: [{ original, zone: 0, isClosing: false }] }],
     );
   },
 );

@@ -10,7 +10,14 @@ import { idOf, RecordFixture } from "./record-fixture.ts";
 /** Describes one end of a connection from client port 40000 to server port 80. */
 function socket(address: string, peer: string, isServer: boolean) {
   const [port, peerPort] = isServer ? [80, 40_000] : [40_000, 80];
-  return { address: parseAddress(address), port, peer: parseAddress(peer), peerPort, isServer };
+  return {
+    address: parseAddress(address),
+    port,
+    peer: parseAddress(peer),
+    peerPort,
+    isServer,
+    isClosing: false,
+  };
 }
 
 function flow(client: string, dialed: string, { server = dialed, zone = 0 } = {}) {
@@ -19,10 +26,26 @@ function flow(client: string, dialed: string, { server = dialed, zone = 0 } = {}
   return {
     id: 1,
     status: 0,
+    tcpState: 3,
     zone,
     original,
     reply: { ...original, source: parseAddress(server), sourcePort: 80 },
   };
+}
+
+/** The entry that conntrack creates when the first packet it sees comes from the server. */
+function reversedFlow(client: string, server: string) {
+  const entry = flow(server, client);
+  return { ...entry, original: { ...entry.original, sourcePort: 80, destinationPort: 40_000 } };
+}
+
+/** Summarizes each conntrack change as the number of deleted entries and the clients of the added ones. */
+function changesIn({ effects }: RecordFixture): readonly string[] {
+  return effects.flatMap((one) =>
+    one.effect === "replace-flows"
+      ? `delete ${one.deleted.length}, add ${one.added.map(({ original }) => original.source).join() || "none"}`
+      : [],
+  );
 }
 
 test("lists an overlay container's connections by inspecting its sockets", async () => {
@@ -67,7 +90,11 @@ test("lists connections from container sockets when bridge traffic bypasses conn
   fixture.network("app");
   fixture.network("wire", { driver: "macvlan" });
   fixture.container("db", { app: "10.1.0.2", wire: "10.2.0.2" });
-  facts.sockets.set("db", [socket("10.1.0.2", "10.1.0.9", false), socket("10.2.0.2", "10.2.0.9", false)]);
+  facts.sockets.set("db", [
+    socket("10.1.0.2", "10.1.0.9", false),
+    socket("10.2.0.2", "10.2.0.9", false),
+    { ...socket("10.1.0.2", "10.1.0.7", false), isClosing: true },
+  ]);
   facts.flows.set("host", [
     flow("10.1.0.2", "10.1.0.8"),
     flow("10.1.0.2", "10.1.0.1"),
@@ -122,13 +149,10 @@ for (const [pickedUp, lostRaces, expected] of [
     const [client, db] = ["10.1.0.9", "10.1.0.2"];
     fixture.container("db", { app: db });
     const correct = flow(client, db);
-    const reversed = flow(db, client);
     const entries = {
       "not at all": [],
       "from the client": [correct],
-      "from the server": [
-        { ...reversed, original: { ...reversed.original, sourcePort: 80, destinationPort: 40_000 } },
-      ],
+      "from the server": [reversedFlow(client, db)],
     }[pickedUp];
     const isTracking = () => context.policyState.watchers.has(network.id);
     t.mock.method(facts, "connectedSockets", () => (isTracking() ? [socket(db, client, true)] : []));
@@ -137,12 +161,43 @@ for (const [pickedUp, lostRaces, expected] of [
       return effects.length > 1 + lostRaces ? [correct] : entries;
     });
     await startWatch(context, network);
-    assert.deepEqual(
-      effects.map(
-        (one) =>
-          one.effect === "replace-flows" &&
-          `delete ${one.deleted.length}, add ${one.added.map(({ original }) => original.source)}`,
-      ),
-      expected,
-    );
+    assert.deepEqual(changesIn(fixture), expected);
   });
+
+test("deletes the entry of a connection that closes just before tracking starts", async (t) => {
+  const fixture = new RecordFixture();
+  const network = fixture.network("app");
+  const [gone, staying, db] = ["10.1.0.8", "10.1.0.9", "10.1.0.2"];
+  fixture.container("db", { app: db });
+  const isTracking = () => fixture.context.policyState.watchers.has(network.id);
+  t.mock.method(fixture.facts, "connectedSockets", () =>
+    (isTracking() ? [staying] : [gone, staying]).map((client) => socket(db, client, true)),
+  );
+  t.mock.method(fixture.facts, "trackedFlows", async () =>
+    isTracking() ? [gone, staying, "10.1.0.7"].map((client) => flow(client, db)) : [],
+  );
+  await startWatch(fixture.context, network);
+  assert.deepEqual(changesIn(fixture), [`delete 0, add ${gone},${staying}`, "delete 1, add none"]);
+});
+
+test("the first policy corrects a client that posed as the server while flows were being watched", async (t) => {
+  const fixture = new RecordFixture();
+  const { facts, context, effects } = fixture;
+  const network = fixture.network("app");
+  const [web, db] = ["10.1.0.2", "10.1.0.3"];
+  fixture.container("web", { app: web });
+  fixture.container("db", { app: db });
+  await startWatch(context, network);
+  facts.sockets
+    .set("web", [{ ...socket(web, db, false), isServer: true }])
+    .set("db", [socket(db, web, true)]);
+  t.mock.method(facts, "trackedFlows", async () => [
+    effects.length < 2 ? reversedFlow(web, db) : flow(web, db),
+  ]);
+  await startWatch(context, network);
+  assert.deepEqual(changesIn(fixture), []);
+  await startWatch(context, network, () => [
+    { name: "db", network: "app", select: { container: "db" }, ingress: [] },
+  ]);
+  assert.deepEqual(changesIn(fixture), [`delete 0, add ${web}`, `delete 1, add ${web}`]);
+});

@@ -179,17 +179,19 @@ function updateFlow(
   };
 }
 
-/** An established TCP connection that conntrack isn't tracking. `zone` applies to both directions. */
-export type UntrackedFlow = Pick<Flow, "original" | "zone">;
+/** A TCP connection that conntrack isn't tracking. `zone` applies to both directions. */
+export type UntrackedFlow = Pick<Flow, "original" | "zone"> & { readonly isClosing: boolean };
 
 /** Status bits of an established connection: IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
 const openStatus = 0x2 | 0x4 | 0x8;
 /** IP_CT_TCP_FLAG_BE_LIBERAL and its mask. Skips window checks, as sequence numbers are unknown. */
 const liberal = 0x0808;
-/** Default value of nf_conntrack_tcp_timeout_established. */
-const establishedSeconds = 432_000;
+/** Conntrack's ESTABLISHED and FIN_WAIT states, with their default timeouts in seconds. */
+const established = { state: TCP_CONNTRACK_ESTABLISHED, timeout: 432_000 };
+const finWait = { state: 4, timeout: 120 };
 
-function addFlow({ original, zone }: UntrackedFlow): NetlinkRequest {
+function addFlow({ original, zone, isClosing }: UntrackedFlow): NetlinkRequest {
+  const { state, timeout } = isClosing ? finWait : established;
   const { source, destination, protocol, sourcePort, destinationPort } = original;
   const reply = {
     source: destination,
@@ -207,10 +209,8 @@ function addFlow({ original, zone }: UntrackedFlow): NetlinkRequest {
       original: tupleToWire(original),
       reply: tupleToWire(reply),
       status: openStatus,
-      protocolInfo: {
-        tcp: { state: TCP_CONNTRACK_ESTABLISHED, originalFlags: liberal, replyFlags: liberal },
-      },
-      timeout: establishedSeconds,
+      protocolInfo: { tcp: { state, originalFlags: liberal, replyFlags: liberal } },
+      timeout,
       zone,
     }),
   };
