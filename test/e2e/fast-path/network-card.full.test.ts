@@ -10,6 +10,7 @@ import { ownNetns, runProgram } from "../../support/peers/programs.ts";
 import { withNetworkCards } from "../../support/vm/network-cards.ts";
 import { type FamilyName, families } from "../attack.ts";
 import { type OverlayFixture, type OverlayHost, vni, withOverlay } from "../overlay-fixture.ts";
+import { until } from "../until.ts";
 import { type Connection, type Route, roundTrips, untilCached, withConnections } from "./connections.ts";
 import { assertNoChecksumErrors, connectPaths, linksOf } from "./paths.ts";
 
@@ -87,6 +88,11 @@ for (const underlay of families) {
 
       const hub = RawLink.open(fixture.neighbor.path, "eth0");
       try {
+        // The emulated card briefly stops receiving when it enters promiscuous mode.
+        await until("the capture has started", async () => {
+          await roundTrips(plain, 1, Buffer.from("capture check"));
+          return hub.drain().some((frame) => frame.includes("capture check"));
+        });
         for (let round = 0; round < 3; round++) {
           await untilCached(plain, one.host, three.host);
           const visible = [];
