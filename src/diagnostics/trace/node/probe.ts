@@ -54,27 +54,41 @@ const options = {
 const PMTUDISC_DO = 2;
 /** Fallback ports, above both Linux's default ephemeral range and weft's resolver port. */
 const sparePorts = { from: 61_100, count: 4400 } as const;
+/** Enough for about 20 traces of a blocked path. */
+const maxRecentPorts = 1024;
 
-/** Picks each probe's source port or ICMP echo ID. Ports are ephemeral, to look like real traffic. */
+/**
+ * Picks each probe's source port or ICMP echo ID. Ports are ephemeral, to look like real traffic.
+ *
+ * Skips `recentPorts` and adds the new ones to it. An unanswered probe stays in conntrack for two minutes, and
+ * a probe from the same port would inherit its NAT mapping and TCP window.
+ */
 export function assignTags(
   netns: string,
   sender: Sender,
   packets: readonly Packet[],
   random: Random,
+  recentPorts: Set<number>,
 ): { readonly probes: Probe[]; readonly hasNoFreePort: boolean } {
   const spare =
     sparePorts.from + (Buffer.from(random.bytes(2)).readUInt16BE() % (sparePorts.count - packets.length));
   const sockets: number[] = [];
   let hasNoFreePort = false;
-  const tagFor = (address: IpAddress, at: number) => {
+  const tagFor = (address: IpAddress, at: number): number => {
     if (sender.protocol === "icmp") return spare + at;
     const fd = open(netns, sender.protocol, address);
     sockets.push(fd);
-    if (errnoOf(() => sys.bind(fd, socketAddress(families[familyOf(address)].any, 0), "probe")) === undefined)
-      return sys.getsockname(fd).readUInt16BE(2);
+    if (
+      errnoOf(() => sys.bind(fd, socketAddress(families[familyOf(address)].any, 0), "probe")) === undefined
+    ) {
+      const port = sys.getsockname(fd).readUInt16BE(2);
+      if (recentPorts.has(port)) return tagFor(address, at); // the open socket keeps the port from recurring
+      recentPorts.add(port);
+      return port;
+    }
     // bind() found no free port, but connect() can reuse ports, so try that before reporting port exhaustion.
     const errno =
-      at === 0
+      sockets.length === 1
         ? errnoOf(() => sys.connectNow(fd, socketAddress(address, sender.port ?? 0), address))
         : undefined;
     hasNoFreePort ||= errno === "EADDRNOTAVAIL" || errno === "EAGAIN";
@@ -85,6 +99,7 @@ export function assignTags(
     return { probes, hasNoFreePort };
   } finally {
     for (const fd of sockets) sys.close(fd);
+    for (const port of [...recentPorts].slice(0, -maxRecentPorts)) recentPorts.delete(port);
   }
 }
 

@@ -35,6 +35,7 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
   const { node, controller, clock } = deps;
   const { nodeRpc } = node;
   const watches = new Map<Id, { readonly watch: NodeTracer; readonly ended: AbortController }>();
+  const recentPorts = new Set<number>();
   const end = async (id: Id) => {
     const { watch, ended } = watches.get(id) ?? {};
     watches.delete(id);
@@ -67,10 +68,10 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
     await resolveTarget(deps, sender, to, isIpv6),
   ]);
   nodeRpc.handle(sendRpc, ({ packets, ...spec }) =>
-    sendProbes(deps, spec, assignTags(netnsOf(deps, spec), spec, packets, deps.random).probes),
+    sendProbes(deps, spec, assignTags(netnsOf(deps, spec), spec, packets, deps.random, recentPorts).probes),
   );
   nodeRpc.handle(tagRpc, ({ packets, ...spec }) => [
-    assignTags(netnsOf(deps, spec), spec, packets, deps.random),
+    assignTags(netnsOf(deps, spec), spec, packets, deps.random, recentPorts),
   ]);
   nodeRpc.handle(watchRpc, (round) => {
     requireFeatures(deps.facts, "weft trace", "nftables trace");
