@@ -17,7 +17,14 @@ import { listBoundVolumes } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
 import { assertNodesChecked, checkVolumePlacement } from "./manager/volume-checks.ts";
 import { type NodeVolume, volumesRpc } from "./model/protocol.ts";
-import { hasEnded, mayReturn, type ServiceRecord, taskKey, taskTable } from "./model/records.ts";
+import {
+  hasEnded,
+  mayReturn,
+  type ServiceRecord,
+  serviceTable,
+  taskKey,
+  taskTable,
+} from "./model/records.ts";
 import {
   type Binding,
   bindingKey,
@@ -40,13 +47,19 @@ const allNodes = { nodes: "all", idleMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */
 const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
-/** Asks all nodes for existing copies of the services' volumes. Skips volumes that are already bound. */
+/**
+ * Asks all nodes for existing copies of the services' volumes. Skips the bound volumes of existing services.
+ * A recreated service may have run elsewhere since it was bound, for example in Swarm.
+ */
 export function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<VolumeClaims> {
+  const { store } = node.manager;
   const users = new Map<string, ServiceSpec>();
-  for (const spec of specs)
+  for (const spec of specs) {
+    const isNew = serviceTable.find(store, "name", spec.Name.toLowerCase()).length === 0;
     for (const slot of statefulSlots({ id: noId, spec }))
       for (const { name } of localVolumes({ id: noId, spec }, slot))
-        if (!bindingTable.has(node.manager.store, bindingKey(spec.Name, slot, name))) users.set(name, spec);
+        if (isNew || !bindingTable.has(store, bindingKey(spec.Name, slot, name))) users.set(name, spec);
+  }
   return survey(node, users);
 }
 

@@ -62,6 +62,44 @@ test("schedules a service on the node that already has the service's volume", as
   await assert.rejects(services.releaseVolume("data", {}), /bound to host1, host3/);
 });
 
+/** Leaves the volume of a removed service bound to host2, with a newer copy on host3. */
+async function withNewerCopy() {
+  const hosts = await threeHosts();
+  const { services, run, addVolume } = hosts;
+  addVolume(2);
+  await run(services.createService(specWith("db", [volume()])));
+  await run(services.removeService("db"));
+  addVolume(3);
+  return hosts;
+}
+
+for (const name of ["db", "renamed"])
+  test(`a service recreated as ${name} stays on its bound node, and warns once about another copy`, async () => {
+    const { fixture, services, run } = await withNewerCopy();
+    const { Warnings } = await run(services.createService(specWith(name, [volume()])));
+    assert.match(Warnings.join(), /uses volume data on host2, but host3 has a copy.*release --to host3 data/);
+    assert.deepEqual(fixture.counts(), [0, 1, 0]);
+    const { Spec, Version } = await services.service(name);
+    const updated = await run(services.updateService(name, { ...Spec, ForceUpdate: 1 }, Version));
+    assert.deepEqual(updated.Warnings, []);
+  });
+
+test("suggests rebinding when a recreated service is constrained to another copy", async () => {
+  const { fixture, services, run } = await withNewerCopy();
+  const spec = specWith("db", [volume()], { Constraints: ["node.hostname==host3"] });
+  await assert.rejects(run(services.createService(spec)), /run weft volume release --to host3 data/);
+  await run(services.releaseVolume("data", { to: "host3" }));
+  assert.deepEqual((await run(services.createService(spec))).Warnings, []);
+  assert.deepEqual(fixture.counts(), [0, 0, 1]);
+});
+
+test("an unreachable node does not block recreating a service that is bound elsewhere", async () => {
+  const { fixture, services, run } = await withNewerCopy();
+  await fixture.host(3).powerOff();
+  await run(services.createService(specWith("db", [volume()])));
+  assert.deepEqual(fixture.counts(), [0, 1, 0]);
+});
+
 test("does not recreate a deleted volume until the user unpins the volume from its node", async () => {
   const { fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));

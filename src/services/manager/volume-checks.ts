@@ -1,7 +1,7 @@
 // Volume validation and notices for commands that create or update a service.
 
 import { isGlobal, type ServiceSpec } from "../../api/index.ts";
-import { nodeTable } from "../../cluster/index.ts";
+import { type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
@@ -45,6 +45,11 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
         throw conflict(
           `its relative bind mounts are on ${excluded.hostname}, which the constraints of ${Name} exclude. To move the service, scale it to 0, copy the files and run weft volume release ${name}`,
         );
+      const copy = ignoredCopies(reader, location).find((node) => matches(node, Constraints));
+      if (excluded !== undefined && copy !== undefined)
+        throw conflict(
+          `${where(location)}, which the constraints of ${Name} exclude, and ${copy.hostname} has a copy that may differ. To use that copy, run weft volume release --to ${copy.hostname} ${name}. To replace it, remove it, allow both nodes and run weft volume move ${name} ${copy.hostname}`,
+        );
       if (excluded !== undefined)
         throw conflict(
           `${where(location)}, which the constraints of ${Name} exclude. To move the service, allow both nodes and run weft volume move ${name} NODE. To leave the data behind, scale it to 0 and run weft volume release --node ${excluded.hostname} ${name}`,
@@ -62,6 +67,13 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
         );
     }
   }
+}
+
+/** Returns the other nodes with data in a volume that is bound to one node. Omits released copies. */
+function ignoredCopies(reader: StoreReader, { name, isPerNode }: VolumeLocation): readonly NodeRecord[] {
+  const holders = new Set(bindingTable.find(reader, "volume", name).map(({ node }) => node.id));
+  if (isPerNode || holders.size !== 1) return [];
+  return claimants(reader, name, "data").filter(({ id }) => !holders.has(id));
 }
 
 /** Throws VOLUME_CONFLICT if an eligible node has not reported whether it has the volume. */
@@ -104,6 +116,11 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
       (location) =>
         `service ${Name} uses the existing volume ${location.name} on ${nodeNames(reader, location)}`,
     );
+  for (const location of locations)
+    for (const { hostname } of ignoredCopies(reader, location).filter((node) => !isOn(location, node.id)))
+      notices.push(
+        `service ${Name} uses volume ${location.name} on ${nodeNames(reader, location)}, but ${hostname} has a copy that may differ. To use that copy, scale the service to 0 and run weft volume release --to ${hostname} ${location.name}`,
+      );
 
   const project = projectOf(service.spec);
   const home = locations.find(({ name }) => name === project?.Volume);
