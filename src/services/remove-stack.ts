@@ -1,5 +1,5 @@
 import type { StackChange } from "../api/index.ts";
-import { type ClusterNetwork, type ClusterNode, isResponsive } from "../cluster/index.ts";
+import { type ClusterNetwork, type ClusterNode, isResponsive, nodeTable } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
 import { type HostPolicies, writePolicies } from "../policy/index.ts";
 import { followChanges } from "./manager/follow-changes.ts";
@@ -7,7 +7,7 @@ import { assertNoServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
-import { serviceTable } from "./model/records.ts";
+import { hasEnded, mayReturn, serviceTable, type TaskRecord } from "./model/records.ts";
 import { deleteSecret, latestSecrets } from "./secrets/index.ts";
 
 /** Retry interval for removing a network. */
@@ -17,9 +17,10 @@ const waitForEndpointsMs = 15_000;
 
 /**
  * Removes a stack's services, waits for their tasks to stop, then removes its secrets, configs, networks and
- * policies. Safe to retry after an error. Throws STACK_NOT_FOUND if there is no such stack, and
- * POLICY_REJECTED if a policy test depends on the stack's policies. Throws SECRET_IN_USE or
- * NETWORK_HAS_ENDPOINTS if a resource is used outside the stack.
+ * policies. Warns about tasks on unreachable nodes instead of waiting. Safe to retry after an error.
+ *
+ * Throws STACK_NOT_FOUND if there is no such stack, and POLICY_REJECTED if a policy test depends on the
+ * stack's policies. Throws SECRET_IN_USE or NETWORK_HAS_ENDPOINTS if a resource is used outside the stack.
  */
 export async function removeStack(
   node: ClusterNode,
@@ -35,6 +36,13 @@ export async function removeStack(
     .filter(({ labels }) => labels[stackLabel] === name);
   const policies = otherPolicies(node.manager.store, name);
   await hostPolicies.removeFromCluster(policies, true);
+  // List the tasks first, because removing a service can delete the records of its unreachable tasks.
+  const tasks = new Map(
+    services
+      .all()
+      .filter(({ spec }) => spec.Labels[stackLabel] === name)
+      .map(({ id, spec }) => [spec.Name, services.index.tasksOf(id)]),
+  );
   const changes = await services.deploy({ name, networks: [], services: [], prune: true });
   if (changes.length + secrets.length + networks.length + policies.length === 0)
     throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found. Run weft stack ls to list stacks`);
@@ -58,7 +66,7 @@ export async function removeStack(
     ({ Node, Reason }) => `${Node} may still enforce the previous policies: ${Reason}`,
   );
   return [
-    ...changes,
+    ...changes.map((change) => withUnreachableTasks(node, change, tasks.get(change.Name) ?? [])),
     ...secrets.map(({ kind: Kind, name: Name }): StackChange => ({ Kind, Name, Action: "removed" })),
     ...networks.map(({ name: Name }): StackChange => ({ Kind: "network", Name, Action: "removed" })),
     ...policies.map(
@@ -70,6 +78,23 @@ export async function removeStack(
       }),
     ),
   ];
+}
+
+/** Adds a warning to a service's removal if some nodes could not confirm that its `tasks` have stopped. */
+function withUnreachableTasks(
+  { manager }: ClusterNode,
+  change: StackChange,
+  tasks: readonly TaskRecord[],
+): StackChange {
+  const used = new Set(tasks.filter((task) => !hasEnded(task) || mayReturn(task)).map(({ node }) => node));
+  const Warnings = nodeTable
+    .list(manager.store)
+    .filter(({ id }) => used.has(id) && !isResponsive(manager.statusOf(id)))
+    .map(
+      ({ hostname }) =>
+        `service ${change.Name} may still be running on ${hostname}, which is unreachable. Its tasks stop when the node reconnects`,
+    );
+  return Warnings.length === 0 ? change : { ...change, Warnings };
 }
 
 /**

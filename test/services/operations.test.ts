@@ -125,6 +125,28 @@ test("stack removal does not wait for the tasks of a concurrent redeploy", async
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
 });
 
+for (const [failure, seconds] of [
+  ["kill", 0],
+  ["kill", 20],
+  ["stop", 1],
+  ["powerOff", 60],
+] as const)
+  test(`stack removal warns about tasks on an unreachable node (${seconds} s after ${failure})`, async () => {
+    const { fixture, services, during } = await twoHosts();
+    const Services = ["host1", "host2"].map((host) =>
+      specOf(`shop_${host}`, "front", { Constraints: [`node.hostname==${host}`] }),
+    );
+    await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
+    await fixture.pass(2);
+    await during(fixture.host(2)[failure]());
+    await fixture.pass(seconds);
+    const changes = await during(services.removeStack("shop", signal));
+    assert.match(
+      changes.flatMap(({ Warnings = [] }) => Warnings).join("\n"),
+      /^service shop_host2 may still be running on host2,.*$/,
+    );
+  });
+
 test("filters the cluster's task list by criteria such as node and service", async () => {
   const { fixture, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
