@@ -7,7 +7,7 @@ import { assertNoServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
-import { hasEnded, mayReturn, serviceTable, type TaskRecord } from "./model/records.ts";
+import { hasEnded, serviceTable, type TaskRecord } from "./model/records.ts";
 import { deleteSecret, latestSecrets } from "./secrets/index.ts";
 
 /** Retry interval for removing a network. */
@@ -86,7 +86,9 @@ function withUnreachableTasks(
   change: StackChange,
   tasks: readonly TaskRecord[],
 ): StackChange {
-  const used = new Set(tasks.filter((task) => !hasEnded(task) || mayReturn(task)).map(({ node }) => node));
+  const used = new Set(
+    tasks.filter((task) => !hasEnded(task) || task.status.state === "orphaned").map(({ node }) => node),
+  );
   const Warnings = nodeTable
     .list(manager.store)
     .filter(({ id }) => used.has(id) && !isResponsive(manager.statusOf(id)))

@@ -147,6 +147,18 @@ for (const [failure, seconds] of [
     );
   });
 
+test("stack removal warns about an unreachable task that has already been replaced", async () => {
+  const { fixture, services, during } = await twoHosts();
+  const Services = [specOf("shop_web", "front", { Replicas: 2 })];
+  await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
+  await fixture.pass(2);
+  await fixture.host(2).kill();
+  await fixture.pass(120);
+  assert.deepEqual(fixture.counts(), [2, 1]);
+  const [removal] = await during(services.removeStack("shop", signal));
+  assert.match(String(removal?.Warnings), /may still be running on host2/);
+});
+
 test("filters the cluster's task list by criteria such as node and service", async () => {
   const { fixture, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
