@@ -32,6 +32,7 @@ import {
   timeText,
   withErrorContext,
 } from "../core/index.ts";
+import type { StoreReader } from "../core/store/index.ts";
 import { clusterPolicies, type HostPolicies, networksOf } from "../policy/index.ts";
 import { containerRequest } from "./agent/runtime-executor.ts";
 import { listVolumes, releaseVolume, surveyVolumes } from "./cluster-volumes.ts";
@@ -186,13 +187,14 @@ export class HostServices implements ServiceOperations {
   /** Finds existing copies of the services' volumes. Call `warningsFor` after applying the change. */
   async #surveyVolumes(specs: readonly ServiceSpec[]) {
     const { store } = this.#node.manager;
-    const noticesOf = (name: string) =>
+    const noticesOf = (name: string, reader: StoreReader) =>
       serviceTable
-        .find(store, "name", name.toLowerCase())
-        .flatMap((service) => volumeNotices(store, service));
-    const known = new Set(specs.flatMap(({ Name }) => noticesOf(Name)));
+        .find(reader, "name", name.toLowerCase())
+        .flatMap((service) => volumeNotices(reader, service));
+    const known = new Set(specs.flatMap(({ Name }) => noticesOf(Name, store)));
     const claims = await surveyVolumes(this.#node, specs);
-    const warningsFor = (name: string) => noticesOf(name).filter((notice) => !known.has(notice));
+    const warningsFor = (name: string, reader: StoreReader = store) =>
+      noticesOf(name, reader).filter((notice) => !known.has(notice));
     return { claims, warningsFor };
   }
 
@@ -276,10 +278,14 @@ export class HostServices implements ServiceOperations {
       prune: Prune,
       step: stack.Step,
     };
+    let notices: readonly (readonly string[])[] = [];
+    const readNotices = (reader: StoreReader) => {
+      notices = specs.map(({ Name }) => volumes.warningsFor(Name, reader));
+    };
     const changes = stack.DryRun
-      ? await services.plan(request, volumes.claims)
+      ? await services.plan(request, volumes.claims, readNotices)
       : await services.deploy(request, volumes.claims);
-    const notices = specs.map(({ Name }) => volumes.warningsFor(Name));
+    if (!stack.DryRun) readNotices(store);
     const unenforced =
       stack.DryRun || networks.length === 0 ? [] : await this.#enforcePolicies(name, changes, signal);
     return changes.map((change) => {

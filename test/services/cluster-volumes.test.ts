@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { StackSpec } from "../../src/api/index.ts";
 import { HostServices } from "../../src/services/index.ts";
 import { MemoryExecutor } from "../cluster/simulation/memory-executor.ts";
 import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
@@ -83,6 +84,21 @@ for (const name of ["db", "renamed"])
     const updated = await run(services.updateService(name, { ...Spec, ForceUpdate: 1 }, Version));
     assert.deepEqual(updated.Warnings, []);
   });
+
+test("does not suggest a copy that the service's constraints exclude", async () => {
+  const { services, run } = await withNewerCopy();
+  const spec = specWith("db", [volume()], { Constraints: ["node.hostname==host2"] });
+  assert.deepEqual((await run(services.createService(spec))).Warnings, []);
+});
+
+test("a dry run reports the same volume warnings as the deploy", async () => {
+  const { services, run } = await withNewerCopy();
+  const stack = StackSpec.parse({ Networks: [], Services: [specWith("db", [volume()])] });
+  const [planned] = await run(services.deployStack("app", { ...stack, DryRun: true }));
+  const [deployed] = await run(services.deployStack("app", stack));
+  assert.match(String(planned?.Warnings), /host3 has a copy/);
+  assert.deepEqual(planned?.Warnings, deployed?.Warnings);
+});
 
 test("suggests rebinding when a recreated service is constrained to another copy", async () => {
   const { fixture, services, run } = await withNewerCopy();

@@ -205,13 +205,21 @@ export class Services {
     });
   }
 
-  /** Returns or throws what {@link deploy} would, by running its transaction and discarding the writes. */
-  async plan(stack: StackRequest, claims: VolumeClaims = new Map()): Promise<readonly StackChange[]> {
+  /**
+   * Returns or throws what {@link deploy} would, by running its transaction and discarding the writes.
+   * `inspect` can read the resulting state before it is discarded.
+   */
+  async plan(
+    stack: StackRequest,
+    claims: VolumeClaims = new Map(),
+    inspect?: (reader: StoreReader) => void,
+  ): Promise<readonly StackChange[]> {
     const discard = new WeftError("ABORTED", "dry run");
     let changes: readonly StackChange[] = [];
     await this.#change((transaction, abort) => {
       putClaims(transaction, claims);
       changes = putStack(transaction, this.#depsFor(stack.services, abort), stack);
+      inspect?.(transaction);
       throw discard;
     }).catch((error: unknown) => {
       if (error !== discard) throw error;

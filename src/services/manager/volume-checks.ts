@@ -45,10 +45,10 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
         throw conflict(
           `its relative bind mounts are on ${excluded.hostname}, which the constraints of ${Name} exclude. To move the service, scale it to 0, copy the files and run weft volume release ${name}`,
         );
-      const copy = ignoredCopies(reader, location).find((node) => matches(node, Constraints));
+      const [copy] = ignoredCopies(reader, service, location);
       if (excluded !== undefined && copy !== undefined)
         throw conflict(
-          `${where(location)}, which the constraints of ${Name} exclude, and ${copy.hostname} has a copy that may differ. To use that copy, run weft volume release --to ${copy.hostname} ${name}. To replace it, remove it, allow both nodes and run weft volume move ${name} ${copy.hostname}`,
+          `${where(location)}, which the constraints of ${Name} exclude, and ${copy.hostname} has a copy that may differ. To use that copy, run weft volume release --to ${copy.hostname} ${name}. To replace it, delete it with weft volume rm --node ${copy.hostname} ${name}, allow both nodes and run weft volume move ${name} ${copy.hostname}`,
         );
       if (excluded !== undefined)
         throw conflict(
@@ -69,11 +69,18 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
   }
 }
 
-/** Returns the other nodes with data in a volume that is bound to one node. Omits released copies. */
-function ignoredCopies(reader: StoreReader, { name, isPerNode }: VolumeLocation): readonly NodeRecord[] {
+/** Returns other eligible nodes with data in a volume that is bound to one node. Omits released copies. */
+function ignoredCopies(
+  reader: StoreReader,
+  { spec }: ServiceRecord,
+  location: VolumeLocation,
+): readonly NodeRecord[] {
+  const { name, isPerNode } = location;
   const holders = new Set(bindingTable.find(reader, "volume", name).map(({ node }) => node.id));
   if (isPerNode || holders.size !== 1) return [];
-  return claimants(reader, name, "data").filter(({ id }) => !holders.has(id));
+  return claimants(reader, name, "data").filter(
+    (node) => !isOn(location, node.id) && matches(node, spec.Constraints),
+  );
 }
 
 /** Throws VOLUME_CONFLICT if an eligible node has not reported whether it has the volume. */
@@ -117,7 +124,7 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
         `service ${Name} uses the existing volume ${location.name} on ${nodeNames(reader, location)}`,
     );
   for (const location of locations)
-    for (const { hostname } of ignoredCopies(reader, location).filter((node) => !isOn(location, node.id)))
+    for (const { hostname } of ignoredCopies(reader, service, location))
       notices.push(
         `service ${Name} uses volume ${location.name} on ${nodeNames(reader, location)}, but ${hostname} has a copy that may differ. To use that copy, scale the service to 0 and run weft volume release --to ${hostname} ${location.name}`,
       );
