@@ -262,7 +262,12 @@ export class Launcher {
 
   #watch(id: Id, process: ProcessIdentity, hasStarted: boolean): Container {
     if (!this.#logWatches.has(id)) this.#logWatches.set(id, watchLog(this.logPath(id), this.#onLogError));
-    const exited = this.#exits.exited(id, process, () => killMonitor(this.dirOf(id)));
+    // A short command can exit before the runtime's `start` returns. Hold back the exit until then, because
+    // cleanup would delete state that `start` still needs, and a successful run would be reported as a failure.
+    let starting: Promise<void> | undefined;
+    const exited = this.#exits
+      .exited(id, process, () => killMonitor(this.dirOf(id)))
+      .finally(() => Promise.allSettled([starting]));
     void exited.then(() => this.clear(id)).catch(() => {}); // create and remove retry and report the error
     const begin = async () => {
       const start = async () => {
@@ -270,7 +275,8 @@ export class Launcher {
         writeFileSync(this.#marker(id), "begun");
       };
       try {
-        await startCommand(process, start, this.#clock);
+        starting = startCommand(process, start, this.#clock);
+        await starting;
       } catch (error) {
         await this.clear(id);
         throw error;

@@ -39,6 +39,23 @@ async function withRuntime(
 }
 
 suite("misbehaving OCI runtimes", () => {
+  test("keeps the state of a container that exits before the runtime's start command returns", () =>
+    withLauncher(async (fixture) => {
+      const resume = join(fixture.dir, "resume");
+      // Like runc, this needs the container's state after it has started the process.
+      const slowStart = `"$@"; until [ -e '${resume}' ]; do sleep 0.01; done; exec "$1" "$2" "$3" state "$5"`;
+      await withRuntime(fixture, "start", slowStart, async () => {
+        const container = await fixture.create({ command: ["true"] });
+        const started = container.start();
+        await until("the container has exited", () => existsSync(fixture.launcher.exitFile(container.id)));
+        // Another container's full lifecycle gives a premature cleanup time to finish.
+        await fixture.launcher.remove((await fixture.create(sleeper)).id);
+        writeFileSync(resume, "");
+        await started;
+        assert.equal(await container.exited, 0);
+      });
+    }));
+
   test("kills a runtime that takes over a minute to create a container", () =>
     withLauncher(async (fixture) => {
       const marker = join(fixture.dir, "began");
