@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import {
   existsSync,
   lstatSync,
@@ -10,6 +11,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -105,7 +107,7 @@ export class TestPlugin {
     return JSON.parse(text) as PluginState; // plugin-program.ts wrote it
   }
 
-  /** Waits until the plugin has released all its resources. */
+  /** Waits until the plugin has released all its resources and sent its last response. */
   async untilEmpty(): Promise<void> {
     const text = () => JSON.stringify(this.state);
     const nothing = {
@@ -116,6 +118,8 @@ export class TestPlugin {
       pools: {},
     } satisfies PluginState;
     await until("the plugin has released all resources", () => text() === JSON.stringify(nothing), text);
+    // The plugin saves its state just before it responds. It can only close a new connection after that.
+    await once(connect(this.socketPath).end().resume(), "close");
   }
 
   /** Returns and clears the call log. */
