@@ -47,8 +47,8 @@ export function findRecordByPrefix<T extends { readonly id: Id }>(records: reado
   return records.find(({ id }) => id === match);
 }
 
-/** The minimum ID prefix length accepted for deletions. */
-const minDeletePrefix = 4;
+/** The minimum length of an ID prefix that deletes an object or identifies a node. */
+export const minIdPrefix = 4;
 
 const notFound = {
   network: "NETWORK_NOT_FOUND",
@@ -60,9 +60,9 @@ const notFound = {
 
 /** Rejects deletion by an ID prefix shorter than 4 characters, which is likely a mistyped name. */
 export function rejectShortId(what: keyof typeof notFound, reference: string, name: string): void {
-  if (reference === name || reference.length >= minDeletePrefix) return;
+  if (reference === name || reference.length >= minIdPrefix) return;
   throw new WeftError(
     notFound[what],
-    `${what} ${reference} not found. To remove ${what} ${name} by ID, use at least ${minDeletePrefix} characters of the ID`,
+    `${what} ${reference} not found. To remove ${what} ${name} by ID, use at least ${minIdPrefix} characters of the ID`,
   );
 }

@@ -1,15 +1,16 @@
-import { shortId, WeftError } from "../../core/index.ts";
+import { minIdPrefix, shortId, WeftError } from "../../core/index.ts";
 import type { NodeRecord } from "./records.ts";
 
 /**
  * Finds a node by ID, ID prefix or hostname. A short or full ID takes precedence, so a node cannot
- * impersonate another by using its ID as a hostname. Throws NODE_NOT_FOUND or AMBIGUOUS_ID.
+ * impersonate another by using its ID as a hostname. A reference shorter than {@link minIdPrefix} is always a
+ * hostname, because names like `db` often match an ID by chance. Throws NODE_NOT_FOUND or AMBIGUOUS_ID.
  */
 export function findNode<Node extends Pick<NodeRecord, "id" | "hostname">>(
   nodes: readonly Node[],
   reference: string,
 ): Node {
-  const byId = nodes.filter(({ id }) => reference !== "" && id.startsWith(reference));
+  const byId = nodes.filter(({ id }) => reference.length >= minIdPrefix && id.startsWith(reference));
   const hasShortId = byId.some(({ id }) => reference.startsWith(shortId(id)));
   const found = hasShortId
     ? byId

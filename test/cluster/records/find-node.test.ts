@@ -15,8 +15,16 @@ test("a hostname cannot shadow another node's ID", () => {
       code: "AMBIGUOUS_ID",
       message: /f3d464254d92 \(node2\)/,
     });
-  for (const reference of ["f3", "node2"])
+  for (const reference of ["f3d4", "node2"])
     assert.equal(findNode([impostor("node3"), honest], reference), honest);
-  for (const reference of ["", "node", "f4"])
+  for (const reference of ["", "node", "f4d4"])
     assert.throws(() => findNode([honest], reference), { code: "NODE_NOT_FOUND" });
+});
+
+test("a reference of up to three characters matches only hostnames", () => {
+  for (const reference of ["f", "f3", "f3d"]) {
+    const named = impostor(reference);
+    assert.equal(findNode([honest, named], reference), named);
+    assert.throws(() => findNode([honest], reference), { code: "NODE_NOT_FOUND" });
+  }
 });
