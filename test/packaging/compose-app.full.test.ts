@@ -13,6 +13,8 @@ import { type Laptop, withLaptop } from "./laptop.ts";
 
 const deploy = "weft stack deploy notes";
 const get = "busybox wget -qO- http://192.0.2.1:8080/";
+const killDuringCopy = `until busybox pidof tar; do sleep 0.02; done
+  echo fired > /run/killer; systemctl kill --kill-who main --signal KILL weft`;
 
 test("builds, deploys and updates a Compose app over SSH, then moves its database", (t) =>
   withLaptop(
@@ -99,11 +101,11 @@ async function movesDatabase(laptop: Laptop): Promise<void> {
   // The second host is the target of one move and the source of the next.
   const [, victim] = second;
   for (const [target] of [second, third]) {
-    const move = start(`weft volume move notes_data ${target}`);
-    victim.run(
-      "timeout 100 sh -c 'until busybox pidof tar; do sleep 0.02; done' && systemctl kill --kill-who main --signal KILL weft",
-    );
-    if ((await move.status) !== 0) {
+    victim.run(`echo armed > /run/killer; systemd-run sh -c '${killDuringCopy}'`);
+    const move = start(`timeout 600 weft volume move notes_data ${target}`);
+    const status = await move.status;
+    assert.equal(victim.run("cat /run/killer"), "fired\n", `the move ran no tar: ${move.printed()}`);
+    if (status !== 0) {
       victim.run("systemctl start weft"); // the CLI was connected to this daemon
       await run(`weft volume move notes_data ${target}`);
     }
