@@ -37,6 +37,20 @@ test("service exec runs a command in a task and returns the command's exit code"
   assert.deepEqual([rejected.status, rejected.stderr], [125, "weft: silent\n"]);
 });
 
+test("service exec requests stdin only with -i", async () => {
+  const requested: boolean[] = [];
+  const channel = channelTo({
+    async exec({ OpenStdin }) {
+      requested.push(OpenStdin);
+      return cat(0);
+    },
+  });
+  const options = { service: { taskStream: async () => channel }, input: "" };
+  await weft(["service", "exec", "web", "cat"], options);
+  await weft(["service", "exec", "-i", "web", "cat"], options);
+  assert.deepEqual(requested, [false, true]);
+});
+
 test("service exec -t forwards terminal resizes and signals", async () => {
   const fake = new FakeProcess();
   let size = { columns: 100, rows: 30 };

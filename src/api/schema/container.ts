@@ -359,6 +359,7 @@ export const ExecCreate = z
     WorkingDir: z.string().default(""),
     User: z.string().default(""),
     Tty: z.boolean().default(false),
+    OpenStdin: z.boolean().default(true).meta({ description: "False if the client will send no input." }),
     Privileged: z.boolean().default(false),
   })
   .meta({ id: "ExecCreate" });

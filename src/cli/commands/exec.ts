@@ -52,20 +52,19 @@ async function execInContainer(context: CliContext, container: string, spec: Exe
   if (Config.Command !== undefined || isInEngine)
     return execOverChannel(context, await client.containerStream(container), spec);
   // The target is only a network namespace, so run the command in a temporary container that joins it.
-  const Command = { ...spec.request, OpenStdin: spec.input };
-  await runInForeground(context, { NetworkMode: `container:${container}`, AutoRemove: true, Command });
+  await runInForeground(context, { NetworkMode: `container:${container}`, AutoRemove: true, Command: spec });
 }
 
 /** Runs a command in the container, then closes `channel`. See `followProcess` for errors. */
 function execOverChannel(context: CliContext, channel: Channel, spec: ExecSpec): Promise<void> {
-  const exec = (Size: TerminalSize) => channel.exec({ Program: spec.request, Size });
+  const exec = (Size: TerminalSize) => channel.exec({ Program: spec, Size });
   return execInForeground(context, spec, exec).finally(() => channel.close());
 }
 
 /** Connects the process started by `exec` to the CLI's stdio. See `followProcess` for errors. */
 export async function execInForeground(
   context: CliContext,
-  { request, input }: ExecSpec,
+  { OpenStdin: input, Tty }: Pick<ExecSpec, "OpenStdin" | "Tty">,
   exec: (size: TerminalSize) => AttachedProcess,
 ): Promise<void> {
   const signals = new SignalForwarder();
@@ -77,7 +76,7 @@ export async function execInForeground(
   try {
     await followProcess(context, start, signals, {
       input,
-      hasTerminal: request.Tty === true,
+      hasTerminal: Tty === true,
       ownsProcess: true,
       exitsOnDetach: true,
     });
@@ -112,11 +111,7 @@ ${exitCodeHelp}`;
 export type ProcessValues = FieldsOf<typeof processOptions>;
 
 /** A process to exec in a container, attached to the CLI's stdio. */
-export interface ExecSpec {
-  readonly request: ExecCreateInput;
-  /** Whether to forward stdin. */
-  readonly input: boolean;
-}
+export type ExecSpec = ExecCreateInput & { readonly OpenStdin: boolean };
 
 /** Builds an exec request from CLI arguments. Throws ExitError if `-it` is used without a terminal. */
 export async function buildExecSpec(
@@ -129,5 +124,5 @@ export async function buildExecSpec(
   const { stdin, stdout } = environment.terminals();
   const Tty = wantsTty && stdin && stdout;
   if (wantsTty && !Tty) await context.printError("warning: --tty has no effect without a terminal");
-  return { request: { Args: [...args], Env: [...EnvFile, ...Env], Tty, ...fields }, input: OpenStdin };
+  return { Args: [...args], Env: [...EnvFile, ...Env], Tty, OpenStdin, ...fields };
 }

@@ -183,7 +183,7 @@ function execCommand(command: Command, context: CliContext): void {
       const lab = await openLab(context);
       requireRoot(context.environment, "weft lab exec requires root to enter the node. Run it with sudo");
       const program = await buildExecSpec(context, args, options);
-      await execInForeground(context, program, (size) => lab.exec(node, execInit(program.request), size));
+      await execInForeground(context, program, (size) => lab.exec(node, execInit(program), size));
     });
 }
 

@@ -27,7 +27,7 @@ export function serviceRunCommand(command: Command, context: CliContext): void {
       };
       const { Task } = await context.client.runService(name, request);
       const channel = await context.client.taskStream(Task);
-      await execInForeground(context, { request, input: true }, (Size) =>
+      await execInForeground(context, { Tty: request.Tty, OpenStdin: true }, (Size) =>
         channel.attach({ Start: true, Size }),
       ).finally(() => channel.close());
     });

@@ -20,12 +20,13 @@ const stateTimeoutMs = 5000;
 export async function engineExec(
   api: EngineApi,
   container: string,
-  { Args: Cmd, Env, User, WorkingDir, Privileged }: ExecCreate,
+  { Args: Cmd, Env, User, WorkingDir, OpenStdin, Privileged }: ExecCreate,
   terminal: TerminalSize | undefined,
   clock: Clock = systemClock,
 ): Promise<ExecProcess> {
   const tty = { Tty: terminal !== undefined, ConsoleSize: terminal && [terminal.rows, terminal.columns] };
-  const streams = { AttachStdin: true, AttachStdout: true, AttachStderr: true };
+  // Leave stdin detached when there is no input: containerd can miss an EOF that arrives as the process starts.
+  const streams = { AttachStdin: OpenStdin, AttachStdout: true, AttachStderr: true };
   const config = { Cmd, Env, User, WorkingDir, Privileged, ...tty, ...streams };
   const { Id } = Created.parse(JSON.parse(await api.post(`/containers/${container}/exec`, config)));
   const podmanSize = { h: terminal?.rows, w: terminal?.columns };

@@ -218,7 +218,7 @@ export class EngineExecutor implements TaskExecutor {
         (await api.find(`${path}/json`, InspectedContainer))?.State.OOMKilled === true,
       exec(Args, signal, onOutput, onStart) {
         const start = (marker: string) =>
-          engineExec(api, listed.Id, ExecCreate.parse({ Args, Env: [marker] }), undefined);
+          engineExec(api, listed.Id, ExecCreate.parse({ Args, Env: [marker], OpenStdin: false }), undefined);
         return runCheck(State.Pid, start, signal, onOutput, onStart);
       },
       execAttached: (request, terminal) => engineExec(api, listed.Id, request, terminal),

@@ -55,6 +55,19 @@ test("splits the output of a Docker exec into stdout and stderr", async (t) => {
   });
 });
 
+test("does not attach stdin to an exec process that gets no input", async (t) => {
+  const { api, posts } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 0 }, (connection) =>
+    connection.end(),
+  );
+  const process = await engineExec(api, "c1", { ...execConfig, OpenStdin: false }, undefined);
+  await process.close();
+  assert.equal(await process.exitStatus(), 0);
+  assert.deepEqual(posts.get("/containers/c1/exec"), {
+    ...{ Cmd: ["sh"], Env: ["A=b"], User: "7", WorkingDir: "", Privileged: false, Tty: false },
+    ...{ AttachStdin: false, AttachStdout: true, AttachStderr: true },
+  });
+});
+
 test("loses no output when the process exits before reading all of stdin", async (t) => {
   const { api } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 0 }, (connection) =>
     connection.once("readable", () => connection.write(frame(1, "last"), () => connection.destroy())),
