@@ -192,6 +192,9 @@ export interface ClusterFixture {
 /** The addresses of {@link ClusterFixture.outside}. */
 export const outsideAddresses = { ipv4: "198.18.0.254", ipv6: "fd18::254" } as const;
 
+/** Far longer than any test needs, even in a VM, but short enough for CI to report a hang as a failure. */
+const testTimeoutMs = 30 * 60_000;
+
 /**
  * Returns a `test`-like function for tests that share one lab. The nodes form a cluster unless `joined` is
  * false. Containers, services and cluster networks are removed after each test.
@@ -223,7 +226,7 @@ export function clusterTests({
     await lab.remove();
   });
   return (name, work) =>
-    void test(name, async () => {
+    void test(name, { timeout: testTimeoutMs }, async () => {
       assert.ok(fixture !== undefined);
       try {
         await work(fixture);
