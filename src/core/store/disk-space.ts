@@ -18,9 +18,9 @@ interface PageStats {
 }
 
 /**
- * Throws DISK_FULL if there is too little disk space for `writes`. LMDB would reject them too, but lmdb 3.5
- * sometimes crashes when it does. `pendingBytes` counts earlier writes that are not on disk yet and may share
- * this commit. Returns the bytes that `writes` add.
+ * Throws DISK_FULL if there is too little disk space for `writes`. LMDB would reject them too, but it would
+ * also fail every other transaction in the same commit. `pendingBytes` counts earlier writes that are not on
+ * disk yet and may share this commit. Returns the bytes that `writes` add.
  *
  * Inserts are rejected before the disk is completely full, so that updates and deletions still work.
  */
