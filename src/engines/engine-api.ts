@@ -39,7 +39,8 @@ export class EngineApi {
   }
 
   async get<T>(path: string, schema: z.ZodType<T>): Promise<T> {
-    return schema.parse(JSON.parse(await this.#call("GET", path)));
+    const response = await this.#read(path, AbortSignal.timeout(requestTimeoutMs));
+    return schema.parse(JSON.parse(await text(await this.#checkStatus(response, `GET ${path}`))));
   }
 
   /** Like {@link get}, but returns undefined if the object does not exist. */
@@ -108,10 +109,21 @@ export class EngineApi {
     path: string,
     signal = AbortSignal.timeout(requestTimeoutMs),
   ): Promise<IncomingMessage | undefined> {
-    const response = await this.#send(this.#request("GET", path, signal));
+    const response = await this.#read(path, signal);
     if (response.statusCode !== 404) return this.#checkStatus(response, `GET ${path}`);
     response.resume();
     return undefined;
+  }
+
+  /**
+   * Sends a GET. Podman gets one retry on status 500, because version 4.3 fails to inspect a container that
+   * exits during the request (https://github.com/containers/podman/issues/16383).
+   */
+  async #read(path: string, signal: AbortSignal): Promise<IncomingMessage> {
+    const response = await this.#send(this.#request("GET", path, signal));
+    if (this.name !== "Podman" || response.statusCode !== 500) return response;
+    response.resume();
+    return this.#send(this.#request("GET", path, signal));
   }
 
   async #call(
