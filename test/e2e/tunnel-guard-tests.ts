@@ -28,6 +28,7 @@ import {
   outsiderPort,
   sandboxOf,
   underlayOf,
+  vni,
 } from "./overlay-fixture.ts";
 import {
   type AttackPath,
@@ -199,8 +200,10 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
   test(`a sandbox cannot lower the path MTU between nodes over ${underlay}`, () =>
     withTunnelFixture(underlay, async ({ hosts: [{ host }], outsider, neighbor }) => {
       const [own, other] = [underlayOf(1)[underlay], underlayOf(2)[underlay]];
+      // Some kernels ignore an error about a tunnel packet unless it quotes a VXLAN header with a known VNI.
+      const header = vxlanPayload(vni, Buffer.alloc(0));
+      const quoted = packet({ source: own, target: other }, udp(vxlanPort, vxlanPort, header));
       const tooBig = (source: string, target: string, mtu: number) => {
-        const quoted = packet({ source: own, target: other }, udp(vxlanPort, vxlanPort, ""));
         const rest = Buffer.concat([Buffer.from([0, 0, mtu >> 8, mtu & 255]), quoted]);
         return packet({ source, target }, underlay === "ipv4" ? icmp(4, 3, 4, rest) : icmp(6, 2, 0, rest));
       };
