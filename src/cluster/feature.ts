@@ -101,7 +101,7 @@ export interface ClusterFeature {
   /** Validates a remote node's endpoints against the feature's records and returns those accepted. */
   checkClaims?(claims: EndpointClaims): readonly RemoteRecord[];
   /** Called when the leader itself shuts down, because no other manager may be left to react. */
-  handOver?(manager: ManagerDeps, reason: ShutdownNotice["Reason"]): Promise<void>;
+  stepDown?(manager: ManagerDeps, reason: ShutdownNotice["Reason"]): Promise<void>;
   /** Cleans up when the host leaves the cluster. Runs before its networks are removed. */
   leave?(controller: Controller): Promise<void>;
 }

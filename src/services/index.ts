@@ -30,7 +30,7 @@ export {
 } from "./model/records.ts";
 export type { DigestOf } from "./pin-image.ts";
 export { runningTask } from "./running-task.ts";
-export { assertNoWriters } from "./scheduler/handover.ts";
+export { assertNoWriters } from "./scheduler/cutover.ts";
 export { serviceFeature } from "./service-feature.ts";
 export { BlobStore } from "./shipping/blob-store.ts";
 export { ShippedImages } from "./shipping/shipped-images.ts";

@@ -59,6 +59,6 @@ export const serviceFeature: ClusterFeature = {
       .list(reader, `${node}/`)
       .some((task) => task.service === service && task.spec.desiredState === "running" && !hasEnded(task)),
   checkClaims: checkBackends,
-  handOver: (manager, reason) => Services.of(manager).handOver(reason),
+  stepDown: (manager, reason) => Services.of(manager).stepDown(reason),
   leave: async (controller) => void (await controller.setServices([])),
 };

@@ -55,7 +55,7 @@ export function checkUpgrade(exchange: HttpExchange | undefined, response: Respo
     );
 }
 
-/** Sends the 101 response and hands over the connection, destroying it when `signal` fires. */
+/** Sends the 101 response and passes the connection to `upgrade`, destroying it when `signal` fires. */
 export function switchProtocols(
   { incoming, outgoing }: HttpExchange,
   upgrade: UpgradeHandler,

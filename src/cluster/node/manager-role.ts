@@ -117,14 +117,14 @@ export class ManagerRole {
   }
 
   /**
-   * Runs the features' `handOver` hooks when the leader shuts down, since no other manager may be left to
+   * Runs the features' `stepDown` hooks when the leader shuts down, since no other manager may be left to
    * react. Propagates store errors.
    */
-  async handOver(reason: ShutdownNotice["Reason"]): Promise<void> {
+  async stepDown(reason: ShutdownNotice["Reason"]): Promise<void> {
     const { records, clock, features } = this.#init;
     const { manager } = this;
     if (manager === undefined || this.leadership !== "leader" || records.nodes.length === 1) return;
-    for (const feature of features) await feature.handOver?.(manager, reason);
+    for (const feature of features) await feature.stepDown?.(manager, reason);
     await clock.sleep(lingerMs);
   }
 

@@ -252,7 +252,7 @@ export class Session {
     }));
     const warning = "failed to notify a manager of graceful shutdown. This node's tasks may be rescheduled";
     try {
-      if (await this.#heartbeats.shutdownNotice(reason, entries)) await this.role.handOver(reason);
+      if (await this.#heartbeats.shutdownNotice(reason, entries)) await this.role.stepDown(reason);
       else log.warn({}, warning);
     } catch (error) {
       log.warn({ err: error }, warning);

@@ -48,8 +48,8 @@ import { checkStorage } from "./volume-checks.ts";
 /** Maximum orchestrator sleep. Its timers use the wall clock, which can jump. */
 const maxSleepMs = 5000;
 /** On host shutdown, how long a leader waits for replacement tasks, and the polling interval. */
-const handoverTimeoutMs = 5000;
-const handoverPollMs = 200;
+const stepDownTimeoutMs = 5000;
+const stepDownPollMs = 200;
 
 /** For callers that have not asked the nodes about storage. */
 const noSurvey: StorageRequest = { claims: new Map(), responses: [] };
@@ -270,10 +270,10 @@ export class Services {
    * Reschedules tasks before the leader stops. On host shutdown, also waits briefly for the replacement
    * tasks, which may need the leader to allocate their addresses.
    */
-  async handOver(reason: "restart" | "shutdown"): Promise<void> {
+  async stepDown(reason: "restart" | "shutdown"): Promise<void> {
     await this.#orchestrator?.reconcile();
     const isPreparing = (task: TaskRecord) => task.spec.desiredState === "running" && isBeingPrepared(task);
-    const times = { timeoutMs: handoverTimeoutMs, intervalMs: handoverPollMs };
+    const times = { timeoutMs: stepDownTimeoutMs, intervalMs: stepDownPollMs };
     if (reason === "shutdown")
       await waitUntil(this.#deps.clock, times, () => !this.tasks().some(isPreparing));
   }

@@ -109,7 +109,7 @@ const TaskSpec = recordOf({
   desiredState: z.enum(["running", "shutdown"]),
   /** The task is not scheduled before this time, in Unix ms. */
   notBefore: z.number(),
-  /** While set, the node prepares the task but must not start it; see scheduler/handover.ts. */
+  /** While set, the node prepares the task but must not start it; see scheduler/cutover.ts. */
   isHeld: z.literal(true).optional(),
   /** Set if the task runs only while a client is attached; see run-one-off.ts. */
   isOneOff: z.literal(true).optional(),

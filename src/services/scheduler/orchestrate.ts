@@ -2,7 +2,7 @@ import { isGlobal, isJob } from "../../api/index.ts";
 import { isReleased, jobProgress } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
 import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
-import { handOver, isExclusive } from "./handover.ts";
+import { cutOver, isExclusive } from "./cutover.ts";
 import { stopFenced } from "./move-fence.ts";
 import { place } from "./placement.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
@@ -41,7 +41,7 @@ export function orchestrate(board: TaskBoard): void {
   for (const service of board.completeServices) continueUpdate(board, service);
   for (const slot of board.serviceSlots) {
     stopFenced(slot);
-    if (!board.endedUpdates.has(slot.service.id)) handOver(board, slot);
+    if (!board.endedUpdates.has(slot.service.id)) cutOver(board, slot);
     stopReplaced(slot);
   }
   for (const slot of board.slots) {

@@ -4,7 +4,7 @@ import { Heap, type Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord, type TaskSpec } from "../model/records.ts";
 import { mayPersistWrites, sharingKey, sharingTable } from "../model/storage.ts";
 import { acceptsTasks } from "./constraints.ts";
-import { awaitsOrphan, predecessorsOf } from "./handover.ts";
+import { awaitsOrphan, predecessorsOf } from "./cutover.ts";
 import { isFenced } from "./move-fence.ts";
 import { type Demand, unmetRequirement } from "./node-filters.ts";
 import type { KnownNode } from "./node-index.ts";

@@ -32,7 +32,7 @@ type Verdict =
   | { readonly kind: "blocked"; readonly message: string };
 
 /** Stops a replica's old tasks once the new task is prepared. When they exit, starts the new task. */
-export function handOver(board: TaskBoard, slot: ServiceSlot): void {
+export function cutOver(board: TaskBoard, slot: ServiceSlot): void {
   const { service } = slot;
   const task = slot.wanted.at(-1);
   if (task === undefined || !isPrepared(slot, task)) return;

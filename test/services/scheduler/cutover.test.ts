@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeStatus, nodeTable } from "../../../src/cluster/index.ts";
-import { assertNoWriters } from "../../../src/services/scheduler/handover.ts";
+import { assertNoWriters } from "../../../src/services/scheduler/cutover.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 import {
   directory,
