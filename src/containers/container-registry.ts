@@ -97,7 +97,7 @@ export class ContainerRegistry {
   generateName(random: Random): string {
     const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
     const pick = (words: readonly string[], value: number) => words[value % words.length] ?? "weft";
-    const name = `${pick(adjectives, a * 256 + b)}_${pick(fabrics, c * 256 + d)}`;
+    const name = `${pick(adjectives, a * 256 + b)}_${pick(textiles, c * 256 + d)}`;
     if (!this.#isTaken(name)) return name;
     for (let number = 2; ; number++) if (!this.#isTaken(`${name}${number}`)) return `${name}${number}`;
   }
@@ -166,7 +166,7 @@ const adjectives = wordsIn(`
   jolly keen kind lively lucid mellow merry misty nimble noble quick quiet rapid rosy sandy silver
   smooth snowy steady sunny swift tidy vivid warm wise witty`);
 
-const fabrics = wordsIn(`
+const textiles = wordsIn(`
   alpaca baize batik brocade burlap calico cambric canvas chenille chiffon chintz corduroy cotton
   crepe damask denim felt flannel fleece gauze gingham hemp jersey lace linen loden madras merino
   mohair muslin organza percale plaid poplin satin serge silk suede taffeta tartan tulle tweed twill

@@ -240,7 +240,7 @@ async function forwardsStreamsAndSignals({ run, start, hosts: { a } }: Laptop): 
   await shows(ui, "http://127.0.0.1");
   const address = lastLine(ui.printed());
   assert.match(await run(`busybox wget -qO- ${address}page.js`), /Tidy up/);
-  const page = start(`exec busybox wget -qO- ${address}fabric`);
+  const page = start(`exec busybox wget -qO- ${address}snapshot`);
   await shows(page, "service:shop_web");
   a.run(breakConnections);
   for (const command of [forward, ui]) {

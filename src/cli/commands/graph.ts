@@ -31,19 +31,19 @@ export function graphCommand(command: Command, context: CliContext): void {
     .addHelpText("after", help)
     .action(async ({ format, by, for: ms = 3000 }: GraphOptions) => {
       await context.client.ping();
-      const { FabricWatch, graphText } = await import("../ui/index.ts"); // lazy, to keep CLI startup fast
+      const { SnapshotWatch, graphText } = await import("../ui/index.ts"); // lazy, to keep CLI startup fast
       const done = new AbortController();
-      const watch = new FabricWatch(
+      const watch = new SnapshotWatch(
         { daemon: () => context.clientOptions, clock: systemClock, random: systemRandom },
         done.signal,
       );
       try {
         await systemClock.sleep(ms);
         await watch.untilComplete();
-        const fabric = watch.snapshot();
-        if (fabric.outage !== "") throw new ExitError(1, fabric.outage);
-        await context.print(graphText(fabric, format, by));
-        await context.printWarnings(fabric.gaps);
+        const snapshot = watch.snapshot();
+        if (snapshot.outage !== "") throw new ExitError(1, snapshot.outage);
+        await context.print(graphText(snapshot, format, by));
+        await context.printWarnings(snapshot.gaps);
       } finally {
         done.abort();
       }

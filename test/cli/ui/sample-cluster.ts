@@ -9,7 +9,7 @@ import type {
   NodeList,
   Task,
 } from "../../../src/api/index.ts";
-import { emptyFabric, type Fabric } from "../../../src/cli/ui/fabric.ts";
+import { emptySnapshot, type Snapshot } from "../../../src/cli/ui/snapshot.ts";
 import { itemsOf } from "../../../src/cli/ui/watch/items.ts";
 import { problemsOf } from "../../../src/cli/ui/watch/problems.ts";
 import type { DaemonRecords } from "../../../src/cli/ui/watch/records.ts";
@@ -160,10 +160,10 @@ export function withFaults(cluster: SampleCluster): SampleCluster {
 }
 
 /** Builds the map's data model directly from a sample cluster, without a daemon. */
-export function fabricOf(cluster: SampleCluster): Fabric {
+export function snapshotOf(cluster: SampleCluster): Snapshot {
   const flows = cluster.flows.map((flow) => ({ flow, count: flow.Count, bytesPerSecond: flow.Bytes ?? 0 }));
   return {
-    ...emptyFabric,
+    ...emptySnapshot,
     host: cluster.info.Name,
     problems: problemsOf(cluster, [], []),
     ...trafficOf(flows, itemsOf(cluster, cluster.containers), cluster.scope !== "node"),

@@ -1,4 +1,4 @@
-import { type Fabric, type Item, itemId } from "../fabric.ts";
+import { type Item, itemId, type Snapshot } from "../snapshot.ts";
 
 /** The user's search and scope filter. */
 export interface Filter {
@@ -10,7 +10,7 @@ export interface Filter {
 
 /** Returns the IDs of matching items and of their tasks, or undefined if the filter is empty. */
 export function matchesOf(
-  { items, problems, traffic }: Fabric,
+  { items, problems, traffic }: Snapshot,
   { search, scope }: Filter,
 ): ReadonlySet<string> | undefined {
   const words = search.toLowerCase().match(/\S+/g) ?? [];
@@ -45,7 +45,7 @@ export function matchesOf(
 }
 
 /** Returns `ids` plus the IDs of all items that exchange traffic with them. */
-export function withPeers({ traffic }: Fabric, ids: ReadonlySet<string>): ReadonlySet<string> {
+export function withPeers({ traffic }: Snapshot, ids: ReadonlySet<string>): ReadonlySet<string> {
   return new Set([
     ...ids,
     ...traffic.flatMap(({ from, to }) => (ids.has(from) || ids.has(to) ? [from, to] : [])),
@@ -53,7 +53,7 @@ export function withPeers({ traffic }: Fabric, ids: ReadonlySet<string>): Readon
 }
 
 /** Returns the containers of a service, a network or a node. */
-export function membersOf({ items }: Fabric, { id }: Item): readonly Item[] {
+export function membersOf({ items }: Snapshot, { id }: Item): readonly Item[] {
   return items.filter(
     ({ kind, service, networks, node = "" }) =>
       kind === "container" && [service, itemId("node", node), ...networks].includes(id),

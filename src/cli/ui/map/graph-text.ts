@@ -1,16 +1,16 @@
 // `weft graph`: renders the map as Graphviz DOT (https://graphviz.org/doc/info/lang.html) or Mermaid
 // (https://mermaid.js.org/syntax/flowchart.html). Names are untrusted, so they appear only in escaped labels.
 
-import type { Fabric } from "../fabric.ts";
 import { sanitize } from "../sanitize.ts";
+import type { Snapshot } from "../snapshot.ts";
 import { widthOf } from "./fold.ts";
 import { type Card, type Graph, graphOf, isFailing, type Line, type View } from "./graph.ts";
 
 const red = "#c62828";
 
 /** Renders the map as DOT or Mermaid, with tasks collapsed into their service. */
-export function graphText(fabric: Fabric, format: "dot" | "mermaid", groupBy: View["groupBy"]): string {
-  const graph = graphOf(fabric, { groupBy, unfolded: new Set() });
+export function graphText(snapshot: Snapshot, format: "dot" | "mermaid", groupBy: View["groupBy"]): string {
+  const graph = graphOf(snapshot, { groupBy, unfolded: new Set() });
   const numbers = new Map(graph.cards.map(({ id }, at) => [id, at]));
   const nameOf = (card: string) => `c${numbers.get(card)}`;
   return `${(format === "dot" ? dotLines : mermaidLines)(graph, nameOf).join("\n")}\n`;

@@ -1,7 +1,7 @@
 // The map's view model: groups of cards, and the lines that connect the cards.
 
 import { groupBy } from "../../../core/index.ts";
-import type { Fabric, Item, Problem, Traffic } from "../fabric.ts";
+import type { Item, Problem, Snapshot, Traffic } from "../snapshot.ts";
 import { type Group, type GroupBy, grouping } from "./groups.ts";
 
 /** A box on the map. */
@@ -65,9 +65,9 @@ interface Placement {
 }
 
 /** Builds the groups, cards and lines to draw for a snapshot. */
-export function graphOf(fabric: Fabric, view: View): Graph {
-  const items = new Map(fabric.items.map((item) => [item.id, item]));
-  const drawn = fabric.items
+export function graphOf(snapshot: Snapshot, view: View): Graph {
+  const items = new Map(snapshot.items.map((item) => [item.id, item]));
+  const drawn = snapshot.items
     .filter(({ id }) => view.only?.has(id) ?? true)
     .sort((a, b) => Number(b.kind === "node") - Number(a.kind === "node") || byName(a.name, b.name));
   const isByNode = view.groupBy === "node";
@@ -85,14 +85,14 @@ export function graphOf(fabric: Fabric, view: View): Graph {
 
   const empty = view.groupBy === "network" ? unusedNetworks(drawn).map(groupOf) : [];
   const groups = new Map([...places.map(({ group }) => group), ...empty].map((one) => [one.id, one]));
-  const all = cardsOf(places, fabric, view);
+  const all = cardsOf(places, snapshot, view);
   const cards = view.fold?.(all) ?? all;
   const cardOf = new Map<string, string>();
   for (const card of cards) for (const { id } of itemsOn(card).filter(hasPlace)) cardOf.set(id, card.id);
   return {
     groups: [...groups.values()].sort((a, b) => byName(a.title, b.title)),
     cards,
-    lines: linesOf(fabric, cardOf),
+    lines: linesOf(snapshot, cardOf),
     cardOf,
   };
 }
@@ -104,7 +104,7 @@ function unusedNetworks(items: readonly Item[]): readonly Item[] {
   );
 }
 
-function cardsOf(places: readonly Placement[], fabric: Fabric, view: View): readonly Card[] {
+function cardsOf(places: readonly Placement[], snapshot: Snapshot, view: View): readonly Card[] {
   const withWaitingTasks = new Set(places.flatMap(({ item }) => (item.isWaiting ? item.service : [])));
   const byCard = groupBy(places, ({ group, owner }) => `${group.id} ${owner.id}`);
   return Array.from(byCard, ([id, same]): Card => {
@@ -112,7 +112,7 @@ function cardsOf(places: readonly Placement[], fabric: Fabric, view: View): read
     const own = same.map(({ item }) => item);
     // If some of a service's tasks aren't running, show the service's problems only on the cards for those
     // tasks.
-    const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
+    const problems = problemsAbout(snapshot, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
     return { id, group: group.id, problems, ...contentOf(owner, own, view) };
   });
 }
@@ -128,7 +128,7 @@ export function isFailing({ problems: [worst] }: Card): boolean {
 }
 
 /** Returns the problems affecting the given items. A waiting task inherits its service's problems. */
-export function problemsAbout({ problems }: Fabric, items: readonly Item[]): readonly Problem[] {
+export function problemsAbout({ problems }: Snapshot, items: readonly Item[]): readonly Problem[] {
   const ids = new Set(items.flatMap(({ id, service, isWaiting }) => (isWaiting ? [id, service] : id)));
   return problems.filter(({ about }) => about.some((id) => ids.has(id)));
 }
@@ -147,7 +147,7 @@ function contentOf(item: Item, own: readonly Item[], view: View): Omit<Card, "id
   };
 }
 
-function linesOf({ traffic, problems }: Fabric, cardOf: Graph["cardOf"]): readonly Line[] {
+function linesOf({ traffic, problems }: Snapshot, cardOf: Graph["cardOf"]): readonly Line[] {
   const between = (client: string, server: string, line: Omit<Line, "from" | "to">): Line[] => {
     const [from, to] = [cardOf.get(client), cardOf.get(server)];
     return from === undefined || to === undefined ? [] : [{ from, to, ...line }];

@@ -1,4 +1,4 @@
-import { type Item, itemId, outsideClients } from "../fabric.ts";
+import { type Item, itemId, outsideClients } from "../snapshot.ts";
 
 /** What cards can be grouped by. A Compose project counts as a stack. */
 export const groupings = ["network", "stack", "node"] as const;

@@ -1,5 +1,5 @@
 import type { TraceRequest } from "../../../api/index.ts";
-import { type Fabric, type Item, itemId } from "../fabric.ts";
+import { type Item, itemId, type Snapshot } from "../snapshot.ts";
 
 /** Raw input from the trace form. */
 export interface TraceForm {
@@ -27,7 +27,7 @@ export function traceRequestOf({
 
 /** Picks a name or IP that unambiguously reaches `server` from `client`, or explains why none does. */
 export function targetOf(
-  { items }: Fabric,
+  { items }: Snapshot,
   client: Item | undefined,
   server: Item,
 ): { readonly to: string } | { readonly reason: string } {
@@ -67,7 +67,7 @@ export function targetOf(
  * Guesses a port on `server` from observed flows, preferring flows from `client`. Returns an empty string if
  * there are none.
  */
-export function likelyPort({ items, traffic }: Fabric, client: Item | undefined, server: Item): string {
+export function likelyPort({ items, traffic }: Snapshot, client: Item | undefined, server: Item): string {
   const services = new Map(items.map(({ id, service }) => [id, service]));
   const isSameWorkload = (id: string, item: Item | undefined) =>
     (services.get(id) ?? id) === (item?.service ?? item?.id);

@@ -1,5 +1,5 @@
 import type { TraceHop } from "../../../api/index.ts";
-import { itemId } from "../fabric.ts";
+import { itemId } from "../snapshot.ts";
 import { type Graph, type Line, lineId } from "./graph.ts";
 
 /** Returns the IDs of the map items that could represent a hop, most specific first. */

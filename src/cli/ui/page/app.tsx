@@ -1,11 +1,11 @@
 import { useEffect, useState } from "preact/hooks";
-import type { Fabric } from "../fabric.ts";
 import { matchesOf } from "../map/filter.ts";
+import type { Snapshot } from "../snapshot.ts";
 import { Details } from "./details.tsx";
 import { focusMap, useShortcuts } from "./keyboard.ts";
-import { FabricMap } from "./map.tsx";
+import { NetworkMap } from "./map.tsx";
 import { Overview } from "./problems.tsx";
-import { useFabric } from "./requests.ts";
+import { useSnapshot } from "./requests.ts";
 import { defaultSettings, type Settings, withUnfolded } from "./settings.ts";
 import { Tables } from "./tables.tsx";
 import { Toolbar } from "./toolbar.tsx";
@@ -14,15 +14,15 @@ import { useTracer } from "./tracer.ts";
 
 /** Root component: toolbar, map, side panel and tables. */
 export function App() {
-  const fabric = useFabric();
-  const tracer = useTracer(fabric);
+  const snapshot = useSnapshot();
+  const tracer = useTracer(snapshot);
   const [settings, setSettings] = useState(defaultSettings);
   const change = (fields: Partial<Settings>) => setSettings((before) => ({ ...before, ...fields }));
-  const matches = matchesOf(fabric, settings);
-  const selected = fabric.items.filter(({ id }) => settings.selected.includes(id));
+  const matches = matchesOf(snapshot, settings);
+  const selected = snapshot.items.filter(({ id }) => settings.selected.includes(id));
 
   const choose = (...ids: readonly string[]) => {
-    const item = fabric.items.find(({ id }) => id === ids[0]);
+    const item = snapshot.items.find(({ id }) => id === ids[0]);
     if (tracer.isOpen && item !== undefined) tracer.choose(item);
     else change({ selected: ids });
   };
@@ -41,17 +41,17 @@ export function App() {
     },
   });
   useEffect(() => {
-    document.title = fabric.host === "" ? "weft" : `weft on ${fabric.host}`;
-  }, [fabric.host]);
+    document.title = snapshot.host === "" ? "weft" : `weft on ${snapshot.host}`;
+  }, [snapshot.host]);
 
   const panel = () => {
     if (tracer.isOpen) return <TracePanel tracer={tracer} />;
-    if (selected.length === 0) return <Overview fabric={fabric} onChoose={choose} />;
+    if (selected.length === 0) return <Overview snapshot={snapshot} onChoose={choose} />;
     return selected.map((item) => (
       <Details
         key={item.id}
         item={item}
-        fabric={fabric}
+        snapshot={snapshot}
         unfolded={settings.unfolded}
         onChoose={choose}
         onToggleFold={toggleFold}
@@ -62,16 +62,16 @@ export function App() {
   return (
     <>
       <Toolbar
-        fabric={fabric}
+        snapshot={snapshot}
         settings={settings}
         onChange={change}
         isTracing={tracer.isOpen}
         onTrace={tracer.isOpen ? tracer.close : startTrace}
       />
-      <Outage fabric={fabric} />
-      <main class={fabric.outage === "" ? "" : "stale"}>
-        <FabricMap
-          fabric={fabric}
+      <Outage snapshot={snapshot} />
+      <main class={snapshot.outage === "" ? "" : "stale"}>
+        <NetworkMap
+          snapshot={snapshot}
           settings={settings}
           matches={matches}
           tracer={tracer}
@@ -79,13 +79,13 @@ export function App() {
           onUnfold={toggleFold}
         />
         <aside aria-label="Details">{panel()}</aside>
-        <Tables fabric={fabric} matches={matches} selected={selected} onChoose={choose} />
+        <Tables snapshot={snapshot} matches={matches} selected={selected} onChoose={choose} />
       </main>
     </>
   );
 }
 
-function Outage({ fabric: { outage, host } }: { readonly fabric: Fabric }) {
+function Outage({ snapshot: { outage, host } }: { readonly snapshot: Snapshot }) {
   return outage === "" ? null : (
     <p class="outage" role="alert">
       <strong>Not live:</strong> {outage}. {host !== "" && "Showing the last known state."}

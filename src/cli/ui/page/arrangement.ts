@@ -1,16 +1,16 @@
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
-import type { Fabric, Item } from "../fabric.ts";
 import { withPeers } from "../map/filter.ts";
 import { type Arrangement, arrangeToFit, type Size } from "../map/fit.ts";
 import { foldCards } from "../map/fold.ts";
 import { type Card, type Graph, graphOf, itemsOn } from "../map/graph.ts";
 import { columnsIn } from "../map/grid.ts";
 import { layoutOf } from "../map/layout.ts";
+import type { Item, Snapshot } from "../snapshot.ts";
 import type { Settings } from "./settings.ts";
 
 /** The inputs that determine which cards are shown and where. */
 interface LayoutInput {
-  readonly fabric: Fabric;
+  readonly snapshot: Snapshot;
   readonly settings: Settings;
   readonly matches: ReadonlySet<string> | undefined;
   /** IDs of items that stay visible regardless of filtering or collapsing. */
@@ -19,7 +19,7 @@ interface LayoutInput {
 }
 
 /** Computes the graph and layout. Layouts are cached per view, so clearing a search restores them. */
-export function useArrangement({ fabric, settings, matches, pinned, size }: LayoutInput): Arrangement & {
+export function useArrangement({ snapshot, settings, matches, pinned, size }: LayoutInput): Arrangement & {
   readonly graph: Graph;
 } {
   const { groupBy, unfolded, search, scope, arrangement } = settings;
@@ -27,7 +27,7 @@ export function useArrangement({ fabric, settings, matches, pinned, size }: Layo
   const filtered = useMemo(() => new Map<string, Arrangement>(), [arrangement, search, scope]);
   const layouts = matches === undefined ? unfiltered : filtered;
   // The nodes can be slow to list their containers. Fit the map again when the lists arrive.
-  const hasContainers = fabric.items.some(({ engine }) => engine !== undefined);
+  const hasContainers = snapshot.items.some(({ engine }) => engine !== undefined);
   // Expanding a group needs space next to its existing cards, so it triggers a new layout.
   const unfoldedGroups = [...unfolded].filter((id) => !id.startsWith("service:"));
   const key = [groupBy, columnsIn(size.width), hasContainers, ...unfoldedGroups].join(" ");
@@ -35,7 +35,7 @@ export function useArrangement({ fabric, settings, matches, pinned, size }: Layo
 
   // Search results also include the peers that the matches communicate with.
   const only =
-    matches && new Set([...(search.trim() === "" ? matches : withPeers(fabric, matches)), ...pinned]);
+    matches && new Set([...(search.trim() === "" ? matches : withPeers(snapshot, matches)), ...pinned]);
   // Don't pin a service when grouping by node, since that would reveal it in every node's collapsed group.
   const isPinned = ({ id, kind }: Item) => pinned.includes(id) && (kind !== "service" || groupBy !== "node");
   const mustStay = (card: Card) =>
@@ -43,7 +43,7 @@ export function useArrangement({ fabric, settings, matches, pinned, size }: Layo
   const isMatch = (card: Card) => itemsOn(card).some(({ id }) => matches?.has(id));
   const fold = (cards: readonly Card[]) =>
     foldCards([...cards.filter(isMatch), ...cards.filter((card) => !isMatch(card))], mustStay);
-  const graph = graphOf(fabric, { groupBy, unfolded, only, fold });
+  const graph = graphOf(snapshot, { groupBy, unfolded, only, fold });
   const arranged =
     before === undefined
       ? arrangeToFit(graph, size)

@@ -1,9 +1,9 @@
 import type { Trace } from "../../../api/index.ts";
-import type { Item } from "../fabric.ts";
 import type { Card, Graph } from "../map/graph.ts";
 import type { Box, Grid } from "../map/grid.ts";
 import type { Layout } from "../map/layout.ts";
 import type { TracePath } from "../map/trace-path.ts";
+import type { Item } from "../snapshot.ts";
 import { Icon } from "./icon.tsx";
 import type { Choose } from "./settings.ts";
 

@@ -1,7 +1,7 @@
 import { Fragment } from "preact";
-import { type Fabric, type Item, itemId } from "../fabric.ts";
 import { membersOf } from "../map/filter.ts";
 import { byName, problemsAbout } from "../map/graph.ts";
+import { type Item, itemId, type Snapshot } from "../snapshot.ts";
 import { Failure } from "./failure.tsx";
 import { Icon } from "./icon.tsx";
 import { ItemLinks, ProblemList } from "./problems.tsx";
@@ -10,7 +10,7 @@ import { Table } from "./table.tsx";
 
 interface DetailsProps {
   readonly item: Item;
-  readonly fabric: Fabric;
+  readonly snapshot: Snapshot;
   readonly unfolded: ReadonlySet<string>;
   readonly onChoose: Choose;
   readonly onToggleFold: (service: string) => void;
@@ -18,10 +18,10 @@ interface DetailsProps {
 }
 
 /** Side panel with the details of a selected item. */
-export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrace }: DetailsProps) {
+export function Details({ item, snapshot, unfolded, onChoose, onToggleFold, onTrace }: DetailsProps) {
   const service = item.kind === "service" ? item.id : item.service;
-  const { failure } = (item.isWaiting && fabric.items.find(({ id }) => id === service)) || item;
-  const members = membersOf(fabric, item).toSorted((a, b) => byName(a.name, b.name));
+  const { failure } = (item.isWaiting && snapshot.items.find(({ id }) => id === service)) || item;
+  const members = membersOf(snapshot, item).toSorted((a, b) => byName(a.name, b.name));
   return (
     <section>
       <div class="title">
@@ -33,7 +33,7 @@ export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrac
         </button>
       </div>
       <ProblemList
-        problems={problemsAbout(fabric, item.kind === "service" ? [item, ...members] : [item])}
+        problems={problemsAbout(snapshot, item.kind === "service" ? [item, ...members] : [item])}
         items={[]}
         onChoose={onChoose}
       />
@@ -50,7 +50,7 @@ export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrac
           </button>
         )}
       </p>
-      <Properties item={item} fabric={fabric} onChoose={onChoose} />
+      <Properties item={item} snapshot={snapshot} onChoose={onChoose} />
       <Table
         header={["Container", "Node", "Engine", "State"]}
         items={members}
@@ -73,12 +73,12 @@ export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrac
   );
 }
 
-function Properties({ item, fabric, onChoose }: Pick<DetailsProps, "item" | "fabric" | "onChoose">) {
+function Properties({ item, snapshot, onChoose }: Pick<DetailsProps, "item" | "snapshot" | "onChoose">) {
   const linksTo = (...ids: readonly (string | undefined)[]) => {
-    const items = fabric.items.filter(({ id }) => id !== item.id && ids.includes(id));
+    const items = snapshot.items.filter(({ id }) => id !== item.id && ids.includes(id));
     return items.length === 0 ? "" : <ItemLinks items={items} onChoose={onChoose} />;
   };
-  const peers = fabric.pings
+  const peers = snapshot.pings
     .filter(({ From }) => itemId("node", From) === item.id)
     .map(({ To, RoundTripMs, LossPercent }) =>
       RoundTripMs === undefined

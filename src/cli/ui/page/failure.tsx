@@ -1,5 +1,5 @@
 import { useEffect, useState } from "preact/hooks";
-import type { TaskFailure } from "../fabric.ts";
+import type { TaskFailure } from "../snapshot.ts";
 import { type RequestState, request } from "./requests.ts";
 
 /** Shows why a task failed, and its last log lines. Use the task ID as the component's key. */

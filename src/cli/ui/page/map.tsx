@@ -1,12 +1,12 @@
 import type { RenderableProps } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Fabric, Item } from "../fabric.ts";
 import { type Size, zoomRange, zoomToFit } from "../map/fit.ts";
 import { mainLines } from "../map/fold.ts";
 import { type Card, itemsOn } from "../map/graph.ts";
 import { Grid } from "../map/grid.ts";
 import { routesOf } from "../map/routes.ts";
 import { itemsAt, tracePathOf } from "../map/trace-path.ts";
+import type { Item, Snapshot } from "../snapshot.ts";
 import { useArrangement, useSize } from "./arrangement.ts";
 import { CardButton, Frames, traceMarkOf } from "./cards.tsx";
 import { focusByArrow } from "./keyboard.ts";
@@ -16,7 +16,7 @@ import type { Tracer } from "./tracer.ts";
 import { ZoomControls } from "./zoom.tsx";
 
 interface MapProps {
-  readonly fabric: Fabric;
+  readonly snapshot: Snapshot;
   readonly settings: Settings;
   /** IDs of the items that match the filter, or undefined if there is no filter. */
   readonly matches: ReadonlySet<string> | undefined;
@@ -26,12 +26,12 @@ interface MapProps {
 }
 
 /** The network map. Cards are native buttons, so they work with keyboards, screen readers and zoom. */
-export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfold }: MapProps) {
+export function NetworkMap({ snapshot, settings, matches, tracer, onChoose, onUnfold }: MapProps) {
   const view = useRef<HTMLElement>(null);
   const size = useSize(view);
   const chosen = [...settings.selected, ...tracer.chosen];
   const pinned = [...chosen, ...tracer.hops.flatMap(itemsAt)];
-  const { graph, layout, columns } = useArrangement({ fabric, settings, matches, pinned, size });
+  const { graph, layout, columns } = useArrangement({ snapshot, settings, matches, pinned, size });
   const grid = new Grid(size.width, columns);
   const isChosen = ({ id, service = "" }: Item) => chosen.includes(id) || chosen.includes(service);
   const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
@@ -81,7 +81,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
             />
           ))}
         </Sheet>
-        <Hint fabric={fabric} hasNoMatch={matches !== undefined && graph.groups.length === 0} />
+        <Hint snapshot={snapshot} hasNoMatch={matches !== undefined && graph.groups.length === 0} />
       </section>
       <footer>
         <Legend drawn={lines.length} all={graph.lines.length} />
@@ -115,10 +115,10 @@ function scrollToSelection(view: HTMLElement | null): void {
 }
 
 function Hint({
-  fabric: { host, outage, items },
+  snapshot: { host, outage, items },
   hasNoMatch,
 }: {
-  readonly fabric: Fabric;
+  readonly snapshot: Snapshot;
   readonly hasNoMatch: boolean;
 }) {
   if (host === "") return <p class="hint">{outage === "" && "Connecting to the daemon…"}</p>;

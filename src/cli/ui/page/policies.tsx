@@ -1,11 +1,11 @@
 import { useEffect, useState } from "preact/hooks";
 import type { PolicyMatrix } from "../../../api/index.ts";
-import type { Fabric } from "../fabric.ts";
+import type { Snapshot } from "../snapshot.ts";
 import { type RequestState, request } from "./requests.ts";
 import { Table } from "./table.tsx";
 
 /** Shows a network's policy matrix, with a selector for the networks that have policies. */
-export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) {
+export function Policies({ snapshot: { policies } }: { readonly snapshot: Snapshot }) {
   const [wanted, setWanted] = useState("");
   const shown = policies.find(({ network }) => network === wanted) ?? policies[0];
   if (shown === undefined)

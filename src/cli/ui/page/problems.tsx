@@ -1,10 +1,10 @@
-import type { Fabric, Item, Problem } from "../fabric.ts";
+import type { Item, Problem, Snapshot } from "../snapshot.ts";
 import { Icon } from "./icon.tsx";
 import type { Choose } from "./settings.ts";
 
 /** Default side panel: resource counts, problems, and notices about missing data. */
-export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readonly onChoose: Choose }) {
-  const { host, items, problems, gaps, outage } = fabric;
+export function Overview({ snapshot, onChoose }: { readonly snapshot: Snapshot; readonly onChoose: Choose }) {
+  const { host, items, problems, gaps, outage } = snapshot;
   if (host === "") return null;
   const counts = (["node", "service", "container"] as const).map((kind) => {
     const { length } = items.filter((item) => item.kind === kind);

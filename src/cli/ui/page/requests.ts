@@ -1,7 +1,7 @@
 // Browser requests to the `weft ui` server. URLs are relative, so they inherit the token in the page's path.
 
 import { useEffect, useState } from "preact/hooks";
-import { emptyFabric, type Fabric } from "../fabric.ts";
+import { emptySnapshot, type Snapshot } from "../snapshot.ts";
 
 /** Live updates put load on the nodes, so they pause after the tab has been hidden for this long. */
 const hiddenMs = 300_000;
@@ -11,19 +11,19 @@ const rejected =
   "weft ui rejected the connection. It allows up to four open tabs, and its URL changes on every restart";
 
 /** Subscribes to the live map data, re-rendering on each update. */
-export function useFabric(): Fabric {
-  const [fabric, setFabric] = useState(emptyFabric);
+export function useSnapshot(): Snapshot {
+  const [snapshot, setSnapshot] = useState(emptySnapshot);
   const isWatched = useIsWatched();
   useEffect(() => {
-    const change = (fields: Partial<Fabric>) => setFabric((before) => ({ ...before, ...fields }));
+    const change = (fields: Partial<Snapshot>) => setSnapshot((before) => ({ ...before, ...fields }));
     if (!isWatched) return change({ outage: "reconnecting after the tab was inactive" });
-    const source = new EventSource("fabric"); // reconnects automatically
+    const source = new EventSource("snapshot"); // reconnects automatically
     source.onmessage = ({ data }) => change(JSON.parse(data));
     source.onerror = () =>
       change({ outage: source.readyState === EventSource.CLOSED ? rejected : unreachable });
     return () => source.close();
   }, [isWatched]);
-  return fabric;
+  return snapshot;
 }
 
 function useIsWatched(): boolean {

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
-import type { Fabric, Item, Traffic } from "../fabric.ts";
 import { membersOf } from "../map/filter.ts";
 import { byName } from "../map/graph.ts";
+import type { Item, Snapshot, Traffic } from "../snapshot.ts";
 import { Icon } from "./icon.tsx";
 import { rateText } from "./lines.tsx";
 import { Policies } from "./policies.tsx";
@@ -10,7 +10,7 @@ import type { Choose } from "./settings.ts";
 import { Table } from "./table.tsx";
 
 interface TablesProps {
-  readonly fabric: Fabric;
+  readonly snapshot: Snapshot;
   /** Flows are limited to the selected items or, with no selection, to the filter matches. */
   readonly selected: readonly Item[];
   readonly matches: ReadonlySet<string> | undefined;
@@ -53,12 +53,12 @@ export function Tables(props: TablesProps) {
 
 const verdictIcons = { allowed: "ok", audited: "warning", denied: "problem" } as const;
 
-function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
+function Flows({ snapshot, selected, matches, onChoose }: TablesProps) {
   const wanted =
     selected.length === 0
       ? matches
-      : new Set(selected.flatMap((item) => [item, ...membersOf(fabric, item)]).map(({ id }) => id));
-  const existing = new Set(fabric.items.map(({ id }) => id));
+      : new Set(selected.flatMap((item) => [item, ...membersOf(snapshot, item)]).map(({ id }) => id));
+  const existing = new Set(snapshot.items.map(({ id }) => id));
   const end = (id: string, name: string) =>
     existing.has(id) ? <ItemLinks items={[{ id, name }]} onChoose={onChoose} /> : name;
   // Sort by name instead of rate, so that rows don't jump around.
@@ -67,7 +67,7 @@ function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
   return (
     <Table
       header={["From", "To", "Port", "Verdict", "Count", "Traffic", "Policy"]}
-      items={fabric.traffic
+      items={snapshot.traffic
         .filter(({ from, to }) => wanted === undefined || wanted.has(from) || wanted.has(to))
         .sort((a, b) => byName(keyOf(a), keyOf(b)))}
       keyOf={keyOf}
@@ -91,11 +91,11 @@ function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
   );
 }
 
-function NodePairs({ fabric }: TablesProps) {
+function NodePairs({ snapshot }: TablesProps) {
   return (
     <Table
       header={["From", "To", "Round\u00a0trip", "Loss", "MTU", "Path", "Problems"]}
-      items={fabric.pings.toSorted((a, b) => Math.sign(b.Problems.length) - Math.sign(a.Problems.length))}
+      items={snapshot.pings.toSorted((a, b) => Math.sign(b.Problems.length) - Math.sign(a.Problems.length))}
       cellsOf={({ From, To, RoundTripMs, LossPercent, MTU, Path = "direct", Problems }) => [
         From,
         To,
@@ -114,11 +114,11 @@ function NodePairs({ fabric }: TablesProps) {
   );
 }
 
-function Events({ fabric }: TablesProps) {
+function Events({ snapshot }: TablesProps) {
   return (
     <Table
       header={["Time", "Type", "Action", "Name", "Attributes"]}
-      items={fabric.events}
+      items={snapshot.events}
       cellsOf={({ Time, Type, Action, Actor }) => [
         new Date(Time).toTimeString().slice(0, 8),
         Type,

@@ -1,11 +1,11 @@
-import type { Fabric, Item } from "../fabric.ts";
 import { byName } from "../map/graph.ts";
 import { groupings } from "../map/groups.ts";
+import type { Item, Snapshot } from "../snapshot.ts";
 import { focusMap } from "./keyboard.ts";
 import type { Settings } from "./settings.ts";
 
 interface ToolbarProps {
-  readonly fabric: Fabric;
+  readonly snapshot: Snapshot;
   readonly settings: Settings;
   readonly isTracing: boolean;
   readonly onChange: (fields: Partial<Settings>) => void;
@@ -13,7 +13,7 @@ interface ToolbarProps {
 }
 
 /** Search box, filter and view controls above the map. */
-export function Toolbar({ fabric, settings, isTracing, onChange, onTrace }: ToolbarProps) {
+export function Toolbar({ snapshot, settings, isTracing, onChange, onTrace }: ToolbarProps) {
   return (
     <header>
       <h1>
@@ -28,7 +28,7 @@ export function Toolbar({ fabric, settings, isTracing, onChange, onTrace }: Tool
         value={settings.search}
         onInput={({ currentTarget }) => onChange({ search: currentTarget.value })}
       />
-      <ScopeMenu items={fabric.items} scope={settings.scope} onChange={(scope) => onChange({ scope })} />
+      <ScopeMenu items={snapshot.items} scope={settings.scope} onChange={(scope) => onChange({ scope })} />
       <span class="switch">
         {groupings.map((groupBy) => (
           <button

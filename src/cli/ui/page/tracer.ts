@@ -1,7 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import type { Trace, TraceHop } from "../../../api/index.ts";
-import type { Fabric, Item } from "../fabric.ts";
 import { likelyPort, type TraceForm, targetOf, traceRequestOf } from "../map/trace-form.ts";
+import type { Item, Snapshot } from "../snapshot.ts";
 import { type RequestState, request } from "./requests.ts";
 
 interface TraceState {
@@ -36,7 +36,7 @@ const closed: TraceState = {
   answer: undefined,
 };
 
-export function useTracer(fabric: Fabric): Tracer {
+export function useTracer(snapshot: Snapshot): Tracer {
   const [state, setState] = useState(closed);
   const { form, isPortTyped, chosen, answer } = state;
   const trace = answer?.state === "done" ? answer.value : undefined;
@@ -62,10 +62,10 @@ export function useTracer(fabric: Fabric): Tracer {
     });
   };
   const chooseTarget = (item: Item) => {
-    const start = fabric.items.find(({ id }) => id === chosen[0]);
-    const target = targetOf(fabric, start, item);
+    const start = snapshot.items.find(({ id }) => id === chosen[0]);
+    const target = targetOf(snapshot, start, item);
     if ("reason" in target) return fail(target.reason);
-    const port = isPortTyped ? form.port : likelyPort(fabric, start, item);
+    const port = isPortTyped ? form.port : likelyPort(snapshot, start, item);
     void send({ ...state, form: { ...form, to: target.to, port }, chosen: [...chosen, item.id] });
   };
   return {

@@ -10,8 +10,8 @@ import type { WeftClient } from "../../../api/client/index.ts";
 import { messageOf } from "../../../core/index.ts";
 import { sanitize, sanitizedJson } from "../sanitize.ts";
 import { callDaemon, type UiDeps } from "../watch/call-daemon.ts";
-import { FabricWatch } from "../watch/fabric-watch.ts";
 import { failureLog } from "../watch/failures.ts";
+import { SnapshotWatch } from "../watch/snapshot-watch.ts";
 import { addSecurityHeaders, rejectCrossSite, secretEquals } from "./guard.ts";
 import { isFromSameUser } from "./socket-owner.ts";
 
@@ -48,7 +48,7 @@ export function servePage(deps: UiDeps): PageServer {
     .get("/:token/page.js", file("page.js", "text/javascript"))
     .get("/:token/page.css", file("page.css", "text/css"))
     .get("/:token/page.svg", file("page.svg", "image/svg+xml"))
-    .get("/:token/fabric", fabricStreams(deps))
+    .get("/:token/snapshot", snapshotStreams(deps))
     .get("/:token/matrix", (context) =>
       relay(deps, context, (client) => client.policyMatrix(context.req.query("network") ?? "")),
     )
@@ -104,7 +104,7 @@ async function relay(
 const maxPages = 4;
 
 /** Serves map updates over SSE. Cleans up on socket close, because pipelined requests are never aborted. */
-function fabricStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
+function snapshotStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
   const pages = new Set<Socket>();
   return (context) => {
     const { socket, method } = context.env.incoming;
@@ -118,7 +118,7 @@ function fabricStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
       closed.abort();
     });
     return streamSSE(context, (stream) =>
-      sendFabric(deps, closed.signal, (data) => stream.writeSSE({ data })).finally(() => socket.destroy()),
+      sendSnapshot(deps, closed.signal, (data) => stream.writeSSE({ data })).finally(() => socket.destroy()),
     );
   };
 }
@@ -126,13 +126,13 @@ function fabricStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
 /** Delay the first update: the initial layout depends on flows, which nodes take a second to report. */
 const firstMessageMs = 1500;
 
-/** Sends a full `Fabric` snapshot, then only the changed fields, until `signal` fires. */
-async function sendFabric(
+/** Sends a full snapshot, then only the changed fields, until `signal` fires. */
+async function sendSnapshot(
   deps: UiDeps,
   signal: AbortSignal,
   send: (json: string) => Promise<void>,
 ): Promise<void> {
-  const watch = new FabricWatch(deps, signal);
+  const watch = new SnapshotWatch(deps, signal);
   const sent = new Set<string>();
   try {
     for (await deps.clock.sleep(firstMessageMs, signal); ; await watch.untilChanged()) {

@@ -2,7 +2,7 @@ import { stripVTControlCharacters } from "node:util";
 import type { WeftClient } from "../../../api/client/index.ts";
 import type { Service, Task } from "../../../api/index.ts";
 import { shortTaskName } from "../../../api/status/index.ts";
-import type { TaskFailure } from "../fabric.ts";
+import type { TaskFailure } from "../snapshot.ts";
 
 const maxLogLines = 10;
 const maxLineLength = 1000;

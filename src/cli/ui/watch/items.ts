@@ -1,8 +1,8 @@
 import type { ContainerSummary, Network, Node, NodeList, Service, Task } from "../../../api/index.ts";
 import { hasEnded, replicasText, shortTaskName } from "../../../api/status/index.ts";
 import { composeProjectLabel, serviceLabel, shortId, stackLabel, taskLabel } from "../../../core/index.ts";
-import { type Item, itemId } from "../fabric.ts";
 import { sanitize } from "../sanitize.ts";
+import { type Item, itemId } from "../snapshot.ts";
 import { lastFailure } from "./failures.ts";
 import type { DaemonRecords } from "./records.ts";
 

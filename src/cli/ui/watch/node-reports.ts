@@ -45,7 +45,7 @@ const maxEvents = 200;
 
 /** Polls per-node data. Each query is a separate job, since an unresponsive node can stall it. */
 export class NodeReports {
-  /** Updated by `FabricWatch` as long as the scope and node set stay the same. */
+  /** Updated by `SnapshotWatch` as long as the scope and node set stay the same. */
   records: DaemonRecords;
   readonly #deps: UiDeps;
   readonly #init: NodeReportsInit;

@@ -1,7 +1,7 @@
 import type { ContainerSummary, Finding, NodeList, NodePing } from "../../../api/index.ts";
 import { defineFindings, nodeFinding, serviceFindings } from "../../../api/status/index.ts";
 import { groupBy } from "../../../core/index.ts";
-import { itemId, type Problem } from "../fabric.ts";
+import { itemId, type Problem } from "../snapshot.ts";
 import { nodeName } from "./items.ts";
 import type { DaemonRecords } from "./records.ts";
 

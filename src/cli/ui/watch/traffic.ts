@@ -1,6 +1,6 @@
 import type { Flow, FlowEnd } from "../../../api/index.ts";
 import { groupBy } from "../../../core/index.ts";
-import { type Fabric, type Item, itemId, outsideClients, type Traffic } from "../fabric.ts";
+import { type Item, itemId, outsideClients, type Snapshot, type Traffic } from "../snapshot.ts";
 import type { CountedFlow } from "./flow-table.ts";
 import { plainItem } from "./items.ts";
 
@@ -12,7 +12,7 @@ export function trafficOf(
   flows: readonly CountedFlow[],
   known: readonly Item[],
   seesAll: boolean,
-): Pick<Fabric, "traffic" | "items" | "gaps"> {
+): Pick<Snapshot, "traffic" | "items" | "gaps"> {
   const items = new Map(known.map((item) => [item.id, item]));
   const containers = groupBy(
     known.filter(({ kind }) => kind === "container"),

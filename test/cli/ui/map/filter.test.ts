@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { matchesOf, membersOf, withPeers } from "../../../../src/cli/ui/map/filter.ts";
-import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
+import { sampleCluster, snapshotOf, withFaults } from "../sample-cluster.ts";
 
-const fabric = fabricOf(withFaults(sampleCluster()));
+const snapshot = snapshotOf(withFaults(sampleCluster()));
 const namesOf = (ids: ReadonlySet<string> | undefined) =>
   ids &&
-  fabric.items
+  snapshot.items
     .filter(({ id }) => ids.has(id))
     .map(({ name }) => name.replace("shop_", ""))
     .sort()
@@ -29,19 +29,19 @@ for (const [search, scope, names] of [
   ["", "problems", "cache cache.1 node3"],
 ] as const)
   test(`searching for "${search}" in scope "${scope}" matches: ${names}`, () => {
-    assert.equal(namesOf(matchesOf(fabric, { search, scope })), names);
+    assert.equal(namesOf(matchesOf(snapshot, { search, scope })), names);
   });
 
 test("withPeers extends search results to the containers that talk directly with a match", () => {
-  const app = matchesOf(fabric, { search: "shop_app.1", scope: "" }) ?? assert.fail();
-  assert.equal(namesOf(withPeers(fabric, app)), "app.1 cache.1 db.1 proxy.1");
+  const app = matchesOf(snapshot, { search: "shop_app.1", scope: "" }) ?? assert.fail();
+  assert.equal(namesOf(withPeers(snapshot, app)), "app.1 cache.1 db.1 proxy.1");
 });
 
 test("membersOf returns the containers of a service, network or node", () => {
   const members = (name: string) =>
     namesOf(
       new Set(
-        membersOf(fabric, fabric.items.find((item) => item.name === name) ?? assert.fail()).map(
+        membersOf(snapshot, snapshot.items.find((item) => item.name === name) ?? assert.fail()).map(
           ({ id }) => id,
         ),
       ),

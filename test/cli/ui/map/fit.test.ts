@@ -4,7 +4,7 @@ import { arrangeToFit, zoomToFit } from "../../../../src/cli/ui/map/fit.ts";
 import { graphOf } from "../../../../src/cli/ui/map/graph.ts";
 import { Grid } from "../../../../src/cli/ui/map/grid.ts";
 import { groupings } from "../../../../src/cli/ui/map/groups.ts";
-import { fabricOf, sampleCluster } from "../sample-cluster.ts";
+import { sampleCluster, snapshotOf } from "../sample-cluster.ts";
 
 /** The map's share of a 1366×768 window. */
 const size = { width: 990, height: 650 };
@@ -16,7 +16,7 @@ for (const { stacks, minZoom } of [
 ])
   test(`fits ${5 * stacks} services on a laptop screen at a zoom of at least ${minZoom}`, () => {
     for (const groupBy of groupings) {
-      const graph = graphOf(fabricOf(sampleCluster({ stacks })), { groupBy, unfolded: new Set() });
+      const graph = graphOf(snapshotOf(sampleCluster({ stacks })), { groupBy, unfolded: new Set() });
       const arranged = arrangeToFit(graph, size);
       const zoom = zoomToFit(arranged, size);
       assert.ok(zoom >= minZoom && zoom <= 1, `${zoom} by ${groupBy}`);

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { emptyFabric, type Fabric } from "../../../../src/cli/ui/fabric.ts";
 import { graphText } from "../../../../src/cli/ui/map/graph-text.ts";
+import { emptySnapshot, type Snapshot } from "../../../../src/cli/ui/snapshot.ts";
 import { plainItem } from "../../../../src/cli/ui/watch/items.ts";
 
 const [from, to] = ["node:a", "node:b"];
-const fabric: Fabric = {
-  ...emptyFabric,
+const snapshot: Snapshot = {
+  ...emptySnapshot,
   items: [
     { ...plainItem("node", "a"), state: "ready" },
     plainItem("node", "b"),
@@ -41,7 +41,7 @@ const fabric: Fabric = {
 
 test("renders the map as Graphviz DOT", () => {
   assert.equal(
-    graphText(fabric, "dot", "network"),
+    graphText(snapshot, "dot", "network"),
     String.raw`digraph weft {
   rankdir=LR;
   node [shape=box, style=rounded];
@@ -65,7 +65,7 @@ test("renders the map as Graphviz DOT", () => {
 
 test("renders the map as Mermaid", () => {
   assert.equal(
-    graphText(fabric, "mermaid", "network"),
+    graphText(snapshot, "mermaid", "network"),
     `flowchart LR
   subgraph g0 ["my_net"]
   end
@@ -86,7 +86,7 @@ test("renders the map as Mermaid", () => {
 });
 
 test("escapes special characters in labels", () => {
-  const hostile = { ...emptyFabric, items: [plainItem("container", '\\"]\n<b>&`_x_#')] };
+  const hostile = { ...emptySnapshot, items: [plainItem("container", '\\"]\n<b>&`_x_#')] };
   assert.ok(graphText(hostile, "dot", "node").includes('[label="\\\\\\"] <b>&amp;`_x_#"];'));
   assert.ok(
     graphText(hostile, "mermaid", "node").includes('("#92;#34;#93; #60;b#62;#38;#96;#95;x#95;#35;")'),
@@ -94,16 +94,16 @@ test("escapes special characters in labels", () => {
 });
 
 test("truncates very long container names", () => {
-  const problems = fabric.problems.map(({ isLoss: _, ...problem }) => ({
+  const problems = snapshot.problems.map(({ isLoss: _, ...problem }) => ({
     ...problem,
     Level: "warning" as const,
   }));
   const text = graphText(
     {
-      ...fabric,
+      ...snapshot,
       problems,
       traffic: [],
-      items: [...fabric.items, plainItem("container", "a".repeat(20_000))],
+      items: [...snapshot.items, plainItem("container", "a".repeat(20_000))],
     },
     "dot",
     "node",

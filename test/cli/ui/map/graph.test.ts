@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Fabric } from "../../../../src/cli/ui/fabric.ts";
 import { foldCards, mainLines, widthOf } from "../../../../src/cli/ui/map/fold.ts";
 import { type Graph, graphOf, type Line, type View } from "../../../../src/cli/ui/map/graph.ts";
+import type { Snapshot } from "../../../../src/cli/ui/snapshot.ts";
 import { plainItem } from "../../../../src/cli/ui/watch/items.ts";
 import { sampleSummary } from "../../../api/fake-service.ts";
-import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
+import { sampleCluster, snapshotOf, withFaults } from "../sample-cluster.ts";
 
-const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
-const draw = (view: Partial<View>, shown: Fabric = fabric) =>
+const snapshot = snapshotOf(withFaults(sampleCluster({ replicas: 2 })));
+const draw = (view: Partial<View>, shown: Snapshot = snapshot) =>
   graphOf(shown, { groupBy: "network", unfolded: new Set(), ...view });
 
 /** Returns the card titles in each group, with a "!" appended for each problem. */
@@ -52,7 +52,7 @@ test("the network view combines all tasks of a service into one card", () => {
 test("the node view flags a service only on the node where its task is failing", () => {
   const graph = draw(
     { groupBy: "node" },
-    { ...fabric, items: [...fabric.items, plainItem("service", "idle")] },
+    { ...snapshot, items: [...snapshot.items, plainItem("service", "idle")] },
   );
   assert.deepEqual(groupsOf(graph), {
     node1: "node1 shop_app shop_cache! shop_proxy shop_report",
@@ -82,14 +82,17 @@ test("groups external hosts into inbound clients and outbound servers", () => {
     plainItem("external", "external clients"),
     plainItem("external", "example.org"),
   ];
-  assert.deepEqual(groupsOf(draw({}, { ...fabric, items })), {
+  assert.deepEqual(groupsOf(draw({}, { ...snapshot, items })), {
     "this host": "a",
     new: "",
     "no network": "alone",
     inbound: "external clients",
     outbound: "example.org",
   });
-  assert.equal(groupsOf(draw({}, { ...fabric, items: [...items, plainItem("node", "b")] }))["new on a"], "");
+  assert.equal(
+    groupsOf(draw({}, { ...snapshot, items: [...items, plainItem("node", "b")] }))["new on a"],
+    "",
+  );
 });
 
 test("draws lost connectivity as an edge between the two affected nodes", () => {
@@ -105,18 +108,21 @@ test("draws lost connectivity as an edge between the two affected nodes", () => 
     about: ["node:node1", "node:node2"],
   } as const;
   const traffic = [10, 9, 8, 7, 6].map((port) => ({
-    ...(fabric.traffic[0] ?? assert.fail()),
+    ...(snapshot.traffic[0] ?? assert.fail()),
     port: `${port}`,
   }));
   const problems = [{ ...problem, isLoss: true } as const, { ...problem, Found: "both lack a module" }];
-  assert.deepEqual(linesOf(draw({}, { ...fabric, traffic, problems })), [
+  assert.deepEqual(linesOf(draw({}, { ...snapshot, traffic, problems })), [
     "node1 node2 lost gone 0",
     "shop_report shop_db denied 6, 7, 8 and 2 more 0",
   ]);
 });
 
 test("keeps failing services visible when a large map is collapsed", () => {
-  const large = fabricOf({ ...withFaults(sampleCluster({ nodes: 20, stacks: 2, replicas: 20 })), flows: [] });
+  const large = snapshotOf({
+    ...withFaults(sampleCluster({ nodes: 20, stacks: 2, replicas: 20 })),
+    flows: [],
+  });
   const fold: View["fold"] = (cards) => foldCards(cards, ({ title }) => title === "shop_report");
   const graph = draw({ groupBy: "node", fold }, large);
   assert.equal(groupsOf(graph).node1, "node1 blog_app blog_cache blog_db shop_cache! shop_report 5 more");
@@ -160,8 +166,11 @@ test("a collapsed map puts all networks after the first 100 in one group", () =>
     ...plainItem("container", `${at}`),
     networks: [`network:${at}`],
   }));
-  assert.equal(groupsOf(draw({ fold: (cards) => cards }, { ...fabric, items }))["other networks"], "100 101");
-  assert.equal(draw({}, { ...fabric, items }).groups.length, 102);
+  assert.equal(
+    groupsOf(draw({ fold: (cards) => cards }, { ...snapshot, items }))["other networks"],
+    "100 101",
+  );
+  assert.equal(draw({}, { ...snapshot, items }).groups.length, 102);
 });
 
 test("keeps external servers in a separate group even when there are 100 networks", () => {
@@ -170,12 +179,12 @@ test("keeps external servers in a separate group even when there are 100 network
     plainItem("external", `s${at}`),
   ]).flat();
   const fold: View["fold"] = (cards) => foldCards(cards, () => false);
-  assert.equal(groupsOf(draw({ fold }, { ...fabric, items })).outbound, "s0 s1 s2 97 more");
+  assert.equal(groupsOf(draw({ fold }, { ...snapshot, items })).outbound, "s0 s1 s2 97 more");
 });
 
 test("a service's replica count covers only local tasks when viewed from a worker", () => {
   const items = [plainItem("service", "web"), { ...plainItem("container", "web.1"), service: "service:web" }];
-  assert.equal(draw({}, { ...fabric, items }).cards[0]?.subtitle, "1/1 here");
+  assert.equal(draw({}, { ...snapshot, items }).cards[0]?.subtitle, "1/1 here");
 });
 
 test("groups services and their tasks by stack, and containers by Compose project", () => {
@@ -183,7 +192,7 @@ test("groups services and their tasks by stack, and containers by Compose projec
     { ...sampleSummary, Name: "wiki-web-1", Labels: { "com.docker.compose.project": "wiki" } },
     { ...sampleSummary, Name: "debug", Labels: {} },
   ];
-  const shown = fabricOf({ ...sampleCluster(), flows: [], containers: [{ Node: "node1", Items }] });
+  const shown = snapshotOf({ ...sampleCluster(), flows: [], containers: [{ Node: "node1", Items }] });
   assert.deepEqual(groupsOf(draw({ groupBy: "stack", unfolded: new Set(["service:shop_db"]) }, shown)), {
     nodes: "node1 node2 node3",
     shop: "shop_app shop_cache shop_db shop_db.1 shop_proxy shop_report",

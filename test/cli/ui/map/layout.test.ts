@@ -5,11 +5,11 @@ import { type Graph, graphOf, type View } from "../../../../src/cli/ui/map/graph
 import { type Box, columnsIn, Grid } from "../../../../src/cli/ui/map/grid.ts";
 import { hasCell, type Layout, layoutOf } from "../../../../src/cli/ui/map/layout.ts";
 import { type Point, pathOf, routesOf } from "../../../../src/cli/ui/map/routes.ts";
-import { fabricOf, sampleCluster } from "../sample-cluster.ts";
+import { sampleCluster, snapshotOf } from "../sample-cluster.ts";
 
-const fabric = fabricOf(sampleCluster({ stacks: 2, replicas: 2 }));
-const ids = fabric.items.map(({ id }) => id);
-const graphWith = (view: Partial<View>, shown = fabric) =>
+const snapshot = snapshotOf(sampleCluster({ stacks: 2, replicas: 2 }));
+const ids = snapshot.items.map(({ id }) => id);
+const graphWith = (view: Partial<View>, shown = snapshot) =>
   graphOf(shown, { groupBy: "network", unfolded: new Set(), ...view });
 
 /** Generates a window width and a sequence of graphs to lay out in it. */
@@ -129,7 +129,7 @@ test("places a stack's networks side by side, with clients before servers", () =
     ...stack("blog"),
     ...stack("shop"),
   ]);
-  const quiet = graphWith({}, { ...fabric, traffic: [] });
+  const quiet = graphWith({}, { ...snapshot, traffic: [] });
   assert.equal(picture(quiet, layoutOf(quiet, 4))[1], "blog_cache blog_app blog_proxy");
 });
 

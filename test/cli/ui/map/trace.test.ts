@@ -4,7 +4,7 @@ import type { TraceHop } from "../../../../src/api/index.ts";
 import { likelyPort, targetOf, traceRequestOf } from "../../../../src/cli/ui/map/trace-form.ts";
 import { tracePathOf } from "../../../../src/cli/ui/map/trace-path.ts";
 import { sampleNetwork, sampleSummary } from "../../../api/fake-service.ts";
-import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
+import { sampleCluster, snapshotOf, withFaults } from "../sample-cluster.ts";
 
 test("converts the trace form to a request or returns a validation error", () => {
   const withPort = (port: string) => traceRequestOf({ from: " a", to: "b ", port });
@@ -29,15 +29,15 @@ test("suggests a port for a packet trace based on observed traffic", () => {
     ...(flow.Verdict === "denied" && { Port: 53, Protocol: "udp" }),
     ...(flow.Port === 6379 && { Port: undefined, Protocol: "icmp" }),
   }));
-  const fabric = fabricOf({ ...cluster, flows });
-  const item = (name: string) => fabric.items.find((one) => one.name === `shop_${name}`) ?? assert.fail();
+  const snapshot = snapshotOf({ ...cluster, flows });
+  const item = (name: string) => snapshot.items.find((one) => one.name === `shop_${name}`) ?? assert.fail();
   for (const [client, server, port] of [
     ["report", "db.1", "53/udp"],
     ["proxy.1", "db", "5432"],
     ["app", "cache", ""],
     ["db", "proxy", ""],
   ] as const)
-    assert.equal(likelyPort(fabric, item(client), item(server)), port);
+    assert.equal(likelyPort(snapshot, item(client), item(server)), port);
 });
 
 test("highlights only the forward path of a traced packet on the map", () => {
@@ -80,8 +80,8 @@ test("resolves the item selected on the map to a packet trace destination", () =
       })),
     ],
   }));
-  const fabric = fabricOf({ ...cluster, containers });
-  const item = (name: string) => fabric.items.find(({ id }) => id.endsWith(`:${name}`));
+  const snapshot = snapshotOf({ ...cluster, containers });
+  const item = (name: string) => snapshot.items.find(({ id }) => id.endsWith(`:${name}`));
   for (const [client, server, expected] of [
     ["shop_app", "shop_db", /^shop_db$/],
     ["typed", "shop_db", /^shop_db$/],
@@ -100,25 +100,25 @@ test("resolves the item selected on the map to a packet trace destination", () =
     ["shop_app", "loc@node2", /No suitable address/],
   ] as const)
     assert.match(
-      Object.values(targetOf(fabric, item(client), item(server) ?? assert.fail())).join(),
+      Object.values(targetOf(snapshot, item(client), item(server) ?? assert.fail())).join(),
       expected,
       `${client} ${server}`,
     );
 });
 
 test("a packet trace from a node to a service targets a running task", () => {
-  const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
-  const item = (name: string) => fabric.items.find((one) => one.name === name) ?? assert.fail();
-  for (const items of [fabric.items, fabric.items.toReversed()])
-    assert.deepEqual(targetOf({ ...fabric, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
+  const snapshot = snapshotOf(withFaults(sampleCluster({ replicas: 2 })));
+  const item = (name: string) => snapshot.items.find((one) => one.name === name) ?? assert.fail();
+  for (const items of [snapshot.items, snapshot.items.toReversed()])
+    assert.deepEqual(targetOf({ ...snapshot, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
 });
 
 test("a packet trace from a container to a standalone host targets the container's gateway", () => {
-  const fabric = fabricOf({
+  const snapshot = snapshotOf({
     ...sampleCluster({ nodes: 0, stacks: 0 }),
     networks: [sampleNetwork],
     containers: [{ Node: "node1", Items: [sampleSummary] }],
   });
-  const [host = assert.fail(), , client] = fabric.items;
-  assert.deepEqual(targetOf(fabric, client, host), { to: "172.18.0.1" });
+  const [host = assert.fail(), , client] = snapshot.items;
+  assert.deepEqual(targetOf(snapshot, client, host), { to: "172.18.0.1" });
 });

@@ -181,7 +181,7 @@ async function rejectsOtherSites({ page }: MapPage): Promise<void> {
   const [url, other] = [page.url(), await page.context().newPage()];
   for (const address of [
     new URL("/", url).href,
-    new URL("/fabric", url).href,
+    new URL("/snapshot", url).href,
     url.replace("127.0.0.1", "rebound.example"),
   ])
     assert.equal((await other.goto(address))?.status(), 403, address);
@@ -192,7 +192,7 @@ async function rejectsOtherSites({ page }: MapPage): Promise<void> {
   try {
     await once(site.listen(0, "127.0.0.1"), "listening");
     await other.goto(`http://127.0.0.1:${addressOf(site).port}/`);
-    await assert.rejects(other.evaluate(`fetch("${url}fabric")`), /Failed to fetch/);
+    await assert.rejects(other.evaluate(`fetch("${url}snapshot")`), /Failed to fetch/);
     await other.getByRole("button").click();
     await other.getByText("weft ui does not allow cross-origin requests").waitFor();
   } finally {

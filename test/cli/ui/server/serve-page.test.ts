@@ -62,7 +62,7 @@ test("rejects any request that has no token before it reaches the daemon", () =>
       for (const line of [
         "GET ~",
         "GET ~page.js",
-        "GET ~fabric",
+        "GET ~snapshot",
         "GET ~failure-log?task=a",
         "GET ~matrix?network=app",
         "POST ~trace",
@@ -102,7 +102,7 @@ test("rejects cross-origin requests other than page navigation, even with a vali
 
 test("sets strict security headers on every response", () =>
   withPage({}, async ({ send, path }) => {
-    for (const target of ["/", `${path}fabric`, `${path}matrix?network=app`, `${path}nothing`]) {
+    for (const target of ["/", `${path}snapshot`, `${path}matrix?network=app`, `${path}nothing`]) {
       const { headers } = await send(`GET ${target}`);
       assert.equal(
         headers["content-security-policy"],
@@ -124,7 +124,7 @@ test("does not forward arbitrary API requests from the browser", () =>
     for (const line of [
       "GET v1/secrets",
       "POST v1/containers",
-      "DELETE fabric",
+      "DELETE snapshot",
       "GET main.cjs",
       "GET ..%2fpage.js",
     ])
@@ -171,7 +171,7 @@ test("streams a full snapshot of the network map followed by incremental updates
   };
   return withPage({ ...daemonOf(() => cluster), events }, async ({ send, path, clock }) => {
     let received = "";
-    const response = (await send(`GET ${path}fabric`)).setEncoding("utf8").on("data", (chunk) => {
+    const response = (await send(`GET ${path}snapshot`)).setEncoding("utf8").on("data", (chunk) => {
       received += chunk;
     });
     for (const Name of ["node1", "turned\u202e", "node1"]) {
@@ -191,11 +191,11 @@ test("streams a full snapshot of the network map followed by incremental updates
 
 test("allows at most four concurrent map update streams", () =>
   withPage({}, async ({ send, path, origin }) => {
-    assert.equal((await send(`HEAD ${path}fabric`, { origin })).statusCode, 400);
+    assert.equal((await send(`HEAD ${path}snapshot`, { origin })).statusCode, 400);
     const socket = connect(Number(new URL(origin).port), "127.0.0.1");
-    socket.write(`GET ${path}fabric HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
+    socket.write(`GET ${path}snapshot HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
     await once(socket, "data");
-    const status = async () => (await send(`GET ${path}fabric`)).statusCode;
+    const status = async () => (await send(`GET ${path}snapshot`)).statusCode;
     for (const wanted of [200, 200, 200, 429]) assert.equal(await status(), wanted);
     socket.destroy();
     await until("a stream slot is free", async () => (await status()) === 200);
@@ -205,7 +205,7 @@ test("pipelined requests on one connection start only one map update stream", (c
   withPage({}, async ({ path, origin, clock }) => {
     const sleep = context.mock.method(clock, "sleep");
     const socket = connect(Number(new URL(origin).port), "127.0.0.1");
-    socket.write(`GET ${path}fabric HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
+    socket.write(`GET ${path}snapshot HTTP/1.1\r\nHost: localhost\r\n\r\n`.repeat(4));
     await once(socket, "data");
     socket.destroy();
     // Each watch sleeps 1500 ms before its first message, so count those sleeps.

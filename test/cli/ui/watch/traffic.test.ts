@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Flow, FlowEnd } from "../../../../src/api/index.ts";
 import { sampleFlow, sampleSummary } from "../../../api/fake-service.ts";
-import { fabricOf, sampleCluster } from "../sample-cluster.ts";
+import { sampleCluster, snapshotOf } from "../sample-cluster.ts";
 
 const containers = [1, 2].map((number) => ({
   Node: `node${number}`,
@@ -78,7 +78,7 @@ for (const [what, scope, To, id, exists] of [
       From: { Kind: "external", Name: "192.0.2.9", Address: "192.0.2.9" },
       To,
     };
-    const { traffic, items } = fabricOf({ ...cluster, scope, flows: [flow] });
+    const { traffic, items } = snapshotOf({ ...cluster, scope, flows: [flow] });
     assert.deepEqual(
       traffic.map(({ from, to }) => [from, to]),
       [["external:external clients", id]],
@@ -87,7 +87,7 @@ for (const [what, scope, To, id, exists] of [
   });
 
 test("aggregates flows by service when there are many tasks, and shows a notice", () => {
-  const { traffic, gaps } = fabricOf(sampleCluster({ replicas: 25 }));
+  const { traffic, gaps } = snapshotOf(sampleCluster({ replicas: 25 }));
   assert.deepEqual(
     traffic.map(
       ({ fromName, toName, count, bytesPerSecond }) =>
@@ -101,7 +101,7 @@ test("aggregates flows by service when there are many tasks, and shows a notice"
     ],
   );
   assert.match(gaps.join(), /grouped by service/);
-  assert.deepEqual(fabricOf(cluster).gaps, []);
+  assert.deepEqual(snapshotOf(cluster).gaps, []);
 });
 
 test("hides the lowest-traffic flows when there are more than 2000", () => {
@@ -113,7 +113,7 @@ test("hides the lowest-traffic flows when there are more than 2000", () => {
       To: { Kind: "external", Name: `server${Bytes}`, Address: "" },
     }),
   );
-  const { traffic, items, gaps } = fabricOf({ ...cluster, flows });
+  const { traffic, items, gaps } = snapshotOf({ ...cluster, flows });
   assert.deepEqual(
     [traffic.at(-1)?.toName, items.filter(({ kind }) => kind === "external").length],
     ["server1", 2000],
@@ -126,7 +126,7 @@ test("a malicious node cannot hide or misattribute flows reported by another nod
     { length: 2000 },
     (_, Port): Flow => ({ ...sampleFlow, Node: "node1", Verdict: "denied", Port }),
   );
-  const { traffic } = fabricOf({
+  const { traffic } = snapshotOf({
     ...cluster,
     flows: [...forged, { ...sampleFlow, Node: "node2", To: container("db", "shop_back", "172.18.0.2") }],
   });
@@ -139,7 +139,7 @@ test("lists one traffic row per port and policy verdict", () => {
     From: { Kind: "external", Name: "192.0.2.9", Address: "192.0.2.9" },
     To: container("db", "shop_back", "10.0.0.2"),
   };
-  const { traffic } = fabricOf({
+  const { traffic } = snapshotOf({
     ...cluster,
     flows: [flow, { ...flow, Port: 80 }, { ...flow, Verdict: "denied" }],
   });
@@ -154,7 +154,7 @@ test("keeps per-task traffic detail for other nodes when one node reports thousa
   const normal = sampleCluster();
   const flood = Array.from({ length: 2000 }, (_, Port): Flow => ({ ...sampleFlow, Node: "node3", Port }));
   assert.ok(
-    fabricOf({ ...normal, flows: [...normal.flows, ...flood] }).traffic.some(
+    snapshotOf({ ...normal, flows: [...normal.flows, ...flood] }).traffic.some(
       ({ toName }) => toName === "shop_db.1",
     ),
   );

@@ -28,7 +28,7 @@ import {
 import { NETLINK_NETFILTER, type NetlinkSocket } from "../../../../../src/linux/kernel/netlink/socket.ts";
 import { withNetns } from "../../../../support/netns-fixture.ts";
 import { readTable } from "./read-table.ts";
-import { fabric } from "./rule-sets.ts";
+import { firewall } from "./rule-sets.ts";
 
 const table = { family: "inet", table: "t" } as const;
 const ports = { ...table, set: "ports" };
@@ -195,8 +195,8 @@ test("flushes chains and sets", () =>
 test("the socket is still usable after a rejected transaction", () =>
   inNamespace((socket) => {
     assert.throws(() => commit(socket, deleteTable(table)));
-    commit(socket, createTable(fabric));
-    assert.deepEqual(readTable(socket, fabric), fabric);
+    commit(socket, createTable(firewall));
+    assert.deepEqual(readTable(socket, firewall), firewall);
   }));
 
 test("an empty change list does not start a transaction", () =>

@@ -7,10 +7,10 @@ import {
 } from "../../../../../src/linux/kernel/netlink/nftables/index.ts";
 import { readCapture } from "./captures.ts";
 import { decodeBatch, toMessages } from "./from-messages.ts";
-import { dns, fabric, slots, vni } from "./rule-sets.ts";
+import { dns, firewall, slots, vni } from "./rule-sets.ts";
 
 const cases: readonly (readonly [string, TableDefinition])[] = [
-  ["fabric", fabric],
+  ["firewall", firewall],
   ["dns", dns],
   ["vni", vni],
   ["slots", slots],

@@ -33,13 +33,13 @@ import { type TestNetns, withNetns } from "../../../../support/netns-fixture.ts"
 import { fixtureDir, readCapture } from "./captures.ts";
 import { decodeBatch } from "./from-messages.ts";
 import { readTable } from "./read-table.ts";
-import { dns, fabric, slots, vni } from "./rule-sets.ts";
+import { dns, firewall, slots, vni } from "./rule-sets.ts";
 
 function inNamespace(work: (socket: NetlinkSocket, host: TestNetns) => void): Promise<void> {
   return withNetns(1, ([host]) => work(host.netlink(NETLINK_NETFILTER), host));
 }
 
-for (const definition of [fabric, dns, vni, slots]) {
+for (const definition of [firewall, dns, vni, slots]) {
   test(`table ${definition.table}: reads back from the kernel unchanged`, () =>
     inNamespace((socket) => {
       commit(socket, createTable(definition, { exclusive: true }));
@@ -49,7 +49,7 @@ for (const definition of [fabric, dns, vni, slots]) {
 
 /** Skip the `slots` ruleset, because nft crashes when listing it. */
 for (const [name, definition] of [
-  ["fabric", fabric],
+  ["firewall", firewall],
   ["dns", dns],
   ["vni", vni],
 ] as const) {
@@ -82,7 +82,7 @@ test("nft shows the correct key and value types for weft's load balancing map", 
     assert.match(listing, /typeof ip daddr \. tcp dport \. numgen random mod 16 : ip daddr \. tcp dport/);
   }));
 
-for (const name of ["fabric", "dns", "vni", "slots", "language"]) {
+for (const name of ["firewall", "dns", "vni", "slots", "language"]) {
   test(`${name}: reads and recreates a table loaded by nft`, () =>
     inNamespace((socket, host) => {
       // The kernel rejects its own dump of some expressions that weft never writes, such as TCP option edits.
@@ -121,26 +121,26 @@ function replaceRule(handle: bigint, other: typeof extra): readonly Change[] {
 for (const [what, change] of drifts) {
   test(`detects ${what} as drift`, () =>
     inNamespace((socket) => {
-      commit(socket, createTable(fabric));
+      commit(socket, createTable(firewall));
       commit(socket, change(socket));
-      assert.notDeepEqual(readTable(socket, fabric), fabric);
-      commit(socket, [...deleteTable(fabric), ...createTable(fabric)]);
-      assert.deepEqual(readTable(socket, fabric), fabric);
+      assert.notDeepEqual(readTable(socket, firewall), firewall);
+      commit(socket, [...deleteTable(firewall), ...createTable(firewall)]);
+      assert.deepEqual(readTable(socket, firewall), firewall);
     }));
 }
 
 test("adding set elements does not change the table definition", () =>
   inNamespace((socket) => {
-    commit(socket, createTable(fabric));
-    const ifs = { ...fabric, set: "ifs" };
+    commit(socket, createTable(firewall));
+    const ifs = { ...firewall, set: "ifs" };
     commit(socket, addElements(ifs, { key: ["ifname"] }, [{ key: ["br0"] }]));
-    assert.deepEqual(readTable(socket, fabric), fabric);
+    assert.deepEqual(readTable(socket, firewall), firewall);
   }));
 
 test("readTable() matches on both name and family", () =>
   inNamespace((socket) => {
     commit(socket, addTable({ family: "ip", table: "weft" }));
-    assert.equal(readTable(socket, fabric), undefined);
+    assert.equal(readTable(socket, firewall), undefined);
     assert.deepEqual(
       listTables(socket).map(({ family, table }) => `${family} ${table}`),
       ["ip weft"],

@@ -37,7 +37,7 @@ const ifs = set("ifs");
 const mapOf4 = { data: ["ipv4_addr", "inet_service"] } as const;
 const mapOf6 = { data: ["ipv6_addr", "inet_service"] } as const;
 
-export const fabric: TableDefinition = {
+export const firewall: TableDefinition = {
   family: "inet",
   table: "weft",
   sets: {

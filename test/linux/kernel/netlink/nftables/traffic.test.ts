@@ -9,7 +9,7 @@ import {
 } from "../../../../../src/linux/kernel/netlink/nftables/index.ts";
 import { NETLINK_NETFILTER } from "../../../../../src/linux/kernel/netlink/socket.ts";
 import { withNetns } from "../../../../support/netns-fixture.ts";
-import { fabric } from "./rule-sets.ts";
+import { firewall } from "./rule-sets.ts";
 
 /** A script that listens on one port, connects to another, and prints the reply or error code. */
 const connectToItself = `
@@ -44,14 +44,14 @@ for (const { map, address, element } of published) {
     withNetns(1, ([host]) => {
       host.exec("ip", "link", "set", "lo", "up");
       const socket = host.netlink(NETLINK_NETFILTER);
-      const type = fabric.sets[map];
+      const type = firewall.sets[map];
       assert.ok(type);
       const connect = () => host.exec(process.execPath, "-e", connectToItself, address, "80", "8080").trim();
-      commit(socket, createTable(fabric));
+      commit(socket, createTable(firewall));
       assert.equal(connect(), "ECONNREFUSED");
-      commit(socket, addElements({ ...fabric, set: map }, type, [element]));
+      commit(socket, addElements({ ...firewall, set: map }, type, [element]));
       assert.equal(connect(), "through the map");
-      commit(socket, deleteElements({ ...fabric, set: map }, type, [element]));
+      commit(socket, deleteElements({ ...firewall, set: map }, type, [element]));
       assert.equal(connect(), "ECONNREFUSED");
     }));
 }

@@ -2,19 +2,23 @@ import assert from "node:assert/strict";
 import { EventEmitter, on } from "node:events";
 import { test } from "node:test";
 import type { Event, FlowReport } from "../../../../src/api/index.ts";
-import type { Fabric } from "../../../../src/cli/ui/fabric.ts";
-import { FabricWatch } from "../../../../src/cli/ui/watch/fabric-watch.ts";
+import type { Snapshot } from "../../../../src/cli/ui/snapshot.ts";
+import { SnapshotWatch } from "../../../../src/cli/ui/watch/snapshot-watch.ts";
 import { WeftError } from "../../../../src/core/index.ts";
 import { type AllOperations, sampleEvent, sampleFlow, sampleSummary } from "../../../api/fake-service.ts";
 import { daemonOf, openStream, type SampleCluster, sampleCluster } from "../sample-cluster.ts";
 import { type TestDeps, withDeps } from "../test-deps.ts";
 
 interface Fixture extends TestDeps {
-  readonly watch: FabricWatch;
+  readonly watch: SnapshotWatch;
   /** Updates the fake cluster and emits an event of the given type. */
   readonly change: (type: Event["Type"], fields?: Partial<SampleCluster>) => void;
   /** Waits until the JSON of a snapshot field matches `pattern`. */
-  readonly shows: (field: keyof Fabric, pattern: RegExp, ...longerSleeps: readonly number[]) => Promise<void>;
+  readonly shows: (
+    field: keyof Snapshot,
+    pattern: RegExp,
+    ...longerSleeps: readonly number[]
+  ) => Promise<void>;
 }
 
 function withWatch(
@@ -28,7 +32,7 @@ function withWatch(
   };
   return withDeps({ ...daemonOf(() => cluster), events, ...overrides }, async (deps) => {
     const done = new AbortController();
-    const watch = new FabricWatch(deps, done.signal);
+    const watch = new SnapshotWatch(deps, done.signal);
     const change: Fixture["change"] = (Type, fields) => {
       cluster = { ...cluster, ...fields };
       emitter.emit("event", { ...sampleEvent(1), Type });
@@ -247,7 +251,7 @@ test("keeps only the last 200 events received, sorted by time", () => {
   const events = () => openStream(waiting.splice(0), AbortSignal.abort());
   return withDeps({ ...daemonOf(sampleCluster), events }, async (deps) => {
     const done = new AbortController();
-    const watch = new FabricWatch(deps, done.signal);
+    const watch = new SnapshotWatch(deps, done.signal);
     const ids = () => watch.snapshot().events.map(({ Id }) => Id);
     try {
       await deps.clock.until(

@@ -1,5 +1,5 @@
 import { Events, groupBy, type Job, Jobs, messageOf, unlessAborted, within } from "../../../core/index.ts";
-import { emptyFabric, type Fabric } from "../fabric.ts";
+import { emptySnapshot, type Snapshot } from "../snapshot.ts";
 import { callDaemon, type UiDeps } from "./call-daemon.ts";
 import { itemsOf, nodeName } from "./items.ts";
 import { NodeReports } from "./node-reports.ts";
@@ -16,7 +16,7 @@ const snapshotEveryMs = 1000;
 const log = { info: () => {}, warn: () => {} };
 
 /** Maintains a live, read-only view of a daemon through its API, across daemon restarts. */
-export class FabricWatch {
+export class SnapshotWatch {
   readonly #deps: UiDeps;
   readonly #jobs: Jobs;
   readonly #pollJob: Job;
@@ -38,10 +38,10 @@ export class FabricWatch {
   }
 
   /** Returns the current state of the map. */
-  snapshot(): Fabric {
+  snapshot(): Snapshot {
     const outage = this.#pollJob.failure === undefined ? "" : messageOf(this.#pollJob.failure);
     const reports = this.#reports;
-    if (reports === undefined) return { ...emptyFabric, outage };
+    if (reports === undefined) return { ...emptySnapshot, outage };
     const { records } = reports;
     const { containers, flows, pings, checks, events } = reports.latest;
     const { items, traffic, gaps } = trafficOf(

@@ -69,7 +69,7 @@ export interface Problem extends Finding {
 }
 
 /** A snapshot of everything shown on the map. */
-export interface Fabric {
+export interface Snapshot {
   /** The daemon's hostname. */
   readonly host: string;
   readonly items: readonly Item[];
@@ -88,7 +88,7 @@ export interface Fabric {
 }
 
 /** The initial state, before the daemon's first response. */
-export const emptyFabric: Fabric = {
+export const emptySnapshot: Snapshot = {
   host: "",
   items: [],
   traffic: [],
