@@ -242,7 +242,7 @@ export class HostEngines implements EngineOperations {
       if (!this.#warned.has(request.Container))
         log.warn({ component: "podman", container: request.Name, err }, "failed to read container labels");
       this.#warned.add(request.Container);
-      await this.#podmanNames.skip(request.Netns).catch(() => {}); // held queries also time out
+      await this.#podmanNames.skip(request.Netns).catch(() => {}); // queued queries also time out
     }
   }
 

@@ -188,10 +188,10 @@ export async function volumesLeftBehind(
 ): Promise<readonly string[]> {
   const needed = [...new Set([...volumesOfTasks(node.records), ...(await boundVolumes(node)).keys()])].sort();
   // An engine that doesn't respond may hold any of them.
-  const held = await (engine.isAdded ? engine.volumes().catch(() => undefined) : runtime.volumes());
+  const existing = await (engine.isAdded ? engine.volumes().catch(() => undefined) : runtime.volumes());
   const hasData = (volume: StoredVolume) =>
     kindOfVolume(volume) === "local" && volume.Options.device === undefined;
-  return needed.filter((name) => held?.some((volume) => volume.Name === name && hasData(volume)) ?? true);
+  return needed.filter((name) => existing?.some((volume) => volume.Name === name && hasData(volume)) ?? true);
 }
 
 /** Lists each node's volumes and reports missing ones. Throws NOT_A_MANAGER or INVALID_OPTION. */

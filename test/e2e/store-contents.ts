@@ -45,7 +45,7 @@ export function strayAddresses({ networks, endpoints, leases }: StoreContents): 
     addresses
       .map(({ address }) => address.replace(/\/.*/, ""))
       .filter((address) => !leased.has(`${id} ${address}`))
-      .map((address) => `${address} of ${name} is not held`),
+      .map((address) => `${address} of ${name} is not allocated`),
   );
   return [...unowned, ...unleased];
 }

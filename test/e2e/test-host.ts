@@ -16,7 +16,7 @@ import { text } from "node:stream/consumers";
 import { runAll } from "../../src/core/index.ts";
 import { Controller, type ControllerEvent, type ControllerOptions, type Sandbox } from "../../src/index.ts";
 import { unmountPrivateDir } from "../../src/linux/kernel/index.ts";
-import { type HeldHandler, heldRanks } from "../../src/linux/reconciler/index.ts";
+import { type ResourceHandler, resourceRanks } from "../../src/linux/reconciler/index.ts";
 import { openDeps } from "../../src/network/cnm/index.ts";
 import { announcementType, type OverlayFacts } from "../../src/network/drivers/index.ts";
 import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
@@ -104,9 +104,9 @@ export async function withHost(
   });
 }
 
-const silentAnnouncer: HeldHandler = {
+const silentAnnouncer: ResourceHandler = {
   type: announcementType,
-  rank: heldRanks.name,
+  rank: resourceRanks.name,
   acquire: async () => {},
   release: async () => {},
 };

@@ -136,7 +136,7 @@ suite("bridge attached to a LAN", () => {
         return controller.createNetwork("bridge", "lan", { ipv6: true, options, ipam: { subnets } });
       };
       const mac = /link\/ether (\S+)/.exec(router.exec("ip", "link", "show", "eth0"))?.[1];
-      for (const [gateways, held] of [
+      for (const [gateways, inUse] of [
         [[undefined, "fd57::11"], routerAddresses.ipv4],
         [["192.168.57.11", undefined], routerAddresses.ipv6],
         [["192.168.57.50", "fd57::11"], machineAddresses.ipv4],
@@ -145,9 +145,9 @@ suite("bridge attached to a LAN", () => {
           assert.equal(error.code, "ADDRESS_CONFLICT");
           assert.match(
             error.message,
-            new RegExp(`^gateway address ${held} for network \\S+ is already in use`),
+            new RegExp(`^gateway address ${inUse} for network \\S+ is already in use`),
           );
-          assert.ok(held === machineAddresses.ipv4 || error.message.includes(`by ${mac} on ${uplink}`));
+          assert.ok(inUse === machineAddresses.ipv4 || error.message.includes(`by ${mac} on ${uplink}`));
           return true;
         });
         assert.equal(netns.exec("ip", "-d", "address"), before);

@@ -20,7 +20,7 @@ import { repositoryDir } from "../support/fixture-file.ts";
 import { type Field, objectOf, type Shape, type Surface } from "./breaking-changes.ts";
 
 /** Parts of a plan that only the built-in drivers need, which docs/reference/stability.md excludes. */
-const unstableTypes = /^(AcceptRule|BridgeNetfilter|FastPath|Held|Ipsec|Nft|Wireguard)\w*Object$|Effect$/;
+const unstableTypes = /^(AcceptRule|BridgeNetfilter|FastPath|Ipsec|Nft|Resource|Wireguard)\w*Object$|Effect$/;
 
 /** Describes `weft` and `weft/client`. */
 export function librarySurfaces(): Readonly<Record<"library" | "client", Surface>> {

@@ -76,18 +76,18 @@ export class DetachFilter {
   read(typed: Uint8Array): { readonly input: Uint8Array; readonly isDetached: boolean } {
     const input: number[] = [];
     for (const byte of typed) {
-      const held = [...this.#sequence.subarray(0, this.#matched), byte];
-      this.#matched = this.#maxMatch(held);
-      input.push(...held.slice(0, held.length - this.#matched));
+      const pending = [...this.#sequence.subarray(0, this.#matched), byte];
+      this.#matched = this.#maxMatch(pending);
+      input.push(...pending.slice(0, pending.length - this.#matched));
       if (this.#matched === this.#sequence.length) return { input: Uint8Array.from(input), isDetached: true };
     }
     return { input: Uint8Array.from(input), isDetached: false };
   }
 
-  /** Returns the length of the longest suffix of `held` that is a prefix of the sequence. */
-  #maxMatch(held: readonly number[]): number {
-    for (let length = Math.min(held.length, this.#sequence.length); length > 0; length--) {
-      const end = held.slice(held.length - length);
+  /** Returns the length of the longest suffix of `pending` that is a prefix of the sequence. */
+  #maxMatch(pending: readonly number[]): number {
+    for (let length = Math.min(pending.length, this.#sequence.length); length > 0; length--) {
+      const end = pending.slice(pending.length - length);
       if (end.every((byte, at) => byte === this.#sequence[at])) return length;
     }
     return 0;

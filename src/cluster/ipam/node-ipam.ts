@@ -16,7 +16,7 @@ import type { AddressLease, AddressRequest, IpamDriver, PoolId } from "../../net
 import type { AddressesRequest, AddressesResponse } from "../protocol.ts";
 
 /** The persisted record of this node's addresses in one subnet of a cluster network. */
-export const HeldAddresses = recordOf({
+export const PoolAddresses = recordOf({
   /** The host's address, which local containers use as their gateway. */
   host: AddressText.optional(),
   /** Every address assigned to this node: the host's, those in use, and spares. */
@@ -24,7 +24,7 @@ export const HeldAddresses = recordOf({
   /** Revision of the manager's last response, if any. */
   revision: z.number().optional(),
 });
-export type HeldAddresses = z.infer<typeof HeldAddresses>;
+export type PoolAddresses = z.infer<typeof PoolAddresses>;
 
 export interface NodeIpamDeps {
   /** Requests addresses from a manager. Throws MANAGER_UNREACHABLE or manager errors. */
@@ -36,7 +36,7 @@ export interface NodeIpamDeps {
   /** Resolves once the locally stored addresses are safe to use. */
   readonly untilUsable?: () => Promise<void> | undefined;
   /** Persists a pool's record, or deletes it if undefined. */
-  readonly save: (pool: PoolId, record: HeldAddresses | undefined) => Promise<void>;
+  readonly save: (pool: PoolId, record: PoolAddresses | undefined) => Promise<void>;
   /** Called when refilling the spare addresses fails. The next allocation retries. */
   readonly onError: (error: unknown) => void;
 }
@@ -59,14 +59,14 @@ export class NodeIpam implements IpamDriver {
   readonly capabilities = { requiresMacAddress: false, requiresRequestReplay: false };
   readonly defaultAddressSpaces = { local: "cluster", global: "cluster" };
   readonly #deps: NodeIpamDeps;
-  readonly #pools = new Map<PoolId, HeldAddresses>();
+  readonly #pools = new Map<PoolId, PoolAddresses>();
   readonly #used = new Map<PoolId, Set<IpAddress>>();
   /** Serializes manager requests per pool, so that one cannot release what another just obtained. */
   readonly #requests = new KeyedLock();
   readonly #writes = new KeyedLock();
 
   /** `records` is the state persisted by the previous run. */
-  constructor(deps: NodeIpamDeps, records: Iterable<readonly [PoolId, HeldAddresses]>) {
+  constructor(deps: NodeIpamDeps, records: Iterable<readonly [PoolId, PoolAddresses]>) {
     this.#deps = deps;
     this.#pools = new Map(records);
   }
@@ -128,16 +128,16 @@ export class NodeIpam implements IpamDriver {
 
   /**
    * Releases a network's unused addresses, because other nodes need them or the network is being removed.
-   * `held` lists the pools where the manager has addresses recorded for this node.
+   * `recorded` lists the pools where the manager has addresses recorded for this node.
    */
   async recall(
     network: Id,
     {
       keepsHost = false,
-      held = [],
-    }: { readonly keepsHost?: boolean; readonly held?: readonly PoolId[] } = {},
+      recorded = [],
+    }: { readonly keepsHost?: boolean; readonly recorded?: readonly PoolId[] } = {},
   ): Promise<void> {
-    for (const pool of new Set([...this.#pools.keys(), ...held])) {
+    for (const pool of new Set([...this.#pools.keys(), ...recorded])) {
       if (parsePoolId(pool).network !== network) continue;
       const isIdle = !keepsHost && this.#usedIn(pool).size === 0;
       await this.#release(pool, isIdle ? this.addressesIn(pool) : this.#unused(pool)); // an idle host releases its gateway address too
@@ -247,12 +247,12 @@ export class NodeIpam implements IpamDriver {
     return used;
   }
 
-  #recordOf(pool: PoolId): HeldAddresses {
+  #recordOf(pool: PoolId): PoolAddresses {
     return this.#pools.get(pool) ?? { all: [] };
   }
 
   /** Updates a pool's record. Persists first, so that a crash cannot lose an address in use. */
-  #change(pool: PoolId, change: (record: HeldAddresses) => HeldAddresses): Promise<HeldAddresses> {
+  #change(pool: PoolId, change: (record: PoolAddresses) => PoolAddresses): Promise<PoolAddresses> {
     return this.#writes.run(pool, async () => {
       const record = change(this.#recordOf(pool));
       await this.#deps.save(pool, record);

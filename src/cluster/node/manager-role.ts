@@ -203,8 +203,8 @@ export class ManagerRole {
   /** Starts the local etcd if it is configured and the node records have arrived. */
   async #runEtcd(): Promise<void> {
     const { records, etcd } = this.#init;
-    const held = etcdOf(records.joined);
-    if (held !== undefined && records.own !== undefined) await etcd.run(this.#etcdConfig(held));
+    const saved = etcdOf(records.joined);
+    if (saved !== undefined && records.own !== undefined) await etcd.run(this.#etcdConfig(saved));
   }
 
   async #newCertificate(): Promise<Omit<EtcdRecord, "member">> {

@@ -17,11 +17,11 @@ export function assertCanLeave(
     .map(({ name }) => name);
   if (used.length > 0) throw inUse(`containers on this host are using cluster networks (${used.join(", ")})`);
   if (!isLastManager) return;
-  const held = pluginNetworks(records);
+  const leaked = pluginNetworks(records);
   const advice =
-    held.length === 0
+    leaked.length === 0
       ? ""
-      : `. Remove networks ${held.join(", ")} first, or their plugin allocations will leak`;
+      : `. Remove networks ${leaked.join(", ")} first, or their plugin allocations will leak`;
   throw inUse(`this is the last manager, so leaving would destroy the cluster${advice}`);
 }
 

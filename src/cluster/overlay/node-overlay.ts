@@ -9,7 +9,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import { DirStore, type Store, Table } from "../../core/store/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../linux/reconciler/index.ts";
+import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../linux/reconciler/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import {
   type Announcement,
@@ -25,7 +25,7 @@ import {
 import { leasesOf } from "../../network/ipam/index.ts";
 import { checkAnnouncement } from "../endpoints/endpoint-entry.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
-import { HeldAddresses, NodeIpam, poolIdOf } from "../ipam/node-ipam.ts";
+import { NodeIpam, PoolAddresses, poolIdOf } from "../ipam/node-ipam.ts";
 import { etcdPort } from "../membership/etcd-members.ts";
 import type { NodeLog } from "../node-log.ts";
 import { fixedTable } from "../records/addresses.ts";
@@ -39,7 +39,7 @@ import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
 
 /** This node's addresses, keyed by pool ID. */
-const heldTable = new Table("held-addresses", HeldAddresses);
+const poolAddressesTable = new Table("pool-addresses", PoolAddresses);
 
 /** How long to wait for a network's records after subscribing. */
 const subscribeTimeoutMs = 2000;
@@ -85,7 +85,7 @@ export class NodeOverlay implements OverlayFacts {
     const { store, clock, random, log, session } = init;
     this.#init = init;
     this.peers = new IpsecPeers(new DirStore(store, "ipsec/"), clock, random, () => void session()?.update());
-    const records = [...heldTable.entries(store)];
+    const records = [...poolAddressesTable.entries(store)];
     this.ipam = new NodeIpam(
       {
         ask: (network, request) => this.#managers.call(managerRoutes.assignAddresses, request, network),
@@ -98,8 +98,8 @@ export class NodeOverlay implements OverlayFacts {
             .some((one) => one.id === network && one.info().exposed) === true,
         save: (pool, record) =>
           store.transact((transaction) => {
-            if (record === undefined) heldTable.delete(transaction, pool);
-            else heldTable.put(transaction, pool, record);
+            if (record === undefined) poolAddressesTable.delete(transaction, pool);
+            else poolAddressesTable.put(transaction, pool, record);
           }),
         onError: (error) => {
           if (!isManagerUnavailable(error)) log.warn({ err: error }, "failed to preallocate addresses");
@@ -117,8 +117,8 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /** The handler that publishes local endpoints to other nodes. */
-  get announcer(): HeldHandler {
-    const publish = async ({ spec }: HeldObject) => {
+  get announcer(): ResourceHandler {
+    const publish = async ({ spec }: ResourceObject) => {
       const announcement = spec as Announcement; // always created by announced()
       checkAnnouncement(announcement);
       this.#init.session()?.gossip?.publish(announcement);
@@ -126,7 +126,7 @@ export class NodeOverlay implements OverlayFacts {
     };
     return {
       type: announcementType,
-      rank: heldRanks.name,
+      rank: resourceRanks.name,
       acquire: publish,
       change: publish,
       release: async ({ spec }) => {
@@ -227,11 +227,11 @@ export class NodeOverlay implements OverlayFacts {
   recall({ id, subnets }: ClusterNetwork): Promise<void> {
     const { own, addresses } = this.#init.records;
     // After a lost response, this node may hold addresses it has no local record of.
-    const held =
+    const recorded =
       own !== undefined && addresses.holds(own.id, id)
         ? subnets.map(({ subnet }) => poolIdOf(id, subnet))
         : [];
-    return this.ipam.recall(id, { keepsHost: this.#networksInUse().includes(id), held });
+    return this.ipam.recall(id, { keepsHost: this.#networksInUse().includes(id), recorded });
   }
 
   /** Subscribes to a network's remote endpoints for the duration of `work`. */

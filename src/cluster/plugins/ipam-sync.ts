@@ -123,11 +123,11 @@ export class IpamSync {
     const subnets = pools.map((pool, at) => subnetOf(network.driver, pool, configs[at]));
     await this.#deps.manager.store.transact((transaction) => {
       const draft = draftTable.get(transaction, network.id);
-      const held = poolLeaseTable
+      const granted = poolLeaseTable
         .list(transaction, `${network.id}/`)
         .filter(({ answer, isReleasing }) => answer && !isReleasing);
       // The requesting manager may have timed out, or another leader may have released the pools.
-      if (draft?.wanted === undefined || draft.failure || held.length !== pools.length) return;
+      if (draft?.wanted === undefined || draft.failure || granted.length !== pools.length) return;
       assertSubnetsFree(transaction, network, subnets);
       putDraft(transaction, { network: { ...network, subnets }, asksDriver: draft.asksDriver });
     });

@@ -48,7 +48,7 @@ export class NodeRecords {
   readonly #tables: readonly AnyTable[];
   /** Cached because it holds kilobytes of certificates and is read several times per heartbeat. */
   #member: MemberRecord | undefined;
-  /** Also held in memory, so the node stays in sync even when its disk is full. */
+  /** Also kept in memory, so the node stays in sync even when its disk is full. */
   #copies: Copies;
   /** Whether the replica has changes that are not yet persisted. */
   #isUnsaved = false;

@@ -114,7 +114,7 @@ const AddressRecord = recordOf({
   pool: PrefixText,
   request: recordOf({ address: AddressText.optional(), options: mapOf(z.string()) }),
   answer: AddressText.optional(),
-  /** Set for gateway and auxiliary addresses, which are held for the network's lifetime. */
+  /** Set for gateway and auxiliary addresses, which are kept for the network's lifetime. */
   isReserved: z.literal(true).optional(),
 });
 export type AddressRecord = z.infer<typeof AddressRecord>;

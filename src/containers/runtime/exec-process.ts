@@ -40,7 +40,7 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
   // The container can rewrite /etc/group at any time, and runc would look up the primary group by name there
   // (see findUser).
   const additionalGids = (user?.groups ?? process.user.additionalGids).filter((id) => id !== gid);
-  const held = uid === 0 ? names : [];
+  const granted = uid === 0 ? names : [];
   return {
     ...process,
     terminal,
@@ -52,6 +52,6 @@ export function execProcess(config: string, pid: number, init: ExecInit): object
       ...env.map(([name, value]) => `${name}=${value}`),
     ],
     user: { uid, gid, additionalGids },
-    capabilities: { bounding: names, permitted: held, effective: held },
+    capabilities: { bounding: names, permitted: granted, effective: granted },
   };
 }

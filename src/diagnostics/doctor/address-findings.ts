@@ -55,14 +55,14 @@ async function conflictFindings(
     .endpoints()
     .map((endpoint) => endpoint.record())
     .filter(({ join }) => join !== undefined);
-  const held = await facts.addressesInUse(underlay.link, {
+  const conflicts = await facts.addressesInUse(underlay.link, {
     addresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
     ours: [...endpoints.map(({ macAddress }) => macAddress), facts.link(underlay.link)?.mac].filter(
       (mac) => mac !== undefined,
     ),
     windowMs,
   });
-  return held.map(({ address, mac }) =>
+  return conflicts.map(({ address, mac }) =>
     finding("addresses/conflict", network.name, { address, mac, link: underlay.link }),
   );
 }

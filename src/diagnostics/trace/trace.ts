@@ -144,7 +144,7 @@ async function throughProxy(deps: TraceDeps, ctx: CheckContext): Promise<TraceRe
   if (proxy === undefined) return undefined;
   // The backend address is untrusted, so probe it only from the node that reported it.
   const { id: node, name } = proxy.node;
-  const [onward, [held]] = await Promise.all([
+  const [onward, [idle]] = await Promise.all([
     traceFrom(deps, { node }, { ...request, To: proxy.address, Port: proxy.port, Http: undefined }, true),
     prober.send({ kind: "hold" }, [{ address: shown.evidence.address }]),
   ]);
@@ -159,8 +159,8 @@ async function throughProxy(deps: TraceDeps, ctx: CheckContext): Promise<TraceRe
   if (!onward.trace.Reachable) return { ...onward, trace: { ...onward.trace, Hops } };
 
   // The host can reach the backend, but that doesn't prove that the proxy served this client.
-  if (held?.result === "reset") {
-    const evidence = { ...shown.evidence, outcome: held };
+  if (idle?.result === "reset") {
+    const evidence = { ...shown.evidence, outcome: idle };
     return { evidence, trace: evaluateTrace(evidence, request.Verbose) };
   }
   const direct = await runChecks({ ...ctx, target: { ...ctx.target, service: undefined } }); // the proxy is one server

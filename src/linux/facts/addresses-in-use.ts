@@ -1,9 +1,9 @@
 import { addressPart, type IpAddress } from "../../core/index.ts";
 import {
+  type AddressConflict,
   type AddressGuard,
   type AddressProbe,
   type AddressProber,
-  type HeldAddress,
   noGuard,
 } from "../kernel/index.ts";
 import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
@@ -20,7 +20,7 @@ export async function addressesInUse(
   prober: AddressProber,
   name: string,
   probe: AddressProbe,
-): Promise<readonly HeldAddress[]> {
+): Promise<readonly AddressConflict[]> {
   const link = getLink(socket, name);
   if (link?.mac === undefined || probe.addresses.length === 0) return [];
   const { index, mac, up, flags } = link;

@@ -1,9 +1,9 @@
 import type { Family, InterfaceAddress, IpAddress } from "../../core/index.ts";
 import type {
+  AddressConflict,
   AddressGuard,
   AddressProbe,
   ConnectedSocket,
-  HeldAddress,
   NftElementObject,
 } from "../kernel/index.ts";
 import type { conntrack, nftables } from "../kernel/netlink/index.ts";
@@ -36,7 +36,7 @@ export interface HostFacts {
    * another machine. Empty if the link is missing or isn't Ethernet. Returns immediately if the link is down
    * or has no carrier. Rejects with ABORTED or KernelError.
    */
-  addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]>;
+  addressesInUse(link: string, probe: AddressProbe): Promise<readonly AddressConflict[]>;
   /**
    * Watches for conflicts on addresses that {@link addressesInUse} found free, until they are assigned to a
    * container. The caller must release the guard. Throws KernelError.

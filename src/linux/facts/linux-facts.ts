@@ -15,13 +15,13 @@ import {
   tryRead,
 } from "../../core/index.ts";
 import {
+  type AddressConflict,
   type AddressGuard,
   type AddressProbe,
   AddressProber,
   type ConnectedSocket,
   closeFd,
   durableNetnsIdentity,
-  type HeldAddress,
   hasOwnUserNamespace,
   inNetns,
   inNetnsAt,
@@ -155,7 +155,7 @@ export class LinuxFacts implements HostFacts {
     return readPlatform();
   }
 
-  addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]> {
+  addressesInUse(link: string, probe: AddressProbe): Promise<readonly AddressConflict[]> {
     return addressesInUse(this.#socket, this.#prober, link, probe);
   }
 

@@ -15,12 +15,12 @@ export * from "./marks.ts";
 export * from "./memory/memory-kernel.ts";
 export { chainForAcceptRule } from "./native/accept-rules.ts";
 export { calledChain, chainsFrom, expressionName } from "./native/catch-all.ts";
-export { HeldTables } from "./native/held-table.ts";
+export { EphemeralTables } from "./native/ephemeral-tables.ts";
 export { ipvlanFlagOf, vxlanSettings } from "./native/link-specs.ts";
 export { LinuxKernel } from "./native/linux-kernel.ts";
 export { attachPrograms, isFastPathFilter } from "./native/tc-programs.ts";
 export { usedTasks } from "./native/used-tasks.ts";
-export { type AddressGuard, type HeldAddress, noGuard } from "./neighbors/address-guard.ts";
+export { type AddressConflict, type AddressGuard, noGuard } from "./neighbors/address-guard.ts";
 export { type AddressProbe, AddressProber } from "./neighbors/address-prober.ts";
 export {
   type ConnectedSocket,

@@ -16,11 +16,11 @@ import {
 } from "../kernel/index.ts";
 import {
   comparePlanned,
-  type HeldHandlers,
   handlerOf,
   identityOfPlanned,
   type PlannedObject,
   parentsOfPlanned,
+  type ResourceHandlers,
 } from "./object.ts";
 import type { StateCache } from "./state-cache.ts";
 
@@ -122,7 +122,7 @@ class Comparison {
   implied(): ReadonlySet<Identity> {
     const implied = new Set<Identity>();
     for (const [identity, { object }] of this.deletions) {
-      if (object.kind === "held" || this.#isForeignPort(object)) continue;
+      if (object.kind === "resource" || this.#isForeignPort(object)) continue;
       if (removedWith(object).some((parentId) => this.#isRemovedWith(object, parentId)))
         implied.add(identity);
     }
@@ -135,7 +135,7 @@ class Comparison {
     if (this.#rebuilt.has(identity)) return true;
     if (!this.deletions.has(identity) && !this.#lost.has(identity)) return false;
     const found = this.#cache.get(identity);
-    return found === undefined || found.kind === "held" || removesContents(found, object);
+    return found === undefined || found.kind === "resource" || removesContents(found, object);
   }
 
   /**
@@ -154,10 +154,10 @@ class Comparison {
     if (wanted === undefined) {
       if (found === undefined) return;
       this.deletions.set(identity, { step: "delete", identity, object: found });
-      if (found.kind === "held" || removesContents(found)) this.#loseContents(identity);
+      if (found.kind === "resource" || removesContents(found)) this.#loseContents(identity);
     } else if (found === undefined || this.#lost.has(identity)) {
       this.#create(identity, wanted);
-      if (found === undefined) this.#loseHeldContents(identity);
+      if (found === undefined) this.#loseResources(identity);
       // In-process resources and some other objects are not removed with their parent, so they must be
       // deleted explicitly before they are recreated.
       if (found !== undefined) this.deletions.set(identity, { step: "delete", identity, object: found });
@@ -204,9 +204,9 @@ class Comparison {
   }
 
   /** Queues in-process resources for re-evaluation after their parent was removed externally. */
-  #loseHeldContents(identity: Identity): void {
+  #loseResources(identity: Identity): void {
     for (const child of this.#cache.descendants(identity))
-      if (this.#cache.get(child)?.kind === "held") this.#markLost(child);
+      if (this.#cache.get(child)?.kind === "resource") this.#markLost(child);
   }
 
   #markLost(identity: Identity): void {
@@ -218,7 +218,7 @@ class Comparison {
 
 /**
  * Dependency order of the object kinds. Objects are created in ascending rank and deleted in descending rank,
- * so each kind ranks above its dependencies. Held objects get their rank from their {@link HeldHandler}.
+ * so each kind ranks above its dependencies. Resources get their rank from their {@link ResourceHandler}.
  */
 const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   netns: 0,
@@ -319,7 +319,7 @@ export function deletionRankOfObject(object: KernelObject): number {
  * Creation order of in-process resources. A DNS listener starts after its name filter is set up and before
  * the rules that redirect to it. DNS names are published last.
  */
-export const heldRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
+export const resourceRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
 
 /**
  * Objects at or above this rank admit traffic or publish DNS names, so they are deleted synchronously. Lower
@@ -333,9 +333,9 @@ export interface Ranks {
   readonly deletion: (object: PlannedObject) => number;
 }
 
-export function ranksWith(handlers: HeldHandlers): Ranks {
+export function ranksWith(handlers: ResourceHandlers): Ranks {
   return {
-    creation: (one) => (one.kind === "held" ? handlerOf(handlers, one).rank : rankOfObject(one)),
-    deletion: (one) => (one.kind === "held" ? handlerOf(handlers, one).rank : deletionRankOfObject(one)),
+    creation: (one) => (one.kind === "resource" ? handlerOf(handlers, one).rank : rankOfObject(one)),
+    deletion: (one) => (one.kind === "resource" ? handlerOf(handlers, one).rank : deletionRankOfObject(one)),
   };
 }

@@ -94,7 +94,7 @@ export async function manageableObjects(
     if (foreign.size > 0 && !marked && parentsOf(object).some((one) => foreign.has(one))) return [];
     const identity = identityOf(object);
     const { object: wanted, abandoned = false } = desired.get(identity) ?? {};
-    if (wanted === undefined || wanted.kind === "held")
+    if (wanted === undefined || wanted.kind === "resource")
       return marked && !isElementOfForeignSet(desired, object) ? [object] : [];
     if (foreign.has(identity)) return [];
     if (comparePlanned(wanted, object) === "none") return [wanted];
@@ -166,6 +166,6 @@ function* kernelObjects(
 ): Generator<{ readonly identity: Identity; readonly object: KernelObject }> {
   for (const identity of desired.identities()) {
     const object: PlannedObject | undefined = desired.get(identity)?.object;
-    if (object !== undefined && object.kind !== "held") yield { identity, object };
+    if (object !== undefined && object.kind !== "resource") yield { identity, object };
   }
 }

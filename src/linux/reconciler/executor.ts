@@ -11,12 +11,12 @@ import {
 } from "../kernel/index.ts";
 import type { ReconcileStep } from "./diff.ts";
 import {
-  type HeldHandlers,
-  type HeldObject,
   handlerOf,
   identityOfPlanned,
   parentsOfPlanned,
   providesOf,
+  type ResourceHandlers,
+  type ResourceObject,
 } from "./object.ts";
 import type { StateCache } from "./state-cache.ts";
 
@@ -53,11 +53,11 @@ const nothingDone: BatchResult = { done: [], failed: [], skipped: [] };
 /** Executes steps in order and records the results in the state cache. */
 export class Executor {
   readonly #kernel: Kernel;
-  readonly #handlers: HeldHandlers;
+  readonly #handlers: ResourceHandlers;
   readonly #cache: StateCache;
   readonly #trySkip: TrySkip;
 
-  constructor(kernel: Kernel, handlers: HeldHandlers, cache: StateCache, trySkip: TrySkip) {
+  constructor(kernel: Kernel, handlers: ResourceHandlers, cache: StateCache, trySkip: TrySkip) {
     this.#kernel = kernel;
     this.#handlers = handlers;
     this.#cache = cache;
@@ -66,7 +66,7 @@ export class Executor {
 
   /**
    * Runs the steps, batching consecutive kernel operations. In-process resources are acquired concurrently if
-   * their handler sets {@link HeldHandler.concurrent}.
+   * their handler sets {@link ResourceHandler.concurrent}.
    */
   async run(steps: readonly ReconcileStep[], onFailure: OnFailure): Promise<RunResult> {
     const failures: StepFailure[] = [];
@@ -108,28 +108,29 @@ export class Executor {
     let end = at;
     const rank = this.#concurrentRank(steps[at]);
     if (rank !== undefined) while (this.#concurrentRank(steps[end]) === rank) end++;
-    for (let step = steps[end]; step !== undefined && step.object.kind !== "held"; step = steps[end]) end++;
+    for (let step = steps[end]; step !== undefined && step.object.kind !== "resource"; step = steps[end])
+      end++;
     return Math.max(at + 1, end);
   }
 
   /** Returns the step's rank if it acquires an in-process resource and can run concurrently. */
   #concurrentRank(step: ReconcileStep | undefined): number | undefined {
-    if (step?.step !== "create" || step.object.kind !== "held") return undefined;
+    if (step?.step !== "create" || step.object.kind !== "resource") return undefined;
     const handler = this.#handlers.get(step.object.type);
     return handler?.concurrent === true ? handler.rank : undefined;
   }
 
   async #batch(batch: readonly ReconcileStep[]): Promise<BatchResult> {
-    const forKernel = batch.filter(({ object }) => object.kind !== "held");
+    const forKernel = batch.filter(({ object }) => object.kind !== "resource");
     if (forKernel.length === batch.length) return this.#kernelBatch(batch);
     const acquiring = batch.flatMap((step) =>
-      step.object.kind === "held" ? [this.#held(step, step.object)] : [],
+      step.object.kind === "resource" ? [this.#runResourceStep(step, step.object)] : [],
     );
     const kernel = forKernel.length === 0 ? nothingDone : await this.#afterFirstWait(acquiring, forKernel);
-    const held = await Promise.all(acquiring);
+    const resources = await Promise.all(acquiring);
     return {
-      done: [...held.flatMap(({ done }) => done), ...kernel.done],
-      failed: [...held.flatMap(({ failed }) => failed), ...kernel.failed],
+      done: [...resources.flatMap(({ done }) => done), ...kernel.done],
+      failed: [...resources.flatMap(({ failed }) => failed), ...kernel.failed],
       skipped: kernel.skipped,
       outcomeUnknown: kernel.outcomeUnknown === true,
     };
@@ -151,12 +152,12 @@ export class Executor {
     return failed ? { ...nothingDone, skipped: batch } : this.#kernelBatch(batch);
   }
 
-  async #held(step: ReconcileStep, object: HeldObject): Promise<BatchResult> {
+  async #runResourceStep(step: ReconcileStep, object: ResourceObject): Promise<BatchResult> {
     try {
       const handler = handlerOf(this.#handlers, object);
       if (step.step === "delete") await handler.release(object);
       else if (step.step === "create") await handler.acquire(object);
-      else await this.#changeHeld(object, step.previous);
+      else await this.#changeResource(object, step.previous);
     } catch (error) {
       return { done: [], failed: [{ step, error }], skipped: [] };
     }
@@ -164,12 +165,12 @@ export class Executor {
     return { done: [step], failed: [], skipped: [] };
   }
 
-  async #changeHeld(object: HeldObject, previous: ReconcileStep["object"]): Promise<void> {
+  async #changeResource(object: ResourceObject, previous: ReconcileStep["object"]): Promise<void> {
     const handler = handlerOf(this.#handlers, object);
-    if (previous.kind !== "held") return;
+    if (previous.kind !== "resource") return;
     if (handler.change !== undefined) return handler.change(object, previous);
     await handler.release(previous);
-    this.#cache.remove(identityOfPlanned(previous)); // if acquire() fails, nothing is held
+    this.#cache.remove(identityOfPlanned(previous)); // if acquire() fails, the resource is gone
     await handler.acquire(object);
   }
 
@@ -248,7 +249,7 @@ function isNothingToRestore(step: ReconcileStep, error: unknown): boolean {
 }
 
 function operationOf(step: ReconcileStep): Operation {
-  const object = step.object as KernelObject; // steps on held objects never reach this function
+  const object = step.object as KernelObject; // steps on resources never reach this function
   return step.step === "change"
     ? { op: "change", object, previous: step.previous as KernelObject } // the previous value is also a kernel object
     : { op: step.step, object };

@@ -3,15 +3,15 @@
 // May import: linux/kernel, core, core/store.
 
 export type { Changes } from "./desired.ts";
-export { heldRanks, type ReconcileStep } from "./diff.ts";
+export { type ReconcileStep, resourceRanks } from "./diff.ts";
 export type { Drift } from "./drift.ts";
 export { type Journal, type JournalEntry, StoreJournal } from "./journal.ts";
 export {
-  type HeldHandler,
-  type HeldObject,
   identityOfPlanned,
   type OwnerId,
   type PlannedObject,
+  type ResourceHandler,
+  type ResourceObject,
   type Wanted,
 } from "./object.ts";
 export * from "./reconciler.ts";

@@ -73,5 +73,6 @@ function isMovedLink(
 function* wantedIn(interrupted: readonly Changes[]): Generator<Wanted & { readonly object: KernelObject }> {
   for (const changes of interrupted)
     for (const wanted of changes.values())
-      for (const { object, ...effects } of wanted) if (object.kind !== "held") yield { object, ...effects };
+      for (const { object, ...effects } of wanted)
+        if (object.kind !== "resource") yield { object, ...effects };
 }

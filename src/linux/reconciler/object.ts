@@ -14,9 +14,9 @@ import {
  * An in-process resource, such as a listening socket or a published DNS name. It cannot be read back from the
  * kernel and disappears when the process exits.
  */
-export interface HeldObject {
-  readonly kind: "held";
-  /** The type of the {@link HeldHandler} that acquires the object. */
+export interface ResourceObject {
+  readonly kind: "resource";
+  /** The type of the {@link ResourceHandler} that acquires the object. */
   readonly type: string;
   /** Unique within its type. */
   readonly id: string;
@@ -27,7 +27,7 @@ export interface HeldObject {
 }
 
 /** Any object that a plan can contain. */
-export type PlannedObject = KernelObject | HeldObject;
+export type PlannedObject = KernelObject | ResourceObject;
 
 /** A desired object and the side effects of creating and removing it. */
 export interface Wanted {
@@ -42,13 +42,13 @@ export interface Wanted {
 export type OwnerId = string;
 
 export function identityOfPlanned(object: PlannedObject): Identity {
-  if (object.kind !== "held") return identityOf(object);
-  return `held ${object.type} ${object.id}` as Identity; // identities of kernel objects never begin with "held"
+  if (object.kind !== "resource") return identityOf(object);
+  return `resource ${object.type} ${object.id}` as Identity; // no kernel object is of this kind
 }
 
 /** Returns the identities of objects created along with `object`, i.e. a veth peer. */
 export function providesOf(object: PlannedObject): readonly Identity[] {
-  return object.kind === "held" ? [] : alsoProvides(object);
+  return object.kind === "resource" ? [] : alsoProvides(object);
 }
 
 /** Returns the identity of `object` followed by those of any objects created along with it. */
@@ -58,17 +58,18 @@ export function allIdentitiesOf(object: PlannedObject): readonly Identity[] {
 
 /** Returns the identities of the parents that must exist before `object`, such as its namespace. */
 export function parentsOfPlanned(object: PlannedObject): readonly Identity[] {
-  return object.kind === "held" ? object.within : parentsOf(object);
+  return object.kind === "resource" ? object.within : parentsOf(object);
 }
 
 /** Compares two objects that have the same identity. */
 export function comparePlanned(wanted: PlannedObject, found: PlannedObject): Difference {
-  if (wanted.kind === "held" || found.kind === "held") return deepEqual(wanted, found) ? "none" : "in-place";
+  if (wanted.kind === "resource" || found.kind === "resource")
+    return deepEqual(wanted, found) ? "none" : "in-place";
   return compare(wanted, found);
 }
 
 /** Acquires and releases one type of in-process resource, such as listening sockets. */
-export interface HeldHandler {
+export interface ResourceHandler {
   readonly type: string;
   /** The position of these objects in the creation order. See diff.ts. */
   readonly rank: number;
@@ -78,22 +79,22 @@ export interface HeldHandler {
    */
   readonly concurrent?: boolean;
   /** Acquires the resource. On failure, it must release anything that it already acquired. */
-  acquire(object: HeldObject): Promise<void>;
+  acquire(object: ResourceObject): Promise<void>;
   /**
    * Updates a resource in place, leaving it unchanged on failure. If this method is omitted, the old resource
    * is released and the new one acquired.
    */
-  change?(object: HeldObject, previous: HeldObject): Promise<void>;
-  release(object: HeldObject): Promise<void>;
+  change?(object: ResourceObject, previous: ResourceObject): Promise<void>;
+  release(object: ResourceObject): Promise<void>;
 }
 
 /** A reconciler's handlers, keyed by type. */
-export type HeldHandlers = ReadonlyMap<string, HeldHandler>;
+export type ResourceHandlers = ReadonlyMap<string, ResourceHandler>;
 
 /** Returns the handler for an in-process resource. Throws INTERNAL if none is registered. */
-export function handlerOf(handlers: HeldHandlers, object: HeldObject): HeldHandler {
+export function handlerOf(handlers: ResourceHandlers, object: ResourceObject): ResourceHandler {
   const handler = handlers.get(object.type);
   if (handler === undefined)
-    throw new WeftError("INTERNAL", `no handler for held objects of type ${object.type}`);
+    throw new WeftError("INTERNAL", `no handler for resources of type ${object.type}`);
   return handler;
 }

@@ -25,13 +25,13 @@ import type { Journal } from "./journal.ts";
 import {
   allIdentitiesOf,
   comparePlanned,
-  type HeldHandler,
-  type HeldHandlers,
   handlerOf,
   identityOfPlanned,
   type OwnerId,
   parentsOfPlanned,
   providesOf,
+  type ResourceHandler,
+  type ResourceHandlers,
 } from "./object.ts";
 import { type Keeps, PreviousValues } from "./previous-values.ts";
 import { type Applied, effectsAfterRemoval, type ReconcilerEvent, Removals } from "./removals.ts";
@@ -41,7 +41,7 @@ export interface ReconcilerInit {
   readonly kernel: Kernel;
   readonly journal: Journal;
   /** One handler per type of in-process resource. See object.ts. */
-  readonly held: readonly HeldHandler[];
+  readonly handlers: readonly ResourceHandler[];
   /** Directory for the namespaces that weft creates. weft owns everything in it. */
   readonly netnsDir?: string;
   /** Directory for sandbox files. weft owns everything in it. */
@@ -88,7 +88,7 @@ interface Run extends RunResult {
 export class Reconciler {
   readonly events = new Events<ReconcilerEvent>();
   readonly #kernel: Kernel;
-  readonly #handlers: HeldHandlers;
+  readonly #handlers: ResourceHandlers;
   readonly #ranks: Ranks;
   readonly #dirs: Pick<KernelQuery, "netnsDir" | "fileDir">;
   readonly #consequences: ReconcilerInit["consequences"];
@@ -102,11 +102,11 @@ export class Reconciler {
   readonly #removals: Removals;
   readonly #lock = new KeyedLock();
 
-  constructor({ kernel, journal, held, netnsDir, fileDir, consequences, keeps }: ReconcilerInit) {
+  constructor({ kernel, journal, handlers, netnsDir, fileDir, consequences, keeps }: ReconcilerInit) {
     this.#keeps = keeps;
     this.#consequences = consequences;
     this.#kernel = kernel;
-    this.#handlers = new Map(held.map((handler) => [handler.type, handler]));
+    this.#handlers = new Map(handlers.map((handler) => [handler.type, handler]));
     this.#ranks = ranksWith(this.#handlers);
     this.#dirs = { netnsDir, fileDir };
     this.#previousValues = new PreviousValues({
@@ -258,9 +258,9 @@ export class Reconciler {
     await this.#locked(async () => {
       await this.idle();
       const objects = [...this.#cache.identities()].map((one) => this.#cache.get(one));
-      const held = objects.filter((one) => one?.kind === "held");
+      const resources = objects.filter((one) => one?.kind === "resource");
       const errors: unknown[] = [];
-      for (const object of held.sort((a, b) => this.#ranks.deletion(b) - this.#ranks.deletion(a))) {
+      for (const object of resources.sort((a, b) => this.#ranks.deletion(b) - this.#ranks.deletion(a))) {
         await handlerOf(this.#handlers, object)
           .release(object)
           .catch((error: unknown) => errors.push(error));
@@ -333,7 +333,7 @@ export class Reconciler {
         for (const one of allIdentitiesOf(object)) createdIdentities.add(one);
     const canDefer = ({ step, object, identity }: ReconcileStep) =>
       step === "delete" &&
-      object.kind !== "held" &&
+      object.kind !== "resource" &&
       this.#ranks.deletion(object) < withdrawnFromRank &&
       !this.#previousValues.has(identity) &&
       !allIdentitiesOf(object).some((one) => createdIdentities.has(one));
@@ -351,7 +351,7 @@ export class Reconciler {
 
   async #execute(steps: readonly ReconcileStep[], onFailure: OnFailure): Promise<RunResult> {
     const result = await this.#executor.run(steps, onFailure);
-    if (steps.some(({ object }) => object.kind !== "held" && invalidatesVerdicts(object)))
+    if (steps.some(({ object }) => object.kind !== "resource" && invalidatesVerdicts(object)))
       this.events.emit({ event: "verdicts-invalidated" });
     return result;
   }

@@ -148,7 +148,7 @@ export class Removals {
     earlier: readonly unknown[],
     effects: readonly Effect[],
   ): Promise<void> {
-    const objects = deletions.flatMap(({ object }) => (object.kind === "held" ? [] : [object]));
+    const objects = deletions.flatMap(({ object }) => (object.kind === "resource" ? [] : [object]));
     const errors = [...earlier, ...(await this.#delete(objects))];
     await this.runEffects(effects);
     if (errors.length > 0) this.#events.emit({ event: "removal-failed", errors });

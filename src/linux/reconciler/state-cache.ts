@@ -43,9 +43,9 @@ export class StateCache {
   /** Removes an object and the kernel objects that it contained. */
   remove(identity: Identity): void {
     const object = this.#objects.get(identity);
-    if (object === undefined || object.kind === "held" || removesContents(object))
+    if (object === undefined || object.kind === "resource" || removesContents(object))
       for (const inside of this.descendants(identity))
-        if (this.#objects.get(inside)?.kind !== "held") this.#removeOne(inside);
+        if (this.#objects.get(inside)?.kind !== "resource") this.#removeOne(inside);
     this.#removeOne(identity);
   }
 
@@ -58,7 +58,7 @@ export class StateCache {
     const added = new Set(objects);
     for (const [identity, object] of this.#objects) {
       const isKnown = added.delete(object);
-      if (!isKnown && object.kind !== "held" && isReplaced(object)) this.#removeOne(identity);
+      if (!isKnown && object.kind !== "resource" && isReplaced(object)) this.#removeOne(identity);
     }
     for (const object of added) this.add(object);
   }

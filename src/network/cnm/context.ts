@@ -11,7 +11,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { ForeignChain, HostFacts } from "../../linux/facts/index.ts";
-import type { HeldAddress, TcPrograms } from "../../linux/kernel/index.ts";
+import type { AddressConflict, TcPrograms } from "../../linux/kernel/index.ts";
 import type { Changes, OwnerId, Reconciler } from "../../linux/reconciler/index.ts";
 import type { Driver, DriverOptions, HostPart, OverlayFacts } from "../drivers/index.ts";
 import type { IpamDriver, PoolId, PoolStatus } from "../ipam/index.ts";
@@ -125,7 +125,7 @@ export type ControllerEvent =
   | {
       readonly event: "address-conflict";
       readonly what: string;
-      readonly held: readonly HeldAddress[];
+      readonly held: readonly AddressConflict[];
       readonly taken: readonly InterfaceAddress[];
     }
   /**

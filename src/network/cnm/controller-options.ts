@@ -2,7 +2,7 @@ import type { Clock, IpAddress, Random } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Kernel, TcPrograms } from "../../linux/kernel/index.ts";
-import type { HeldHandler } from "../../linux/reconciler/index.ts";
+import type { ResourceHandler } from "../../linux/reconciler/index.ts";
 import type { NameLookup } from "../dns/index.ts";
 import type { Driver, DriverOptions, OverlayFacts } from "../drivers/index.ts";
 import type { FastPathHost, FastPathUnavailable } from "../fast-path/index.ts";
@@ -69,7 +69,7 @@ export interface ControllerDeps {
   readonly store: Store;
   readonly kernel: Kernel;
   readonly facts: HostFacts;
-  readonly held: readonly HeldHandler[];
+  readonly held: readonly ResourceHandler[];
   readonly hostPorts: HostPorts;
   /**
    * Creates fake sockets for dry runs, which detect port conflicts without binding anything. `own` lists the

@@ -26,7 +26,7 @@ export function createContext(
   const reconciler = new Reconciler({
     kernel: deps.kernel,
     journal,
-    held: deps.held,
+    handlers: deps.held,
     netnsDir,
     fileDir,
     consequences: (changes): Changes => policyChanges(context, changes),

@@ -8,7 +8,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { identityOf, type KernelObject, type NetnsRef } from "../../linux/kernel/index.ts";
-import type { Changes, HeldObject, Wanted } from "../../linux/reconciler/index.ts";
+import type { Changes, ResourceObject, Wanted } from "../../linux/reconciler/index.ts";
 import {
   type EndpointPorts,
   type HostPart,
@@ -169,7 +169,7 @@ function withEndpointOptions(
       return [identityOf(object), object];
     }),
   );
-  const kept = plan.filter(({ object }) => object.kind === "held" || !own.has(identityOf(object)));
+  const kept = plan.filter(({ object }) => object.kind === "resource" || !own.has(identityOf(object)));
   const local = addresses.map((address): KernelObject => ({ kind: "address", netns, link, address }));
   return [...kept, ...[...own.values(), ...local].map((object) => ({ object }))];
 }
@@ -207,7 +207,7 @@ export function sandboxPlan(
     path: paths.file(sandbox.id, name),
     content,
   });
-  const objects: (KernelObject | HeldObject)[] = [
+  const objects: (KernelObject | ResourceObject)[] = [
     file("hosts", hostsFile(sandbox, attachments)),
     file("resolv.conf", resolvConfFile(sandbox, hasResolver)),
     file("hostname", hostnameFile(sandbox)),

@@ -24,7 +24,7 @@ export class DnsService {
   /** Emitted when the worker crashes, which closes its sockets. See {@link RestartingResolver}. */
   readonly crashes = new Events<WeftError>();
   /**
-   * Called when a sandbox with a DNS allowlist looks up a name. If the name is allowed, the reply is held
+   * Called when a sandbox with a DNS allowlist looks up a name. If the name is allowed, the reply waits
    * until this resolves. Must not reject.
    */
   onLookup: (lookup: NameLookup) => Promise<void> = async () => {};

@@ -24,19 +24,19 @@ export class FairShare<Client> {
 
   /** Acquires a slot. Returns false if `client` already holds as many slots as remain free. */
   take(client: Client): boolean {
-    const held = this.takenBy(client);
-    if (held >= this.free) return false;
-    this.#taken.set(client, held + 1);
+    const count = this.takenBy(client);
+    if (count >= this.free) return false;
+    this.#taken.set(client, count + 1);
     this.#total++;
     return true;
   }
 
   /** Releases one slot. A no-op if `client` holds none. */
   release(client: Client): void {
-    const held = this.takenBy(client);
-    if (held === 0) return;
-    if (held === 1) this.#taken.delete(client);
-    else this.#taken.set(client, held - 1);
+    const count = this.takenBy(client);
+    if (count === 0) return;
+    if (count === 1) this.#taken.delete(client);
+    else this.#taken.set(client, count - 1);
     this.#total--;
   }
 }

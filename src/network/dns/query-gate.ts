@@ -3,7 +3,7 @@ import type { StartTimer, Timer } from "./timers.ts";
 
 /** If an engine never reports a container's names, DNS starts working without them after this long. */
 const maxHoldMs = 15_000;
-const maxHeldQueries = 64;
+const maxQueuedQueries = 64;
 
 type GateState = { readonly kind: "open" | "expired" } | { readonly kind: "holding"; readonly timer: Timer };
 
@@ -13,7 +13,7 @@ type GateState = { readonly kind: "open" | "expired" } | { readonly kind: "holdi
  */
 export class QueryGate {
   readonly #startTimer: StartTimer;
-  readonly #held: (() => void)[] = [];
+  readonly #queued: (() => void)[] = [];
   #state: GateState = { kind: "open" };
 
   constructor(startTimer: StartTimer) {
@@ -35,15 +35,15 @@ export class QueryGate {
   guard(respond: Respond): Respond {
     return (message, transport) => {
       if (this.#state.kind !== "holding") return respond(message, transport);
-      if (this.#held.length >= maxHeldQueries) return undefined; // the client will retry
+      if (this.#queued.length >= maxQueuedQueries) return undefined; // the client will retry
       const copy = Buffer.from(message); // the listener reuses its buffer
-      return new Promise<Reply>((resolve) => this.#held.push(() => resolve(respond(copy, transport))));
+      return new Promise<Reply>((resolve) => this.#queued.push(() => resolve(respond(copy, transport))));
     };
   }
 
   #release(kind: "open" | "expired"): void {
     if (this.#state.kind === "holding") this.#state.timer.stop();
     this.#state = { kind };
-    for (const answer of this.#held.splice(0)) answer();
+    for (const answer of this.#queued.splice(0)) answer();
   }
 }

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import type { Id, IpAddress, MacAddress } from "../../core/index.ts";
-import type { HeldObject, Wanted } from "../../linux/reconciler/index.ts";
+import type { ResourceObject, Wanted } from "../../linux/reconciler/index.ts";
 import type { Backend } from "../load-balancer/index.ts";
 import type { LabelDigests } from "../policy-rules/index.ts";
 import type { TableEntry } from "./results.ts";
@@ -24,12 +24,12 @@ export interface Announcement {
   readonly announced?: Readonly<Record<string, string>> | undefined;
 }
 
-/** The `type` of a {@link HeldObject} whose `spec` is an {@link Announcement}. */
+/** The `type` of a {@link ResourceObject} whose `spec` is an {@link Announcement}. */
 export const announcementType = "announcement";
 
 /** Returns the desired-state object that announces an endpoint to other hosts. */
-export function announced(spec: Announcement): HeldObject {
-  return { kind: "held", type: announcementType, id: spec.id, spec, within: [] };
+export function announced(spec: Announcement): ResourceObject {
+  return { kind: "resource", type: announcementType, id: spec.id, spec, within: [] };
 }
 
 /** Returns the desired-state object that announces a driver table entry to other hosts. */

@@ -188,7 +188,7 @@ function wrapError(what: string, error: unknown): WeftError {
  * Requests one pool for a network. A driver-chosen local pool must not overlap prefixes in use on the host.
  *
  * The built-in driver avoids those prefixes itself, but the plugin protocol can't convey them, so we retry
- * until the plugin returns a usable pool. Rejected pools are held until then, so that the plugin can't return
+ * until the plugin returns a usable pool. Rejected pools are kept until then, so that the plugin can't return
  * them again. Throws INVALID_DRIVER_RESPONSE after {@link maxPoolAttempts} overlapping pools.
  */
 async function requestPool(

@@ -103,12 +103,12 @@ export function endsOf(
       const addresses = new Set(
         [...firsts, ...inner].map(({ family, value }) => addressFromBigInt(family, value)),
       );
-      const held = containers.flatMap((container) => {
+      const matching = containers.flatMap((container) => {
         const inside = container.addresses.filter((address) => isWithin(match.ranges, pointOf(address)));
         return inside.length === 0 ? [] : { ...container, addresses: inside };
       });
       return [
-        ...examplesOf(policies, held),
+        ...examplesOf(policies, matching),
         ...[...addresses].map((address) => ({ address, members: [address] })),
       ];
     }

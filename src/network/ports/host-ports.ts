@@ -102,7 +102,7 @@ export class HostPorts {
 
   /**
    * Atomically reserves a host port for each request on all of its addresses, and returns the bindings in
-   * request order. `isSetAside` identifies ports held for other sandboxes, which count as in use. Throws
+   * request order. `isSetAside` identifies ports saved for other sandboxes, which count as in use. Throws
    * PORT_IN_USE, PORTS_EXHAUSTED, HOST_ADDRESS_MISSING or KernelError.
    */
   allocate(

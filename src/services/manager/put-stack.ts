@@ -165,9 +165,9 @@ function withStackLabels(stack: string, spec: ServiceSpec, previous: ServiceReco
 }
 
 function holdsPortOfOther({ spec }: ServiceRecord, desired: readonly ServiceSpec[]): boolean {
-  const held = new Set(spec.Ports.map(({ Published }) => Published));
+  const taken = new Set(spec.Ports.map(({ Published }) => Published));
   return desired.some(
-    ({ Name, Ports }) => Name !== spec.Name && Ports.some(({ Published }) => held.has(Published)),
+    ({ Name, Ports }) => Name !== spec.Name && Ports.some(({ Published }) => taken.has(Published)),
   );
 }
 

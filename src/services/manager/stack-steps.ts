@@ -33,9 +33,9 @@ export function takesOver(
   spec: ServiceSpec,
   previous: ServiceSpec | undefined,
 ): boolean {
-  const held = new Set(resourcesOf(obsolete));
+  const taken = new Set(resourcesOf(obsolete));
   const alreadyShared = new Set(previous && resourcesOf(previous));
-  return resourcesOf(spec).some((resource) => held.has(resource) && !alreadyShared.has(resource));
+  return resourcesOf(spec).some((resource) => taken.has(resource) && !alreadyShared.has(resource));
 }
 
 /** Unpublishes the ports that move from a pending service to one of the `selected` services. */

@@ -1,8 +1,8 @@
 // A job is a service whose tasks run to completion. Each `taskVersion` is one run, and a slot's progress in
 // that run is derived from its task records, so it survives restarts and the loss of the node.
 //
-// Every task of a job is held until the manager releases it (see scheduler/cutover.ts). This tells tasks that
-// never started apart from attempts, which may have had side effects.
+// Every task of a job is on hold until the manager releases it (see scheduler/cutover.ts). This tells tasks
+// that never started apart from attempts, which may have had side effects.
 
 import type { ServiceSpec } from "../../api/index.ts";
 import { hasEnded, hasFailed, type ServiceRecord, type TaskRecord } from "./records.ts";

@@ -42,8 +42,8 @@ export function allocatePorts(
   previous: readonly ServicePort[],
   others: readonly ServiceRecord[],
 ): ServicePort[] {
-  const held = others.flatMap(({ spec }) => spec.Ports.map((port) => ({ ...port, name: spec.Name })));
-  const holders = groupBy(held, ({ Published }) => Published);
+  const taken = others.flatMap(({ spec }) => spec.Ports.map((port) => ({ ...port, name: spec.Name })));
+  const holders = groupBy(taken, ({ Published }) => Published);
   const holdersOf = (port: ServicePort) =>
     (holders.get(port.Published) ?? []).filter((holder) => portsOverlap(holder, port));
   const ports = desired.map(withCanonicalAddress);

@@ -140,12 +140,10 @@ export function hasItsData(slot: ServiceSlot, task: TaskRecord): boolean {
   const { node, onlyNode } = task;
   if (node === undefined || onlyNode !== undefined) return true;
   const locations = locateVolumes(slot.cluster.reader, serviceAsOf(slot, task), task.slot);
-  return (
-    whyHeldBack(slot, task) === undefined && locations.filter(isRequired).every((one) => isOn(one, node))
-  );
+  return whyBlocked(slot, task) === undefined && locations.filter(isRequired).every((one) => isOn(one, node));
 }
 
-function whyHeldBack({ cluster, service }: ServiceSlot, task: TaskRecord): string | undefined {
+function whyBlocked({ cluster, service }: ServiceSlot, task: TaskRecord): string | undefined {
   return whyWithoutData(cluster.reader, service, task.slot);
 }
 
@@ -158,7 +156,7 @@ export function nodesForVolumes(
   slot: ServiceSlot,
   task: TaskRecord,
 ): readonly Id[] | undefined {
-  if (whyHeldBack(slot, task) !== undefined) return [];
+  if (whyBlocked(slot, task) !== undefined) return [];
   const service = serviceAsOf(slot, task);
   if (localVolumes(service, task.slot).length === 0) return undefined;
   if (isProjectReleased(board.reader, service)) return [];
@@ -227,8 +225,8 @@ function isProjectReleased(reader: StoreReader, { spec }: ServiceRecord): boolea
 /** Returns a status message if the task can't run because the node with its data is unavailable. */
 export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
   const { cluster, service } = slot;
-  const heldBack = whyHeldBack(slot, task);
-  if (heldBack !== undefined) return heldBack;
+  const blocked = whyBlocked(slot, task);
+  if (blocked !== undefined) return blocked;
   if (isProjectReleased(cluster.reader, serviceAsOf(slot, task)))
     return "the stack's project directory was released. Run weft stack deploy on the manager that has the files";
   const problemOf = ({ id }: Binding["node"]) => {

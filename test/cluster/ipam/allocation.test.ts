@@ -259,20 +259,20 @@ test("never allocates an address to two nodes, despite lost responses and delaye
         const store = new MemoryStore();
         const overlay: ClusterNetwork = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/28" }] });
         const subnet = parsePrefix("10.1.0.0/28");
-        const held = new Map<number, readonly string[]>();
+        const allocated = new Map<number, readonly string[]>();
         const revisions = new Map<number, number>();
         const sent: (() => Promise<AssignedAddresses>)[] = [];
         for (const { node, kept, count, chosen, isLost, late, leaves } of steps) {
           await sent[late ?? -1]?.().catch(() => {}); // the response is dropped
           if (leaves) {
             await store.transact((transaction) => freeAll(transaction, overlay.id, id(node)));
-            held.delete(node);
+            allocated.delete(node);
             revisions.delete(node);
             sent.length = 0;
             continue;
           }
-          const mine = (held.get(node) ?? []).slice(0, kept);
-          held.set(node, mine);
+          const mine = (allocated.get(node) ?? []).slice(0, kept);
+          allocated.set(node, mine);
           const wanted = {
             subnet,
             kept: addresses(...mine),
@@ -288,12 +288,12 @@ test("never allocates an address to two nodes, despite lost responses and delaye
             assert.ok(mine.every((address) => assigned.some((one) => one === address)));
             assert.ok(assigned.length > mine.length || count === 0);
             if (isLost) continue;
-            held.set(node, assigned);
+            allocated.set(node, assigned);
             revisions.set(node, revision);
           } catch (error) {
             if (!isWeftError(error)) throw error;
           }
-          const all = [...held.values()].flat();
+          const all = [...allocated.values()].flat();
           assert.equal(new Set(all).size, all.length);
         }
       },

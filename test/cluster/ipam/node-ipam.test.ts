@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { type HeldAddresses, NodeIpam, poolIdOf } from "../../../src/cluster/ipam/node-ipam.ts";
+import { NodeIpam, type PoolAddresses, poolIdOf } from "../../../src/cluster/ipam/node-ipam.ts";
 import { createNetwork } from "../../../src/cluster/ipam/subnets.ts";
 import type { ClusterNetwork } from "../../../src/cluster/records/records.ts";
 import {
@@ -48,7 +48,7 @@ class TestManager {
   }
 
   /** Creates a node's IPAM. Pass the same `records` again to simulate a restart. */
-  ipamOf(node: number, records: Map<string, HeldAddresses>, onError: (error: unknown) => void): NodeIpam {
+  ipamOf(node: number, records: Map<string, PoolAddresses>, onError: (error: unknown) => void): NodeIpam {
     const deps = {
       ask: async (
         _network: Id,
@@ -79,7 +79,7 @@ class TestManager {
         if (connection === "loses answers") throw unreachable;
         return { Addresses: [...given.addresses], Revision: given.revision };
       },
-      save: async (pool: string, record: HeldAddresses | undefined) => {
+      save: async (pool: string, record: PoolAddresses | undefined) => {
         await null;
         if (record === undefined) records.delete(pool);
         else records.set(pool, record);
@@ -133,7 +133,7 @@ test("grants a static IP address only if the address is free and inside the subn
 });
 
 test("reports a conflict when a restored manager gives an in-use IP address to another node", async () => {
-  const records = new Map<string, HeldAddresses>();
+  const records = new Map<string, PoolAddresses>();
   const before = (await new TestManager().start("10.1.0.0/24")).ipamOf(1, records, fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await before.requestAddress(pool, { options: {} });
@@ -193,7 +193,7 @@ test("never allocates an address twice, despite lost messages and node restarts"
     fc.asyncProperty(steps, async (all) => {
       const manager = await new TestManager().start("10.1.0.0/27");
       const nodes = [1, 2, 3].map((number) => {
-        const records = new Map<string, HeldAddresses>();
+        const records = new Map<string, PoolAddresses>();
         const ignore = () => {};
         return {
           number,
@@ -245,8 +245,11 @@ test("never allocates an address twice, despite lost messages and node restarts"
         if (isLast) await new Promise((resolve) => setImmediate(resolve));
       }
       await Promise.all(pending);
-      const held = nodes.flatMap(({ used, records }) => [...used, ...[records.get(pool)?.host ?? []].flat()]);
-      assert.equal(new Set(held).size, held.length, held.join(" "));
+      const allocated = nodes.flatMap(({ used, records }) => [
+        ...used,
+        ...[records.get(pool)?.host ?? []].flat(),
+      ]);
+      assert.equal(new Set(allocated).size, allocated.length, allocated.join(" "));
     }),
     { numRuns: 300 },
   ));

@@ -26,10 +26,10 @@ function node(
   return part as NodeRecord; // avoidNodePrefixes() reads no other field
 }
 
-/** Picks one of the four /24s in 10.0.0.0/22. The first `held` are already allocated. */
-function choose(nodes: readonly NodeRecord[], held = 0): string {
+/** Picks one of the four /24s in 10.0.0.0/22. The first `allocated` are taken. */
+function choose(nodes: readonly NodeRecord[], allocated = 0): string {
   const pools = parseAddressPools([{ base: "10.0.0.0/22", size: 24 }])[4];
-  const subnets = [0, 1, 2, 3].slice(held).map((third) => parsePrefix(`10.0.${third}.0/24`));
+  const subnets = [0, 1, 2, 3].slice(allocated).map((third) => parsePrefix(`10.0.${third}.0/24`));
   return avoidNodePrefixes(nodes, pools, ({ taken, routed }) => {
     const free = subnets.find((subnet) => ![...taken, ...routed].some((one) => overlaps(one, subnet)));
     if (free === undefined) throw new WeftError("POOLS_EXHAUSTED", "none is free");

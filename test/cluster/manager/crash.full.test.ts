@@ -52,21 +52,21 @@ test("no address is duplicated or leaked when the manager is killed three times 
 
   let responses = 0;
   const allocate = async (member: Admission): Promise<readonly string[]> => {
-    let held: readonly string[] = [];
+    let allocated: readonly string[] = [];
     let revision = 0;
-    while (held.length < addressesPerNode) {
+    while (allocated.length < addressesPerNode) {
       t.signal.throwIfAborted(); // stop retrying once the test has failed
       const client = clientFor(await address, member);
       const needed = { Chosen: [], Count: 1, Recall: false };
-      const request = { Subnet: String(subnet), Kept: [...held], ...needed, Revision: revision };
+      const request = { Subnet: String(subnet), Kept: [...allocated], ...needed, Revision: revision };
       try {
         const { Addresses: given, Revision } = await client.call(
           managerRoutes.assignAddresses,
           request,
           network,
         );
-        assert.ok(held.every((one) => given.includes(one)));
-        held = given;
+        assert.ok(allocated.every((one) => given.includes(one)));
+        allocated = given;
         revision = Revision;
       } catch (error) {
         if (!isWeftError(error, "RESPONSE_LOST") && !isWeftError(error, "MANAGER_UNREACHABLE")) throw error;
@@ -74,17 +74,17 @@ test("no address is duplicated or leaked when the manager is killed three times 
       }
       if (kills.includes(++responses)) address = restart();
     }
-    return held;
+    return allocated;
   };
   // Join all nodes first, because killing the manager would abort an in-flight join.
   const join = async (number: number) => joinCluster(clientDeps, await address, token, nodeInfo(number));
   const members = await Promise.all(Array.from({ length: nodes }, (_, i) => join(i + 1)));
-  const held = (await Promise.all(members.map(allocate))).flat();
+  const allocated = (await Promise.all(members.map(allocate))).flat();
   assert.ok(responses >= Math.max(...kills));
-  assert.equal(new Set(held).size, nodes * addressesPerNode);
+  assert.equal(new Set(allocated).size, nodes * addressesPerNode);
   await program.kill();
   const taken = await inStore((_, store) =>
     [...store.range("taken/")].map(({ key }) => key.split("/").at(-1)),
   );
-  assert.deepEqual(taken.sort(), held.toSorted());
+  assert.deepEqual(taken.sort(), allocated.toSorted());
 });

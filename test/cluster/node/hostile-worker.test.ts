@@ -308,9 +308,9 @@ test("a node gets its container IP allocations back after an attacker releases t
   const [subnet] = overlay?.subnets ?? [];
   assert.ok(overlay !== undefined && subnet !== undefined);
   const victim = fixture.idOf(3);
-  const held = () => assignedTo(manager.store, overlay.id, victim, subnet.subnet).addresses.length;
+  const allocated = () => assignedTo(manager.store, overlay.id, victim, subnet.subnet).addresses.length;
   await cluster.during(manager.store.transact((transaction) => freeAll(transaction, overlay.id, victim)));
-  assert.equal(held(), 0);
+  assert.equal(allocated(), 0);
   await fixture.pass(10);
-  assert.ok(held() > 0);
+  assert.ok(allocated() > 0);
 });

@@ -56,12 +56,12 @@ class Acme {
   }
 
   async untilEmpty(): Promise<void> {
-    const held = () =>
+    const remaining = () =>
       this.sql("select pool from pools union select address from addresses union select id from networks");
     await until(
       "the plugin has no allocations left",
-      () => held().length === 0,
-      () => held().join(),
+      () => remaining().length === 0,
+      () => remaining().join(),
     );
   }
 }

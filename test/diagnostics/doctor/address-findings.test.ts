@@ -50,7 +50,7 @@ test("reports a container IP that another machine on the LAN is also using", () 
     const network = await create("lan");
     await controller.createSandbox("c1", { endpoints: [{ network, ipv4Address: "10.7.0.9" }] });
     assert.deepEqual(await found(world), []);
-    factsOf(world).held.set(parseAddress("10.7.0.9"), parseMac("52:54:00:00:00:01"));
+    factsOf(world).inUse.set(parseAddress("10.7.0.9"), parseMac("52:54:00:00:00:01"));
     assert.deepEqual(await found(world), [
       "addresses on lan problem: 10.7.0.9 is also in use by another host (52:54:00:00:00:01) on eth0",
     ]);

@@ -116,7 +116,7 @@ clusterTest(
         `exec keepalived --dont-fork --log-console --vrrp -f /etc/${name}.conf`,
       );
     const addresses = Object.values(floating);
-    const held = async (container: TestContainer) => {
+    const floatingOn = async (container: TestContainer) => {
       const listed = await container.exec("ip", "-brief", "address");
       return addresses.filter((address) => listed.includes(`${address}/`));
     };
@@ -126,7 +126,7 @@ clusterTest(
     const untilFirstIsMaster = () =>
       until(
         "only the first instance is master",
-        async () => (await held(first)).length === 2 && (await held(second)).length === 0,
+        async () => (await floatingOn(first)).length === 2 && (await floatingOn(second)).length === 0,
       );
     await untilFirstIsMaster();
     await untilReached(client, addresses);
@@ -139,7 +139,7 @@ clusterTest(
       console.log(
         `both floating addresses answered again ${Math.round(performance.now() - cut)} ms after the cut`,
       );
-      assert.deepEqual(await held(second), addresses);
+      assert.deepEqual(await floatingOn(second), addresses);
       await untilReached(one, addresses);
     } finally {
       await lab.ok("heal");

@@ -12,7 +12,7 @@ test("fails a request cleanly when the daemon runs out of file descriptors", () 
     await daemon.ok(..."run -d --name before -p 19999:80 --rootfs / busybox sleep 1000".split(" "));
     execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${maxFiles}:${maxFiles}`]);
     const descriptors = () => readdirSync(`/proc/${daemon.pid}/fd`).length;
-    const held = descriptors();
+    const baseline = descriptors();
     const many = [
       ..."run -d --name many -p 20000-20299:20000-20299 --rootfs / busybox sleep 1000".split(" "),
     ];
@@ -23,7 +23,7 @@ test("fails a request cleanly when the daemon runs out of file descriptors", () 
       assert.deepEqual(await daemon.client.drift(), []);
     }
     // Only the first failed request may open long-lived descriptors, e.g. for a thread.
-    assert.ok(descriptors() < held + 20, `${held} descriptors before, ${descriptors()} after`);
+    assert.ok(descriptors() < baseline + 20, `${baseline} descriptors before, ${descriptors()} after`);
     await daemon.ok(
       ..."run -d --name few -p 20000-20009:20000-20009 --rootfs / busybox sleep 1000".split(" "),
     );

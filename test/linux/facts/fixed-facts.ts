@@ -12,10 +12,10 @@ import type { Platform } from "../../../src/linux/facts/platform.ts";
 import type { HostRoute, HostSubnet } from "../../../src/linux/facts/route-tracker.ts";
 import type { SandboxLink } from "../../../src/linux/facts/sandbox-links.ts";
 import type {
+  AddressConflict,
   AddressGuard,
   AddressProbe,
   ConnectedSocket,
-  HeldAddress,
   NftElementObject,
 } from "../../../src/linux/kernel/index.ts";
 import type { conntrack, nftables } from "../../../src/linux/kernel/netlink/index.ts";
@@ -29,7 +29,7 @@ export class FixedFacts implements HostFacts {
   hardware: readonly string[] = [];
   platformName: Platform | undefined;
   /** IP addresses in use by another machine on any link, mapped to that machine's MAC. */
-  readonly held = new Map<IpAddress, MacAddress>();
+  readonly inUse = new Map<IpAddress, MacAddress>();
   /** Address conflicts for {@link guardAddresses} to report: each IP and the MAC that claimed it. */
   readonly claimed = new Map<IpAddress, MacAddress>();
   /** The number of {@link guardAddresses} calls whose guard has not been stopped yet. */
@@ -114,10 +114,10 @@ export class FixedFacts implements HostFacts {
     return this.platformName;
   }
 
-  async addressesInUse(link: string, { addresses, ours }: AddressProbe): Promise<readonly HeldAddress[]> {
+  async addressesInUse(link: string, { addresses, ours }: AddressProbe): Promise<readonly AddressConflict[]> {
     this.probed.push({ link, addresses });
     return addresses.flatMap((address) => {
-      const mac = this.held.get(address);
+      const mac = this.inUse.get(address);
       return mac === undefined || ours.includes(mac) ? [] : [{ address, mac }];
     });
   }
@@ -125,7 +125,7 @@ export class FixedFacts implements HostFacts {
   guardAddresses(_link: string, { addresses }: Pick<AddressProbe, "addresses">): AddressGuard {
     this.guards++;
     return {
-      held: () =>
+      conflicts: () =>
         addresses.flatMap((address) => {
           const mac = this.claimed.get(address);
           return mac === undefined ? [] : [{ address, mac }];

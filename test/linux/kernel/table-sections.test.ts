@@ -23,7 +23,7 @@ const plans = {
 
 function withSections(work: (reconciler: Reconciler, host: TestNetns) => Promise<void>): Promise<void> {
   return onLinux(async ({ kernel, host }) => {
-    const reconciler = new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), held: [] });
+    const reconciler = new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), handlers: [] });
     await reconciler.change(new Map(Object.entries(plans)));
     await work(reconciler, host);
     assert.deepEqual(await reconciler.drift(), []);

@@ -8,9 +8,9 @@ import {
   bridge,
   element,
   file,
-  held,
   netns,
   port,
+  resource,
   route,
   sandbox,
   sysctl,
@@ -44,17 +44,17 @@ const endpoint = wanted(
   up("veth0"),
   up("eth0", sandbox),
   route("eth0", "10.0.0.1"),
-  held("name", { type: "thing" }),
+  resource("name", { type: "thing" }),
 );
 const box = wanted(
   netns(),
   up("lo", sandbox),
   file("hosts", "127.0.0.1 localhost\n"),
-  held("dns", { within: [netnsIdentityOf(sandbox)] }),
+  resource("dns", { within: [netnsIdentityOf(sandbox)] }),
 );
 const objectsOf = (...plans: readonly (readonly Wanted[])[]) => plans.flat().map(({ object }) => object);
 const kernelObjects = (...plans: readonly (readonly Wanted[])[]) =>
-  objectsOf(...plans).filter(({ kind }) => kind !== "held");
+  objectsOf(...plans).filter(({ kind }) => kind !== "resource");
 
 const announce: Effect = {
   effect: "announce",
@@ -153,7 +153,7 @@ test("rolls back kernel changes if registering a DNS name fails", async () => {
 
 test("restores a DNS listener's previous port if switching to a new port fails", async () => {
   const world = newWorld();
-  const plan = (port: number) => new Map([["a", wanted(held("dns", { spec: { port } }))]]);
+  const plan = (port: number) => new Map([["a", wanted(resource("dns", { spec: { port } }))]]);
   await world.reconciler.change(plan(1));
   world.handler.failOn.add('acquire dns {"port":2}');
   await assert.rejects(world.reconciler.change(plan(2)), /cannot acquire/);

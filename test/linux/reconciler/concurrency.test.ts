@@ -3,37 +3,37 @@ import { test } from "node:test";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { MemoryKernel } from "../../../src/linux/kernel/index.ts";
 import {
-  type HeldHandler,
-  type HeldObject,
-  heldRanks,
   Reconciler,
+  type ResourceHandler,
+  type ResourceObject,
+  resourceRanks,
   StoreJournal,
 } from "../../../src/linux/reconciler/index.ts";
-import { element, fileDir, held, netnsDir, table, wanted } from "./objects.ts";
+import { element, fileDir, netnsDir, resource, table, wanted } from "./objects.ts";
 import { gate, kernelError } from "./reconciler-fixture.ts";
 
 /** A handler whose acquire() waits for a promise that the test controls, and fails if it rejects. */
-class SlowHandler implements HeldHandler {
+class SlowHandler implements ResourceHandler {
   readonly concurrent = true;
   readonly type: string;
   readonly rank: number;
   readonly #log: string[];
-  readonly #held: Promise<void>;
+  readonly #delay: Promise<void>;
 
-  constructor(log: string[], held: Promise<void>, type = "slow", rank: number = heldRanks.listener) {
+  constructor(log: string[], delay: Promise<void>, type = "slow", rank: number = resourceRanks.listener) {
     this.#log = log;
-    this.#held = held;
+    this.#delay = delay;
     this.type = type;
     this.rank = rank;
   }
 
-  async acquire({ id }: HeldObject): Promise<void> {
+  async acquire({ id }: ResourceObject): Promise<void> {
     this.#log.push(`begin ${id}`);
-    await this.#held;
+    await this.#delay;
     this.#log.push(`acquire ${id}`);
   }
 
-  async release({ id }: HeldObject): Promise<void> {
+  async release({ id }: ResourceObject): Promise<void> {
     this.#log.push(`release ${id}`);
   }
 }
@@ -42,14 +42,14 @@ class SlowHandler implements HeldHandler {
  * Creates a reconciler that logs its steps. Acquiring a "slow" resource waits for the promise that the
  * callback returns. The callback's argument resolves once the nftables element is written.
  */
-function slowWorld(held: (written: Promise<void>) => Promise<void>) {
+function slowWorld(delay: (written: Promise<void>) => Promise<void>) {
   const log: string[] = [];
   const kernel = new MemoryKernel();
   const written = gate();
-  const slow = new SlowHandler(log, held(written.opened));
-  const names = new SlowHandler(log, Promise.resolve(), "name", heldRanks.name);
+  const slow = new SlowHandler(log, delay(written.opened));
+  const names = new SlowHandler(log, Promise.resolve(), "name", resourceRanks.name);
   const journal = new StoreJournal(new MemoryStore());
-  const reconciler = new Reconciler({ kernel, journal, held: [slow, names], netnsDir, fileDir });
+  const reconciler = new Reconciler({ kernel, journal, handlers: [slow, names], netnsDir, fileDir });
   kernel.onOperation = ({ op, object }) => {
     log.push(`${op} ${object.kind}`);
     if (object.kind === "nft-element") written.open();
@@ -59,7 +59,10 @@ function slowWorld(held: (written: Promise<void>) => Promise<void>) {
 }
 
 const plan = new Map([
-  ["box", wanted(held("ports", { type: "slow" }), table(), element("one"), held("name", { type: "name" }))],
+  [
+    "box",
+    wanted(resource("ports", { type: "slow" }), table(), element("one"), resource("name", { type: "name" })),
+  ],
 ]);
 
 test("writes firewall rules without waiting for host ports to be bound", async () => {
@@ -76,8 +79,12 @@ test("writes firewall rules without waiting for host ports to be bound", async (
 test("binds host ports in parallel before registering any DNS names", async () => {
   const acquired = gate();
   const { log, reconciler } = slowWorld(() => acquired.opened);
-  const things = [held("a", { type: "slow" }), held("b", { type: "slow" }), held("n", { type: "name" })];
-  const change = reconciler.change(new Map([["box", wanted(...things, held("m", { type: "name" }))]]));
+  const things = [
+    resource("a", { type: "slow" }),
+    resource("b", { type: "slow" }),
+    resource("n", { type: "name" }),
+  ];
+  const change = reconciler.change(new Map([["box", wanted(...things, resource("m", { type: "name" }))]]));
   await new Promise((resolve) => setImmediate(resolve));
   assert.deepEqual(log, ["begin a", "begin b"]);
   acquired.open();

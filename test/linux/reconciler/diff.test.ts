@@ -12,10 +12,10 @@ import {
 import {
   deletionRankOfObject,
   diff,
-  heldRanks,
   type Ranks,
   type ReconcileStep,
   rankOfObject,
+  resourceRanks,
 } from "../../../src/linux/reconciler/diff.ts";
 import {
   comparePlanned,
@@ -30,7 +30,6 @@ import {
   bridge,
   element,
   fdb,
-  held,
   ipsecPolicy,
   ipsecState,
   macvlan,
@@ -38,6 +37,7 @@ import {
   netns,
   overlay,
   port,
+  resource,
   route,
   sandbox,
   sysctl,
@@ -49,8 +49,8 @@ import {
 } from "./objects.ts";
 
 const ranks: Ranks = {
-  creation: (object) => (object.kind === "held" ? heldRanks.listener : rankOfObject(object)),
-  deletion: (object) => (object.kind === "held" ? heldRanks.listener : deletionRankOfObject(object)),
+  creation: (object) => (object.kind === "resource" ? resourceRanks.listener : rankOfObject(object)),
+  deletion: (object) => (object.kind === "resource" ? resourceRanks.listener : deletionRankOfObject(object)),
 };
 
 function compareAll(found: readonly PlannedObject[], wanted: readonly PlannedObject[]) {
@@ -98,7 +98,7 @@ test("changes nothing when the kernel already matches the desired state", () => 
     address("br0", "10.0.0.1/24"),
     table(),
     element("br0"),
-    held("a"),
+    resource("a"),
   ];
   const { deletions, creations } = compareAll(objects, objects);
   assert.deepEqual([...deletions, ...creations], []);
@@ -204,7 +204,7 @@ test("rebuilding an nftables table also recreates its set elements", () => {
 });
 
 test("closes a socket before its link is recreated, and reopens it afterward", () => {
-  const socket = held("socket", { within: [identityOf(bridge())] });
+  const socket = resource("socket", { within: [identityOf(bridge())] });
   const { deletions, creations } = compareAll(
     [bridge("br0", { spec: { type: "unknown" } }), socket],
     [bridge(), socket],
@@ -257,8 +257,8 @@ const choices: readonly (readonly PlannedObject[])[] = [
   [table(sandbox)],
   [element("a", sandbox)],
   [
-    held("a", { within: [netnsIdentityOf(sandbox)] }),
-    held("a", { within: [netnsIdentityOf(sandbox)], spec: 1 }),
+    resource("a", { within: [netnsIdentityOf(sandbox)] }),
+    resource("a", { within: [netnsIdentityOf(sandbox)], spec: 1 }),
   ],
 ];
 const world = fc
@@ -283,14 +283,14 @@ function simulate(
   const remove = (identity: Identity) => {
     const gone = model.get(identity);
     model.delete(identity);
-    if (gone === undefined || gone.kind === "held") return;
+    if (gone === undefined || gone.kind === "resource") return;
     const names = [
       identity,
       ...(gone.kind === "link" && gone.spec.type === "veth" ? [linkIdentity(sandbox, "eth0")] : []),
     ];
     for (const [one, object] of [...model])
       if (
-        object.kind !== "held" &&
+        object.kind !== "resource" &&
         removesContents(gone, object) &&
         removedWith(object).some((name) => names.includes(name))
       )

@@ -17,8 +17,8 @@ import {
   bridge,
   element,
   file,
-  held,
   netns,
+  resource,
   sandbox,
   sysctl,
   table,
@@ -69,8 +69,8 @@ async function resume(world: World, ...interrupted: readonly Changes[]): Promise
 
 test("crash recovery finishes an interrupted teardown without recreating anything", async () => {
   const objects = [netns(), file("hosts", "a\n"), bridge(), address("br0", "10.0.0.1/24"), table()];
-  const first = await afterCrash(changeOf("a", ...objects, held("dns")));
-  await resume(first, changeOf("a", ...objects, held("dns")));
+  const first = await afterCrash(changeOf("a", ...objects, resource("dns")));
+  await resume(first, changeOf("a", ...objects, resource("dns")));
   assertObjects(first);
   assert.deepEqual(first.handler.log, []);
   operations(first);

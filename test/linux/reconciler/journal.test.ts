@@ -10,9 +10,9 @@ import {
   bridge,
   element,
   file,
-  held,
   netns,
   port,
+  resource,
   sandbox,
   sysctl,
   table,
@@ -47,7 +47,7 @@ test("keeps undo records only for host sysctls and changes to interfaces that we
     port("br0"),
     table(),
     element("a"),
-    held("a"),
+    resource("a"),
   ];
   for (const object of marked) assert.ok(!needsJournal(object, own), object.kind);
 });

@@ -21,7 +21,7 @@ import {
   type SysctlObject,
   tableName,
 } from "../../../src/linux/kernel/index.ts";
-import type { HeldObject, Wanted } from "../../../src/linux/reconciler/index.ts";
+import type { ResourceObject, Wanted } from "../../../src/linux/reconciler/index.ts";
 
 export const netnsDir = "/run/test/netns";
 export const fileDir = "/run/test/files";
@@ -179,8 +179,8 @@ export const element = (name: string, ns: NetnsRef = hostNetns): NftElementObjec
   element: { key: [name] },
 });
 
-export const held = (id: string, more: Partial<HeldObject> = {}): HeldObject => ({
-  kind: "held",
+export const resource = (id: string, more: Partial<ResourceObject> = {}): ResourceObject => ({
+  kind: "resource",
   type: "thing",
   id,
   spec: {},

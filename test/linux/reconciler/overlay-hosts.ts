@@ -60,7 +60,11 @@ export async function onTwoHosts(
         );
         host.exec("ip", "link", "set", "eth0", "up");
         const kernel = new LinuxKernel(host.path);
-        const reconciler = new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), held: [] });
+        const reconciler = new Reconciler({
+          kernel,
+          journal: new StoreJournal(new MemoryStore()),
+          handlers: [],
+        });
         reconcilers.push(reconciler);
         await reconciler.change(new Map([["network", wanted(...overlayOn(i + 1, underlay))]]));
       }

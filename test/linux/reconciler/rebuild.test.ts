@@ -57,7 +57,7 @@ const port = (number: number, to = "10.0.0.2") => element("ports", { key: [numbe
 const impossible = (key: string): NftElementObject => ({ ...element("ifs", { key: [key] }), set: "none" });
 
 const start = (kernel: Kernel) =>
-  new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), held: [] });
+  new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), handlers: [] });
 const plan = (...objects: readonly KernelObject[]): Changes => new Map([["a", wanted(...objects)]]);
 
 const elements = async (kernel: Kernel) => {

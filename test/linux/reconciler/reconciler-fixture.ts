@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { type Identity, KernelError, MemoryKernel, type Operation } from "../../../src/linux/kernel/index.ts";
 import {
-  type HeldHandler,
-  type HeldObject,
   identityOfPlanned,
   type PlannedObject,
   Reconciler,
   type ReconcilerEvent,
+  type ResourceHandler,
+  type ResourceObject,
   StoreJournal,
 } from "../../../src/linux/reconciler/index.ts";
 import { fileDir, netnsDir } from "./objects.ts";
 
 /** A handler that logs its calls and fails those listed in `failOn`, such as `acquire dns {}`. */
-export class LoggingHandler implements HeldHandler {
+export class LoggingHandler implements ResourceHandler {
   readonly type: string;
   readonly rank: number;
   readonly log: string[];
@@ -25,15 +25,15 @@ export class LoggingHandler implements HeldHandler {
     this.rank = rank;
   }
 
-  async acquire(object: HeldObject): Promise<void> {
+  async acquire(object: ResourceObject): Promise<void> {
     this.#record("acquire", object);
   }
 
-  async release(object: HeldObject): Promise<void> {
+  async release(object: ResourceObject): Promise<void> {
     this.#record("release", object);
   }
 
-  #record(verb: string, { id, spec }: HeldObject): void {
+  #record(verb: string, { id, spec }: ResourceObject): void {
     const line = `${verb} ${id} ${JSON.stringify(spec)}`;
     if (this.failOn.has(line)) throw new Error(`cannot ${line}`);
     this.log.push(line);
@@ -55,7 +55,7 @@ export interface World {
 export function newWorld(kernel = new MemoryKernel(), store = new MemoryStore()): World {
   const journal = new StoreJournal(store);
   const handler = new LoggingHandler();
-  const reconciler = new Reconciler({ kernel, journal, held: [handler], netnsDir, fileDir });
+  const reconciler = new Reconciler({ kernel, journal, handlers: [handler], netnsDir, fileDir });
   const events: ReconcilerEvent[] = [];
   reconciler.events.subscribe((event) => events.push(event));
   return { kernel, store, journal, handler, reconciler, events, restarted: () => newWorld(kernel, store) };

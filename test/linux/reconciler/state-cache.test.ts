@@ -14,9 +14,9 @@ import {
   adopted,
   bridge,
   element,
-  held,
   netns,
   port,
+  resource,
   route,
   sandbox,
   table,
@@ -73,7 +73,7 @@ test("keeps a route that moved to another link when its old link is removed", ()
 });
 
 test("keeps an open socket in the cache when its namespace is removed", () => {
-  const socket = held("socket", { within: [netnsIdentityOf(sandbox)] });
+  const socket = resource("socket", { within: [netnsIdentityOf(sandbox)] });
   const cache = cacheOf(netns(), socket);
   cache.remove(netnsIdentityOf(sandbox));
   assert.deepEqual(remaining(cache), identities(socket));

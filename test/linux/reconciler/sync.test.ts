@@ -14,9 +14,9 @@ import {
   bridge,
   element,
   file,
-  held,
   netns,
   port,
+  resource,
   sandbox,
   sysctl,
   table,
@@ -34,7 +34,7 @@ const announce: Effect = {
   mac: parseMac("02:00:00:00:00:02"),
   addresses: [parseAddress("10.0.0.2")],
 };
-const dns = held("dns", { within: [netnsIdentityOf(sandbox)] });
+const dns = resource("dns", { within: [netnsIdentityOf(sandbox)] });
 const objects: readonly KernelObject[] = [
   netns(),
   file("hosts", "a\n"),
@@ -73,7 +73,7 @@ test("makes no kernel changes after a restart if nothing has drifted", async () 
   world.reconciler.stage(new Map([["a", plan]]));
   assert.deepEqual((await world.reconciler.sync()).failures, []);
   assert.deepEqual(operations(world), []);
-  assert.deepEqual(world.handler.log, ["acquire dns {}"]); // held objects don't survive a restart
+  assert.deepEqual(world.handler.log, ["acquire dns {}"]); // resources don't survive a restart
   assert.deepEqual(world.kernel.effects, []);
   assert.deepEqual(await world.reconciler.drift(), []);
 });
@@ -278,7 +278,7 @@ test("reports and repairs every kind of drift", async () => {
 
 test("close() releases the remaining resources even if the DNS listener fails to stop", async () => {
   const world = await running();
-  await world.reconciler.change(new Map([["b", wanted(held("other"))]]));
+  await world.reconciler.change(new Map([["b", wanted(resource("other"))]]));
   const before = identitiesOn(world);
   world.handler.failOn.add("release dns {}");
   await assert.rejects(world.reconciler.close(), /cannot release dns/);

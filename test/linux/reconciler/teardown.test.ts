@@ -7,7 +7,19 @@ import {
   type Operation,
   type OpResult,
 } from "../../../src/linux/kernel/index.ts";
-import { address, bridge, element, file, held, netns, sandbox, table, up, veth, wanted } from "./objects.ts";
+import {
+  address,
+  bridge,
+  element,
+  file,
+  netns,
+  resource,
+  sandbox,
+  table,
+  up,
+  veth,
+  wanted,
+} from "./objects.ts";
 import { assertObjects, failWhen, gate, kernelError, newWorld, operations } from "./reconciler-fixture.ts";
 
 /** An in-memory kernel that blocks link deletions until `open` is called. */
@@ -38,7 +50,7 @@ const plan = wanted(
   file("hosts", ""),
   table(),
   element("br0"),
-  held("dns", { within: [netnsIdentityOf(sandbox)] }),
+  resource("dns", { within: [netnsIdentityOf(sandbox)] }),
 );
 
 test("removes firewall rules and listeners immediately, and everything else in the background", async () => {
@@ -82,7 +94,7 @@ test("waits for an interface's pending deletion before recreating the interface"
   assert.equal(created, false);
   kernel.open();
   await again;
-  assertObjects(world, ...plan.map(({ object }) => object).filter(({ kind }) => kind !== "held"));
+  assertObjects(world, ...plan.map(({ object }) => object).filter(({ kind }) => kind !== "resource"));
 });
 
 test("a slow background deletion does not block the creation of an unrelated bridge", async () => {

@@ -1,25 +1,29 @@
-import { type HeldHandler, type HeldObject, heldRanks } from "../../../src/linux/reconciler/index.ts";
+import {
+  type ResourceHandler,
+  type ResourceObject,
+  resourceRanks,
+} from "../../../src/linux/reconciler/index.ts";
 import { announcementType } from "../../../src/network/drivers/index.ts";
 
 const ranks: Readonly<Record<string, number>> = {
-  "dns-listener": heldRanks.listener,
-  "host-ports": heldRanks.listener,
-  "dns-redirect": heldRanks.view,
-  "engine-file": heldRanks.name,
-  "dns-view": heldRanks.view,
-  "dns-forward": heldRanks.view,
-  "dns-rules": heldRanks.nameFilter,
-  "dns-name": heldRanks.name,
-  [announcementType]: heldRanks.name,
+  "dns-listener": resourceRanks.listener,
+  "host-ports": resourceRanks.listener,
+  "dns-redirect": resourceRanks.view,
+  "engine-file": resourceRanks.name,
+  "dns-view": resourceRanks.view,
+  "dns-forward": resourceRanks.view,
+  "dns-rules": resourceRanks.nameFilter,
+  "dns-name": resourceRanks.name,
+  [announcementType]: resourceRanks.name,
 };
 
 /** Tracks the in-process resources a controller holds, by wrapping or stubbing the real handlers. */
 export class HeldLedger {
-  readonly #held = new Map<string, HeldObject>();
+  readonly #held = new Map<string, ResourceObject>();
   /** Called before each acquisition. If it throws, the acquisition fails. */
-  onAcquire: (object: HeldObject) => void = () => {};
+  onAcquire: (object: ResourceObject) => void = () => {};
 
-  get all(): readonly HeldObject[] {
+  get all(): readonly ResourceObject[] {
     return [...this.#held.values()];
   }
 
@@ -29,16 +33,16 @@ export class HeldLedger {
   }
 
   /** Returns a tracking handler per resource type. Each delegates to its `real` counterpart, if any. */
-  handlers(real: readonly HeldHandler[]): readonly HeldHandler[] {
+  handlers(real: readonly ResourceHandler[]): readonly ResourceHandler[] {
     return Object.entries(ranks).map(([type, rank]) => {
       const inner = real.find((handler) => handler.type === type);
       return this.#handler(type, inner?.rank ?? rank, inner);
     });
   }
 
-  #handler(type: string, rank: number, inner: HeldHandler | undefined): HeldHandler {
-    const key = ({ id }: HeldObject) => `${type} ${id}`;
-    const handler: HeldHandler = {
+  #handler(type: string, rank: number, inner: ResourceHandler | undefined): ResourceHandler {
+    const key = ({ id }: ResourceObject) => `${type} ${id}`;
+    const handler: ResourceHandler = {
       type,
       rank,
       acquire: async (object) => {
@@ -53,7 +57,7 @@ export class HeldLedger {
       },
     };
     if (type === "dns-listener") return handler;
-    const change: NonNullable<HeldHandler["change"]> = async (object, previous) => {
+    const change: NonNullable<ResourceHandler["change"]> = async (object, previous) => {
       this.onAcquire(object);
       await inner?.change?.(object, previous);
       this.#held.set(key(object), object);

@@ -12,7 +12,7 @@ function holding() {
   return { timers, gate, answered, ask: (message = Buffer.from("db")) => void respond(message, "udp") };
 }
 
-test("answers a copy of each held query when the gate opens", () => {
+test("answers a copy of each queued query when the gate opens", () => {
   const { timers, gate, answered, ask } = holding();
   const message = Buffer.from("db");
   ask(message);

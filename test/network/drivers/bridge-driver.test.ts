@@ -61,7 +61,7 @@ async function create(more: Overrides, hostFacts: Partial<BridgeFacts> = {}): Pr
 /** Formats a plan as one short line per object. */
 function lines(plan: readonly Wanted[]): string[] {
   return plan.map(({ object, effects }) => {
-    if (object.kind === "held") return `held ${object.id}`;
+    if (object.kind === "resource") return `resource ${object.id}`;
     return [line(object), ...(effects ?? []).map(({ effect }) => effect)].join(", ");
   });
 }

@@ -178,22 +178,23 @@ function testRandomOperations(make: DriverFactory): void {
       fc.asyncProperty(fc.array(operation, { maxLength: 60 }), async (operations) => {
         const driver = await make();
         const { poolId } = await driver.requestPool(request(driver, "172.30.0.0/28", 4));
-        const held = new Set<string>();
+        const allocated = new Set<string>();
         for (const step of operations) {
           if (step.kind === "release") {
             await driver.releaseAddress(poolId, parseAddress(`172.30.0.${step.host}`));
-            held.delete(`172.30.0.${step.host}/28`);
+            allocated.delete(`172.30.0.${step.host}/28`);
             continue;
           }
           const wanted =
             step.kind === "named"
               ? { address: parseAddress(`172.30.0.${step.host}`), options: {} }
               : { options: {} };
-          const taken = step.kind === "named" ? held.has(`172.30.0.${step.host}/28`) : held.size === 14;
+          const taken =
+            step.kind === "named" ? allocated.has(`172.30.0.${step.host}/28`) : allocated.size === 14;
           try {
             const address = required((await driver.requestAddress(poolId, wanted)).address);
-            assert.ok(!taken && !held.has(address), `${address} was allocated twice`);
-            held.add(address);
+            assert.ok(!taken && !allocated.has(address), `${address} was allocated twice`);
+            allocated.add(address);
           } catch (error) {
             if (!isWeftError(error)) throw error;
             assert.ok(taken, `rejected: ${error.message}`);

@@ -190,8 +190,8 @@ describe("restoreLeases", () => {
       }
       pools.set(step.pool, id);
     }
-    const held = [...leasesOf(store, allocator.name, id)];
-    const chosen = held[step.which % Math.max(held.length, 1)];
+    const allocated = [...leasesOf(store, allocator.name, id)];
+    const chosen = allocated[step.which % Math.max(allocated.length, 1)];
     if (step.kind === "take") {
       const address = takeOne(allocator, id);
       if (address === undefined) return;
@@ -207,7 +207,7 @@ describe("restoreLeases", () => {
     } else if (step.kind === "release" && chosen !== undefined) {
       await store.transact((transaction) => deleteLease(transaction, chosen));
       allocator.releaseAddress(id, chosen.address);
-    } else if (step.kind === "close" && held.length === 0) {
+    } else if (step.kind === "close" && allocated.length === 0) {
       allocator.releasePool(id);
       pools.delete(step.pool);
     }

@@ -15,12 +15,12 @@ export async function checkServers({
   if (protocol === "icmp") return { unverified: ["A ping doesn't test any server. Add a port to do that."] };
   if (outcome.result === "closed" && probes.length > 1) {
     // Closing right away may be all that the server does, unless other backends wait for a request.
-    const held = await prober.send(
+    const idle = await prober.send(
       { kind: "hold" },
       probes.map(({ evidence }) => ({ address: evidence.address })),
     );
     const { Verdict, Advice: advice } = shown.trace;
-    if (held.some(({ result }) => result === "answered"))
+    if (idle.some(({ result }) => result === "answered"))
       return {
         failure: withFailure(shown, {
           cause: "reset",

@@ -1,6 +1,6 @@
 import { maxMessageLength } from "../../../cluster/index.ts";
 import {
-  HeldTables,
+  EphemeralTables,
   inNetnsAt,
   ipsetName,
   isKernelError,
@@ -26,7 +26,7 @@ const maxEvents = 20_000;
 /** Marks probes in one network namespace and collects the kernel's trace events. */
 export class NamespaceTracer {
   readonly #socket: NetlinkSocket;
-  readonly #tables: HeldTables;
+  readonly #tables: EphemeralTables;
   readonly #events: MulticastSocket;
   readonly #table: string;
   readonly #netns: string;
@@ -40,7 +40,7 @@ export class NamespaceTracer {
     this.#netns = netns;
     this.#table = traceTablePrefix + round.id.slice(0, 12);
     this.#socket = NetlinkSocket.openAt(netns, NETLINK_NETFILTER);
-    this.#tables = new HeldTables(this.#socket);
+    this.#tables = new EphemeralTables(this.#socket);
     try {
       const add = (family: nftables.TableFamily, devices?: readonly string[]) =>
         this.#addTable(

@@ -10,22 +10,22 @@ export const framePollMs = 10;
 /** Watches for IP conflicts between the time an address is probed and the time it is assigned. */
 export interface AddressGuard {
   /** Returns the guarded addresses that another host has been seen using or claiming. */
-  held(): readonly HeldAddress[];
+  conflicts(): readonly AddressConflict[];
   /** Stops listening. Idempotent. */
   end(): void;
 }
 
 /** An address that another host on the link is using or about to claim. */
-export interface HeldAddress {
+export interface AddressConflict {
   readonly address: IpAddress;
   readonly mac: MacAddress;
 }
 
 /** A no-op guard that never reports a conflict. */
-export const noGuard: AddressGuard = { held: () => [], end: () => {} };
+export const noGuard: AddressGuard = { conflicts: () => [], end: () => {} };
 
 /**
- * Returns a handler that records other hosts' claims on the probed addresses in `held`. `mac` is the source
+ * Returns a handler that records other hosts' claims on the probed addresses in `conflicts`. `mac` is the source
  * MAC address of our probes. Claims from the MAC addresses in `ours` are ignored.
  *
  * If two hosts probe for the same address simultaneously, the lower MAC address wins. RFC 5227 §2.1.1 has
@@ -36,14 +36,14 @@ export function claimRecorder(
   listener: ClaimListener,
   mac: MacAddress,
   ours: readonly MacAddress[],
-  held: Map<IpAddress, MacAddress>,
+  conflicts: Map<IpAddress, MacAddress>,
 ): (claim: AddressClaim) => void {
   return (claim) => {
     const { address } = claim;
-    if (claim.mac === mac || ours.includes(claim.mac) || held.has(address)) return;
+    if (claim.mac === mac || ours.includes(claim.mac) || conflicts.has(address)) return;
     if (claim.claim === "probes" && claim.mac > mac)
       listener.send(familyOf(address), probeFrame(mac, address));
-    else held.set(address, claim.mac);
+    else conflicts.set(address, claim.mac);
   };
 }
 

@@ -1,9 +1,9 @@
 import { type Clock, familyOf, type IpAddress, type MacAddress, WeftError } from "../../../core/index.ts";
 import {
+  type AddressConflict,
   type AddressGuard,
   claimRecorder,
   framePollMs,
-  type HeldAddress,
   isLinkLost,
   keepListening,
   noGuard,
@@ -20,7 +20,7 @@ export interface AddressProbe {
   /** How long to wait for replies. */
   readonly windowMs: number;
   /** Stops the probe early when it returns true. By default, the probe runs for the full window. */
-  readonly shouldStop?: (held: readonly HeldAddress[]) => boolean;
+  readonly shouldStop?: (conflicts: readonly AddressConflict[]) => boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -49,12 +49,12 @@ export class AddressProber {
    * Probes the addresses and returns those in use by another host; see {@link claimRecorder}. If the link
    * goes down or is deleted, returns the conflicts found so far. Throws ABORTED or KernelError.
    */
-  async probe(link: ProbedLink, request: AddressProbe): Promise<readonly HeldAddress[]> {
-    const held = new Map<IpAddress, MacAddress>();
+  async probe(link: ProbedLink, request: AddressProbe): Promise<readonly AddressConflict[]> {
+    const conflicts = new Map<IpAddress, MacAddress>();
     const listener = this.#listenerOn(link);
-    const onClaim = claimRecorder(listener, link.mac, request.ours, held);
+    const onClaim = claimRecorder(listener, link.mac, request.ours, conflicts);
     const subscription: ClaimSubscription = { addresses: request.addresses, onClaim };
-    const found = () => [...held].map(([address, mac]) => ({ address, mac }));
+    const found = () => [...conflicts].map(([address, mac]) => ({ address, mac }));
     try {
       listener.subscribe(subscription);
       await this.#exchange(listener, link.mac, request, found);
@@ -72,9 +72,9 @@ export class AddressProber {
    * reports no conflicts. Throws KernelError.
    */
   guard(link: ProbedLink, { addresses, ours }: Pick<AddressProbe, "addresses" | "ours">): AddressGuard {
-    const held = new Map<IpAddress, MacAddress>();
+    const conflicts = new Map<IpAddress, MacAddress>();
     const listener = this.#listenerOn(link);
-    const onClaim = claimRecorder(listener, link.mac, ours, held);
+    const onClaim = claimRecorder(listener, link.mac, ours, conflicts);
     const subscription: ClaimSubscription = { addresses, onClaim };
     const ended = new AbortController();
     const end = () => {
@@ -89,11 +89,11 @@ export class AddressProber {
       throw error;
     }
     const listening = keepListening(listener, this.#clock, ended.signal);
-    listening.catch(() => {}); // held() reads again and surfaces the error
+    listening.catch(() => {}); // conflicts() reads again and surfaces the error
     return {
-      held: () => {
+      conflicts: () => {
         if (!ended.signal.aborted) readIfUp(listener);
-        return [...held].map(([address, mac]) => ({ address, mac }));
+        return [...conflicts].map(([address, mac]) => ({ address, mac }));
       },
       end,
     };
@@ -115,7 +115,7 @@ export class AddressProber {
     listener: ClaimListener,
     mac: MacAddress,
     { addresses, windowMs, shouldStop, signal }: AddressProbe,
-    found: () => readonly HeldAddress[],
+    found: () => readonly AddressConflict[],
   ): Promise<void> {
     const frames = addresses.map((address) => [familyOf(address), probeFrame(mac, address)] as const);
     const spacing = windowMs / probeCount;

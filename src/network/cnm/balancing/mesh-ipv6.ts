@@ -77,6 +77,6 @@ export function withMeshInterface(
     planInboundOnlyIpv6(netns, link),
   ];
   const replaced = new Set(objects.map(identityOf));
-  const kept = plan.filter(({ object }) => object.kind === "held" || !replaced.has(identityOf(object)));
+  const kept = plan.filter(({ object }) => object.kind === "resource" || !replaced.has(identityOf(object)));
   return [...kept, ...objects.map((object) => ({ object }))];
 }

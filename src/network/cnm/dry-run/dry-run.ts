@@ -6,7 +6,7 @@ import {
   type KernelObject,
   type Operation,
 } from "../../../linux/kernel/index.ts";
-import type { HeldHandler } from "../../../linux/reconciler/index.ts";
+import type { ResourceHandler } from "../../../linux/reconciler/index.ts";
 import { ephemeralSettings, HostPorts, MemoryPortSockets } from "../../ports/index.ts";
 import type { CnmContext } from "../context.ts";
 import type { ControllerDeps } from "../controller-options.ts";
@@ -94,13 +94,13 @@ export async function dryRunDeps(deps: ControllerDeps, context: CnmContext): Pro
 function cachedObjects({ reconciler: { cache } }: CnmContext): readonly KernelObject[] {
   return [...cache.identities()].flatMap((identity) => {
     const object = cache.get(identity);
-    return object === undefined || object.kind === "held" ? [] : [object];
+    return object === undefined || object.kind === "resource" ? [] : [object];
   });
 }
 
 async function noop(): Promise<void> {}
 
-function noopHandler({ type, rank }: HeldHandler): HeldHandler {
+function noopHandler({ type, rank }: ResourceHandler): ResourceHandler {
   return { type, rank, acquire: noop, change: noop, release: noop };
 }
 

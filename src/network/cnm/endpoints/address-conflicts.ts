@@ -6,7 +6,7 @@ import {
   isWeftError,
   WeftError,
 } from "../../../core/index.ts";
-import type { HeldAddress } from "../../../linux/kernel/index.ts";
+import type { AddressConflict } from "../../../linux/kernel/index.ts";
 import { conflictProbeOption, type Driver, probesForConflicts } from "../../drivers/index.ts";
 import { type CnmContext, driverOf, networkOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
@@ -73,7 +73,7 @@ export async function assertHostAddressesFree(
   const planned = driver.underlay?.hostAddresses?.(driverNetwork(network));
   if (planned === undefined || !probesForConflicts(network.options)) return;
   const { link, addresses } = planned;
-  const shouldStop = (held: readonly HeldAddress[]) => held.length > 0;
+  const shouldStop = (held: readonly AddressConflict[]) => held.length > 0;
   const [held] = await facts.addressesInUse(link, { addresses, ours: [], windowMs, shouldStop, signal });
   if (held === undefined) return;
   const { address, mac } = held;
@@ -106,7 +106,7 @@ export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: End
     ours: macAddress === undefined ? [] : [macAddress],
   });
   const check = () => {
-    const [held] = guard.held();
+    const [held] = guard.conflicts();
     if (held !== undefined) throw conflict(link, held);
   };
   return { check, stop: () => guard.end() };
@@ -153,7 +153,7 @@ export async function withUnusedAddresses(context: CnmContext, init: AddressSear
 /** Finds conflict-free addresses for one endpoint by probing in rounds. */
 class Search {
   /** Addresses found in use by other machines. */
-  readonly held: HeldAddress[] = [];
+  readonly held: AddressConflict[] = [];
   readonly #context: CnmContext;
   readonly #network: NetworkRecord;
   readonly #link: string;
@@ -217,7 +217,7 @@ class Search {
    */
   async #probe(ms: number): Promise<void> {
     const sets = [...this.#candidates.values()].map((set) => set.map(ipOf));
-    const shouldStop = (held: readonly HeldAddress[]) => {
+    const shouldStop = (held: readonly AddressConflict[]) => {
       const addresses = new Set(held.map(({ address }) => address));
       return (
         this.#fixed.some((one) => addresses.has(one)) ||
@@ -298,7 +298,7 @@ function linkLocalOf({ linkLocal = [] }: EndpointRecord): readonly IpAddress[] {
   return linkLocal.map((address) => addressPart(address));
 }
 
-function conflict(link: string, { address, mac }: HeldAddress): WeftError {
+function conflict(link: string, { address, mac }: AddressConflict): WeftError {
   return new WeftError(
     "ADDRESS_CONFLICT",
     `address ${address} is already in use by ${mac} on ${link}. Choose a different one, or create the network with -o ${conflictProbeOption}=false if that device replies to probes for unused addresses`,

@@ -79,7 +79,9 @@ export async function applyFirstJoin(
 ): Promise<void> {
   const owner = endpointOwner(id);
   const plan = changes.get(owner) ?? [];
-  const unannounced = plan.filter(({ object }) => object.kind !== "held" || object.type !== announcementType);
+  const unannounced = plan.filter(
+    ({ object }) => object.kind !== "resource" || object.type !== announcementType,
+  );
   await context.reconciler.change(new Map([...changes, [owner, unannounced]]));
   await programRemotes(context, network);
   await context.reconciler.change(new Map([[owner, plan]]));

@@ -1,7 +1,7 @@
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { WeftError } from "../../../core/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
+import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../../linux/reconciler/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /** Directories where container engines look for network configs. Unset ones are skipped. */
@@ -26,7 +26,7 @@ const capabilities = { portMappings: true, aliases: true, ips: true, mac: true, 
 export function engineFiles(
   { cni, netavark }: EngineDirs,
   { id, name, created, internal, ipv6 }: NetworkRecord,
-): readonly HeldObject[] {
+): readonly ResourceObject[] {
   const files: EngineFile[] = [];
   if (cni !== undefined)
     files.push({
@@ -47,13 +47,13 @@ export function engineFiles(
         ipam_options: { driver: "none" }, // or Podman would allocate addresses per host
       },
     });
-  return files.map((spec) => ({ kind: "held", type: engineFileType, id: spec.path, spec, within: [] }));
+  return files.map((spec) => ({ kind: "resource", type: engineFileType, id: spec.path, spec, within: [] }));
 }
 
 /** Writes engine config files, and removes them on network deletion or controller shutdown. */
-export const engineFileHandler: HeldHandler = {
+export const engineFileHandler: ResourceHandler = {
   type: engineFileType,
-  rank: heldRanks.name,
+  rank: resourceRanks.name,
   acquire: async ({ spec }) => {
     const { path, content } = spec as EngineFile; // always built by engineFiles
     if (await isForeign(path))

@@ -1,5 +1,5 @@
 import { compact, deepEqual, type Family, familyOf, type Id } from "../../../core/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
+import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../../linux/reconciler/index.ts";
 import {
   formatHostPort,
   type HostPorts,
@@ -19,17 +19,20 @@ export interface PortsSpec extends Pick<PortProxy, "keepsConnections"> {
 }
 
 /** Returns a reconciler object that reserves host ports and proxies any traffic NAT can't handle. */
-export function heldPorts(spec: PortsSpec): HeldObject {
-  return { kind: "held", type: portsType, id: spec.holder, spec, within: [] };
+export function heldPorts(spec: PortsSpec): ResourceObject {
+  return { kind: "resource", type: portsType, id: spec.holder, spec, within: [] };
 }
 
 /** Returns the handler for {@link heldPorts} objects. */
-export function portHandler(hostPorts: HostPorts, proxies: Pick<PortProxies, "serve" | "stop">): HeldHandler {
+export function portHandler(
+  hostPorts: HostPorts,
+  proxies: Pick<PortProxies, "serve" | "stop">,
+): ResourceHandler {
   const controller = new PortController(hostPorts, proxies);
-  const specOf = ({ spec }: HeldObject) => spec as PortsSpec; // always built by heldPorts
+  const specOf = ({ spec }: ResourceObject) => spec as PortsSpec; // always built by heldPorts
   return {
     type: portsType,
-    rank: heldRanks.listener,
+    rank: resourceRanks.listener,
     // Safe, because `acquire` reserves the ports before its first await.
     concurrent: true,
     acquire: (object) => controller.acquire(specOf(object)),

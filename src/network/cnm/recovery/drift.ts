@@ -94,7 +94,9 @@ export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): r
 export function describeObject(context: CnmContext, identity: Identity, object: PlannedObject): string {
   const [user, ...others] = usersOf(context, identity);
   const full =
-    object.kind === "held" || object.kind === "file" ? identity : identity.replace(` ${object.netns}`, "");
+    object.kind === "resource" || object.kind === "file"
+      ? identity
+      : identity.replace(` ${object.netns}`, "");
   if (user === undefined || others.length > 0) return full.replace(/^up /, "link ");
   switch (object.kind) {
     case "link":

@@ -243,7 +243,7 @@ function sandboxWithoutPort(
   error: unknown,
 ): SandboxRecord | undefined {
   const { object } = step;
-  if (object.kind !== "held" || object.type !== listenerType || !isKernelError(error, "EADDRINUSE"))
+  if (object.kind !== "resource" || object.type !== listenerType || !isKernelError(error, "EADDRINUSE"))
     return undefined;
   return [...context.tables.sandboxes.all()].find(({ id }) => id === object.id);
 }

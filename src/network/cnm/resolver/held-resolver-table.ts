@@ -1,7 +1,7 @@
 import type { Id } from "../../../core/index.ts";
-import { HeldTables, type Identity, type NftTableObject } from "../../../linux/kernel/index.ts";
+import { EphemeralTables, type Identity, type NftTableObject } from "../../../linux/kernel/index.ts";
 import { NETLINK_NETFILTER, NetlinkSocket } from "../../../linux/kernel/netlink/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
+import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../../linux/reconciler/index.ts";
 
 const type = "dns-redirect";
 /** Must differ from the reconciler's table names, or the reconciler would delete it as stale. */
@@ -15,18 +15,18 @@ export function heldResolverTable(
   sandbox: Id,
   table: NftTableObject,
   within: readonly Identity[],
-): HeldObject {
-  return { kind: "held", type, id: sandbox, spec: table, within };
+): ResourceObject {
+  return { kind: "resource", type, id: sandbox, spec: table, within };
 }
 
-export function resolverTableHandler(): HeldHandler {
-  const held = new Map<string, HeldTables>();
+export function resolverTableHandler(): ResourceHandler {
+  const held = new Map<string, EphemeralTables>();
   return {
     type,
-    rank: heldRanks.view,
+    rank: resourceRanks.view,
     acquire: async ({ id, spec }) => {
       const { netns, definition } = spec as NftTableObject; // always built by heldResolverTable
-      const tables = new HeldTables(NetlinkSocket.openAt(netns, NETLINK_NETFILTER));
+      const tables = new EphemeralTables(NetlinkSocket.openAt(netns, NETLINK_NETFILTER));
       try {
         tables.add({ ...definition, table: tableName });
       } catch (error) {

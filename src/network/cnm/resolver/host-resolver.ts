@@ -1,6 +1,6 @@
 import { hostResolver, type Id, interfaceAddress, parseIpv4, resolverLink } from "../../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
-import type { HeldObject, OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
+import type { OwnerId, ResourceObject, Wanted } from "../../../linux/reconciler/index.ts";
 import type { CnmContext } from "../context.ts";
 import { type ListenerSpec, listenerType, type ViewSpec } from "./resolver.ts";
 
@@ -24,9 +24,9 @@ export function hostResolverPlan({ tables }: CnmContext): readonly Wanted[] {
     networks: exposed.map(({ id, name }) => ({ id, name })),
     links: [{ alias: hostResolver.name, address }],
   };
-  const held: readonly HeldObject[] = [
-    { kind: "held", type: listenerType, id: host, spec: listener, within: [] },
-    { kind: "held", type: "dns-view", id: host, spec: view, within: [] },
+  const held: readonly ResourceObject[] = [
+    { kind: "resource", type: listenerType, id: host, spec: listener, within: [] },
+    { kind: "resource", type: "dns-view", id: host, spec: view, within: [] },
   ];
   return [...held, ...linkForResolved()].map((object) => ({ object }));
 }

@@ -10,7 +10,7 @@ import {
 } from "../../../core/index.ts";
 import { ndotsOf, parseResolvConf } from "../../../linux/facts/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "../../../linux/kernel/index.ts";
-import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
+import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../../linux/reconciler/index.ts";
 import {
   type NameRules,
   querySourceAddress,
@@ -74,7 +74,7 @@ export function resolverPlan(
   netns: NetnsRef,
   attachments: readonly EndpointAttachment[],
   named: readonly EndpointAttachment[],
-): readonly (KernelObject | HeldObject)[] {
+): readonly (KernelObject | ResourceObject)[] {
   const { id, dnsPort: port } = sandbox;
   const listener: ListenerSpec = { sandbox: id, netns, address: parseIpv4(resolverAddress), port };
   const view: ViewSpec = {
@@ -106,11 +106,11 @@ export function resolverPlan(
   const needsNat = sandbox.userNamespace === true || facts.runsInUserNamespace();
   const table = needsNat ? resolverNatTable(netns, port) : resolverTable(netns, port);
   return [
-    { kind: "held", type: listenerType, id, spec: listener, within },
+    { kind: "resource", type: listenerType, id, spec: listener, within },
     sandbox.handover === true ? heldResolverTable(id, table, within) : table,
     ...(needsNat ? natSysctls(netns, sandbox) : []),
-    { kind: "held", type: "dns-view", id, spec: view, within },
-    { kind: "held", type: "dns-forward", id, spec: forwarding, within },
+    { kind: "resource", type: "dns-view", id, spec: view, within },
+    { kind: "resource", type: "dns-forward", id, spec: forwarding, within },
   ];
 }
 
@@ -173,8 +173,8 @@ export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbo
 }
 
 /** Returns the desired-state object that makes DNS names resolvable from local sandboxes. */
-export function published(spec: NameSpec): HeldObject {
-  return { kind: "held", type: "dns-name", id: keyOf(spec), spec, within: [] };
+export function published(spec: NameSpec): ResourceObject {
+  return { kind: "resource", type: "dns-name", id: keyOf(spec), spec, within: [] };
 }
 
 /** The object type under which the reconciler tracks a sandbox's DNS allowlist. */
@@ -185,9 +185,9 @@ interface NameRulesSpec extends NameRules {
 }
 
 /** Returns the desired-state object that restricts which external names a sandbox can resolve. */
-export function restricted(sandbox: Id, rules: NameRules): HeldObject {
+export function restricted(sandbox: Id, rules: NameRules): ResourceObject {
   return {
-    kind: "held",
+    kind: "resource",
     type: nameRulesType,
     id: sandbox,
     spec: { sandbox, ...rules } satisfies NameRulesSpec,
@@ -214,8 +214,8 @@ export function nameHandlers(
   dns: RestartingResolver,
   openListener: OpenListener,
   pathOf: (netns: NetnsRef) => string,
-): readonly HeldHandler[] {
-  const forward = async ({ spec }: HeldObject) => {
+): readonly ResourceHandler[] {
+  const forward = async ({ spec }: ResourceObject) => {
     const { sandbox, netns, servers, search, ndots } = spec as ForwardingSpec; // always built by resolverPlan
     dns.forward(sandbox, {
       servers: servers.map((server) => ({ ...server, netns: pathOf(server.netns) })),
@@ -225,17 +225,17 @@ export function nameHandlers(
     });
   };
   // The resolver replaces views and names atomically, so `change` is the same as `acquire`.
-  const setView = async ({ spec }: HeldObject) => {
+  const setView = async ({ spec }: ResourceObject) => {
     const { sandbox, ...config } = spec as ViewSpec; // always built by resolverPlan
     const stacks = [sandbox, ...(config.stacks ?? [])]; // "self" names use the sandbox ID as their stack
     dns.view(sandbox, { ...config, stacks }); // messages are applied in order, so the view takes effect before any later names
   };
-  const restrict = async ({ spec }: HeldObject) => {
+  const restrict = async ({ spec }: ResourceObject) => {
     const { sandbox, ...rules } = spec as NameRulesSpec; // always built by restricted()
     const servers = rules.servers?.map((server) => ({ ...server, netns: pathOf(server.netns) }));
     dns.restrict(sandbox, { ...rules, servers }); // messages are applied in order, so the rules take effect before the listener starts
   };
-  const publish = async ({ spec }: HeldObject) => {
+  const publish = async ({ spec }: ResourceObject) => {
     const named = spec as NameSpec; // always built by published()
     const { of, network, names, addresses, stack } = named;
     const isService = of !== undefined && of !== "remote";
@@ -251,7 +251,7 @@ export function nameHandlers(
   return [
     {
       type: listenerType,
-      rank: heldRanks.listener,
+      rank: resourceRanks.listener,
       // Safe because the sockets are opened synchronously. Queries wait in the socket buffers until the
       // worker is ready.
       concurrent: true,
@@ -263,28 +263,28 @@ export function nameHandlers(
     },
     {
       type: "dns-view",
-      rank: heldRanks.view,
+      rank: resourceRanks.view,
       acquire: setView,
       change: setView,
       release: async ({ spec }) => dns.view((spec as ViewSpec).sandbox, { networks: [] }), // as above
     },
     {
       type: "dns-forward",
-      rank: heldRanks.view,
+      rank: resourceRanks.view,
       acquire: forward,
       change: forward,
       release: async ({ spec }) => dns.forward((spec as ForwardingSpec).sandbox, { servers: [] }), // as above
     },
     {
       type: nameRulesType,
-      rank: heldRanks.nameFilter,
+      rank: resourceRanks.nameFilter,
       acquire: restrict,
       change: restrict,
       release: async ({ spec }) => dns.restrict((spec as NameRulesSpec).sandbox, undefined), // as above
     },
     {
       type: "dns-name",
-      rank: heldRanks.name,
+      rank: resourceRanks.name,
       // The name is sent to the worker before the first await, so many names can share one acknowledgment.
       concurrent: true,
       acquire: publish,

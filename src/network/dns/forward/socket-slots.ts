@@ -27,21 +27,21 @@ export class SocketSlots<Server, User> {
 
   #take(server: Server, user: User): boolean {
     const users = this.#users.get(server) ?? new Map<User, number>();
-    const held = users.get(user) ?? 0;
+    const taken = users.get(user) ?? 0;
     // Apply the FairShare rule within the server's quota: a user may hold only as many slots as remain.
-    if (held >= this.#servers.free - this.#servers.takenBy(server)) return false;
+    if (taken >= this.#servers.free - this.#servers.takenBy(server)) return false;
     this.#servers.take(server);
-    users.set(user, held + 1);
+    users.set(user, taken + 1);
     this.#users.set(server, users);
     return true;
   }
 
   #release(server: Server, user: User): void {
     const users = this.#users.get(server);
-    const held = users?.get(user);
-    if (users === undefined || held === undefined) return;
+    const taken = users?.get(user);
+    if (users === undefined || taken === undefined) return;
     this.#servers.release(server);
-    if (held > 1) users.set(user, held - 1);
+    if (taken > 1) users.set(user, taken - 1);
     else users.delete(user);
     if (users.size === 0) this.#users.delete(server);
   }

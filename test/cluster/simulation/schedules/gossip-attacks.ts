@@ -53,8 +53,8 @@ function forgeEndpoint(fixture: Fixture): Announcement | undefined {
   };
 }
 
-function held(spec: Announcement) {
-  return { kind: "held", type: "announcement", id: spec.id, spec, within: [] } as const;
+function resource(spec: Announcement) {
+  return { kind: "resource", type: "announcement", id: spec.id, spec, within: [] } as const;
 }
 
 /** The attacker's daemon announces the endpoint until it exits or {@link stopAttacks} is called. */
@@ -62,7 +62,7 @@ async function announceForged(fixture: Fixture): Promise<void> {
   const endpoint = forgeEndpoint(fixture);
   if (endpoint === undefined) return;
   const what = `attacker announces ${JSON.stringify(endpoint)}`;
-  await fixture.attempt(what, () => fixture.attacker.node.overlay.announcer.acquire(held(endpoint)));
+  await fixture.attempt(what, () => fixture.attacker.node.overlay.announcer.acquire(resource(endpoint)));
   await fixture.wait(50);
 }
 
@@ -136,7 +136,7 @@ export async function stopAttacks({ attacker }: Fixture): Promise<void> {
   for (const one of [...overlay.published.values()].filter(({ macAddress }) =>
     macAddress?.startsWith(forgedMac),
   )) {
-    await overlay.announcer.release(held(one));
+    await overlay.announcer.release(resource(one));
     overlay.leaveNetwork({ id: one.network }, one.id);
   }
 }

@@ -41,15 +41,15 @@ test("an address in use on one VLAN is free on the parent link and on other VLAN
       stdio: "ignore",
     });
     const prober = new AddressProber(host.fd, systemClock);
-    const held = async (link: string) => {
+    const conflicts = async (link: string) => {
       const found = await prober.probe(linkOf(host.path, link), { addresses, ours: [], windowMs: 400 });
       return [...found].sort((a, b) => (a.address < b.address ? -1 : 1));
     };
     const expected = addresses.map((address) => ({ address, mac }));
-    let found = await held("w0.10");
-    for (let i = 0; i < 30 && found.length < 2; i++) found = await held("w0.10"); // new links can take a moment
+    let found = await conflicts("w0.10");
+    for (let i = 0; i < 30 && found.length < 2; i++) found = await conflicts("w0.10"); // new links can take a moment
     assert.deepEqual(found, expected);
-    for (const link of ["w0", "w0.20"]) assert.deepEqual(await held(link), [], link);
+    for (const link of ["w0", "w0.20"]) assert.deepEqual(await conflicts(link), [], link);
     pinger.kill("SIGKILL");
   });
 });

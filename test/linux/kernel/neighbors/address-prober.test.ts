@@ -8,7 +8,11 @@ import {
   parseMac,
   systemClock,
 } from "../../../../src/core/index.ts";
-import { type AddressProbe, AddressProber, type HeldAddress } from "../../../../src/linux/kernel/index.ts";
+import {
+  type AddressConflict,
+  type AddressProbe,
+  AddressProber,
+} from "../../../../src/linux/kernel/index.ts";
 import { claimFilter } from "../../../../src/linux/kernel/neighbors/claim-filter.ts";
 import { probeFrame } from "../../../../src/linux/kernel/neighbors/frames.ts";
 import { type TestNetns, withNetns } from "../../../support/netns-fixture.ts";
@@ -42,7 +46,7 @@ interface Fixture {
   probe(
     request: Partial<AddressProbe> & Pick<AddressProbe, "addresses">,
     clock?: Pick<Clock, "monotonic" | "sleep">,
-  ): Promise<readonly HeldAddress[]>;
+  ): Promise<readonly AddressConflict[]>;
 }
 
 /** Connects a host that has no addresses to a machine that owns {@link v4} and {@link v6}. */
@@ -73,19 +77,19 @@ const packetSockets = (host: TestNetns) =>
 /** Probes until every address is reported as in use. Replies can be late under load. */
 async function untilInUse(fixture: Fixture, addresses: AddressProbe["addresses"]) {
   for (;;) {
-    const held = await fixture.probe({
+    const conflicts = await fixture.probe({
       addresses,
       shouldStop: (some) => some.length === addresses.length,
     });
-    if (held.length === addresses.length) return held;
+    if (conflicts.length === addresses.length) return conflicts;
   }
 }
 
 test("finds which MAC uses an IP address, even from an interface with no IP of its own", async () => {
   await withLink(async (fixture) => {
-    const held = await untilInUse(fixture, [v4, v6]);
+    const conflicts = await untilInUse(fixture, [v4, v6]);
     assert.deepEqual(
-      [...held].sort((a, b) => (a.address < b.address ? -1 : 1)),
+      [...conflicts].sort((a, b) => (a.address < b.address ? -1 : 1)),
       [
         { address: v4, mac: machineMac },
         { address: v6, mac: machineMac },
@@ -266,28 +270,28 @@ test("defends a reserved IP address by answering other hosts' ARP and NDP probes
     const other = {
       ...targets,
       windowMs: 2000,
-      shouldStop: (held: readonly HeldAddress[]) => held.length === 2,
+      shouldStop: (conflicts: readonly AddressConflict[]) => conflicts.length === 2,
     };
     const higher = new AddressProber(machine.fd, systemClock);
-    const held = await higher.probe(linkOf(machine.path, "w0"), other);
+    const conflicts = await higher.probe(linkOf(machine.path, "w0"), other);
     assert.deepEqual(
-      [...held].sort((a, b) => (a.address < b.address ? -1 : 1)),
+      [...conflicts].sort((a, b) => (a.address < b.address ? -1 : 1)),
       [
         { address: free4, mac: hostMac },
         { address: free6, mac: hostMac },
       ],
     );
-    assert.deepEqual(guard.held(), [], "the other host backs off");
+    assert.deepEqual(guard.conflicts(), [], "the other host backs off");
     const raw = RawLink.open(machine.path, "w0");
     try {
       const hop = { from: machineMac, to: broadcastMac };
       raw.send(arp(hop, { operation: "request", sender: free4, target: "192.0.2.200" }));
       raw.send(probeFrame(lowerMac, free6));
-      while (guard.held().length < 2) await systemClock.sleep(1);
+      while (guard.conflicts().length < 2) await systemClock.sleep(1);
     } finally {
       await raw.close();
     }
-    assert.deepEqual(guard.held(), [
+    assert.deepEqual(guard.conflicts(), [
       { address: free4, mac: machineMac },
       { address: free6, mac: lowerMac },
     ]);
@@ -303,9 +307,9 @@ test("reports no IP conflicts after the monitored interface is deleted", async (
     const targets = { addresses: [free4], ours: [] };
     const guard = prober.guard(linkOf(host.path, "w0"), targets);
     host.exec("ip", "link", "del", "w0");
-    assert.deepEqual(guard.held(), []);
+    assert.deepEqual(guard.conflicts(), []);
     guard.end();
-    assert.deepEqual(prober.guard({ index: 4711, mac: hostMac }, targets).held(), []);
+    assert.deepEqual(prober.guard({ index: 4711, mac: hostMac }, targets).conflicts(), []);
   });
 });
 

@@ -1,8 +1,8 @@
 import { addressPart, type InterfaceAddress, minMtu, parseMac } from "../../../../src/core/index.ts";
 import type { HostLink, HostVlan } from "../../../../src/linux/facts/index.ts";
 import {
+  type AddressConflict,
   type AddressProbe,
-  type HeldAddress,
   hostNetns,
   identityOf,
   type KernelObject,
@@ -55,7 +55,7 @@ export class FakeHostFacts extends FixedFacts {
   }
 
   /** Also reports addresses assigned to `link` itself as in use, as a real host would. */
-  override async addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]> {
+  override async addressesInUse(link: string, probe: AddressProbe): Promise<readonly AddressConflict[]> {
     const answered = await super.addressesInUse(link, probe);
     const own = this.#kernel.all().flatMap(({ object }) => {
       const matches = object.kind === "address" && object.netns === hostNetns && object.link === link;

@@ -59,7 +59,7 @@ for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
         join,
       };
       return handoverPlan(endpoint, "box", planAt).map(({ object, effects = [] }) => {
-        assert.ok(object.kind !== "held");
+        assert.ok(object.kind !== "resource");
         const marks = [
           ...("handedOver" in object ? ["handed over"] : []),
           ...effects.map((one) => `${one.effect} in ${"netns" in one ? one.netns : "the host"}`),

@@ -39,7 +39,7 @@ test("an ipvlan reservation skips addresses in use on the LAN and has no MAC add
   withFakeHost(async ({ controller, hand, bare: { facts } }) => {
     assert.ok(facts instanceof FixedFacts);
     hand.addUplink("lan0");
-    facts.held.set(parseAddress("10.66.0.1"), parseMac("02:00:00:00:00:09"));
+    facts.inUse.set(parseAddress("10.66.0.1"), parseMac("02:00:00:00:00:09"));
     const network = await controller.createNetwork("ipvlan", "lan", { ipam, options: { parent: "lan0" } });
     const { address, macAddress } = await network.reserveAddress(4);
     assert.deepEqual([address, macAddress], ["10.66.0.2/24", undefined]);

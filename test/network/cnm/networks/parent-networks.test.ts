@@ -203,7 +203,7 @@ test("shortens each duplicate-address check on a slow host so that a free IP is 
     const ipam = { subnets: [{ subnet: "10.9.0.0/24" }] };
     const network = await controller.createNetwork("macvlan", "lan", { options: { parent: "eth0" }, ipam });
     const mac = parseMac("02:00:00:00:00:99");
-    for (let i = 1; i <= 40; i++) facts.held.set(parseAddress(`10.9.0.${i}`), mac);
+    for (let i = 1; i <= 40; i++) facts.inUse.set(parseAddress(`10.9.0.${i}`), mac);
     const probe = facts.addressesInUse.bind(facts);
     let delayMs: (windowMs: number) => number = () => 0;
     const windows: number[] = [];

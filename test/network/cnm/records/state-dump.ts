@@ -5,7 +5,7 @@ import {
   type KernelObject,
   type NetnsRef,
 } from "../../../../src/linux/kernel/index.ts";
-import type { HeldObject } from "../../../../src/linux/reconciler/index.ts";
+import type { ResourceObject } from "../../../../src/linux/reconciler/index.ts";
 import type { JournalEntry } from "../../../../src/linux/reconciler/journal.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../../../src/network/cnm/index.ts";
 import type { PortsSpec } from "../../../../src/network/cnm/published-ports/port-holder.ts";
@@ -233,7 +233,7 @@ function heldLines(world: World): string[] {
   return world.held.all.map((object) => `held ${heldLine(object)}`);
 }
 
-function heldLine({ type, id, spec }: HeldObject): string {
+function heldLine({ type, id, spec }: ResourceObject): string {
   switch (type) {
     case "dns-name": {
       // These fields are written by resolver.ts.

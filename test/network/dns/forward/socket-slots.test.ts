@@ -24,14 +24,14 @@ test("existing clients always leave a socket for a new client", () => {
   fc.assert(
     fc.property(fc.integer({ min: 64, max: 99 }), fc.array(step, { maxLength: 400 }), (total, steps) => {
       const slots = new SocketSlots<string, string>(total);
-      const held: string[] = [];
+      const acquired: string[] = [];
       for (const { user, server, take } of steps) {
         const key = `${user} ${server}`;
         if (take) {
-          if (slots.of(user).take(server)) held.push(key);
+          if (slots.of(user).take(server)) acquired.push(key);
         } else {
           slots.of(user).release(server); // no-op if no slot is held
-          if (held.includes(key)) held.splice(held.indexOf(key), 1);
+          if (acquired.includes(key)) acquired.splice(acquired.indexOf(key), 1);
         }
       }
       for (const server of ["x", "new"]) {

@@ -65,7 +65,7 @@ async function planned(more: Overrides = {}, node: Partial<OverlayNode> = {}): P
 function lines(plan: readonly Wanted[]): readonly string[] {
   const id = idOf("net").slice(0, 12);
   return plan.map(({ object }) => {
-    return (object.kind === "held" ? announcement(object.spec as Announcement) : line(object))
+    return (object.kind === "resource" ? announcement(object.spec as Announcement) : line(object))
       .replaceAll(id, "net")
       .replaceAll(`veth${idOf("e").slice(0, 11)}`, "veth-e");
   });

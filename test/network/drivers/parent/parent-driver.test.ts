@@ -59,7 +59,7 @@ function endpointOf({ pools }: Pick<DriverNetwork, "pools">, mac = true): Driver
 /** Formats an endpoint's plan as one short line per object. */
 function lines(plan: readonly Wanted[]): string[] {
   return plan.map(({ object, effects = [] }) => {
-    if (object.kind === "held") return object.id;
+    if (object.kind === "resource") return object.id;
     const actions = effects.map(
       (effect) => `${effect.effect} ${effect.effect === "announce" ? (effect.mac ?? "its own") : ""}`,
     );

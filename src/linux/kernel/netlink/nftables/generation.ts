@@ -66,25 +66,25 @@ export interface GenerationsFilter {
  */
 export class GenerationFilter {
   readonly #exceptThread: number;
-  #held: Uint8Array[] = [];
+  #pending: Uint8Array[] = [];
 
   constructor({ exceptThread }: GenerationsFilter) {
     this.#exceptThread = exceptThread;
   }
 
   pass(datagram: Buffer): readonly Uint8Array[] {
-    this.#held.push(Uint8Array.prototype.slice.call(datagram));
+    this.#pending.push(Uint8Array.prototype.slice.call(datagram));
     for (const message of readMessages(datagram)) {
       const pid = decodeGeneration(message)?.pid;
       if (pid === undefined) continue;
-      const held = this.#held;
-      this.#held = [];
-      return pid === this.#exceptThread ? [] : held;
+      const pending = this.#pending;
+      this.#pending = [];
+      return pid === this.#exceptThread ? [] : pending;
     }
     return [];
   }
 
   reset(): void {
-    this.#held = [];
+    this.#pending = [];
   }
 }

@@ -15,7 +15,7 @@ import type { NetlinkSocket } from "../netlink/socket.ts";
  * 5.12), so the kernel deletes them even if this process is killed. Older kernels get ordinary tables, which
  * survive a crash until a table with the same name replaces them.
  */
-export class HeldTables {
+export class EphemeralTables {
   readonly #socket: NetlinkSocket;
   readonly #unowned: TableName[] = [];
 

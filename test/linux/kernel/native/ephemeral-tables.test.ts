@@ -2,11 +2,16 @@ import assert from "node:assert/strict";
 import { constants } from "node:os";
 import { test } from "node:test";
 import { KernelError } from "../../../../src/linux/kernel/kernel-error.ts";
-import { HeldTables } from "../../../../src/linux/kernel/native/held-table.ts";
+import { EphemeralTables } from "../../../../src/linux/kernel/native/ephemeral-tables.ts";
 import { NETLINK_NETFILTER, nftables } from "../../../../src/linux/kernel/netlink/index.ts";
 import { withNetns } from "../../../support/netns-fixture.ts";
 
-const definition = { family: "ip", table: "held", sets: {}, chains: { current: { rules: [] } } } as const;
+const definition = {
+  family: "ip",
+  table: "ephemeral",
+  sets: {},
+  chains: { current: { rules: [] } },
+} as const;
 
 for (const code of ["EINVAL", "EOPNOTSUPP"] as const)
   test(`holds an ordinary table until closed if the kernel rejects the owner flag with ${code}`, (t) =>
@@ -15,10 +20,10 @@ for (const code of ["EINVAL", "EOPNOTSUPP"] as const)
       const error = new KernelError({
         errno: constants.errno[code],
         call: "NFT_MSG_NEWTABLE",
-        object: "held",
+        object: "ephemeral",
       });
       t.mock.method(socket, "batch", () => [undefined, error], { times: 1 });
-      const tables = new HeldTables(socket);
+      const tables = new EphemeralTables(socket);
       tables.add(definition);
       assert.deepEqual(nftables.readTables(observer, () => true).definitions, [definition]);
       await tables.close();
@@ -29,7 +34,7 @@ test("replaces a table left by a crash, and tolerates its deletion by another pr
   withNetns(1, async ([ns]) => {
     const other = ns.netlink(NETLINK_NETFILTER);
     nftables.commit(other, nftables.createTable({ ...definition, chains: { stale: { rules: [] } } }));
-    const tables = new HeldTables(ns.netlink(NETLINK_NETFILTER));
+    const tables = new EphemeralTables(ns.netlink(NETLINK_NETFILTER));
     tables.add(definition);
     assert.deepEqual(nftables.readTables(other, () => true).definitions, [definition]);
     nftables.commit(other, nftables.deleteTable(definition));
