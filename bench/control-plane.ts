@@ -176,12 +176,12 @@ async function weftRows(controller: Controller, size: number, bare: Baselines): 
       kernel: bare.sandboxWithEndpoint,
       commits: 1,
     },
-    { operation: "leave, until the call returns", networks: size, weft: leave.answered, commits: 1 },
+    { operation: "leave, until the call returns", networks: size, weft: leave.returned, commits: 1 },
     { operation: "leave, total time", networks: size, weft: leave.done, kernel: bare.leave, commits: 2 },
     {
       operation: "delete a sandbox, until the call returns",
       networks: size,
-      weft: remove.answered,
+      weft: remove.returned,
       commits: 1,
     },
     {
@@ -194,7 +194,7 @@ async function weftRows(controller: Controller, size: number, bare: Baselines): 
     {
       operation: "delete a network, until the call returns",
       networks: size,
-      weft: networkDelete.answered,
+      weft: networkDelete.returned,
       commits: 1,
     },
     {
@@ -209,12 +209,12 @@ async function weftRows(controller: Controller, size: number, bare: Baselines): 
 
 /** Measures both the time until the call returns and the time until background teardown finishes. */
 async function timeTeardown(controller: Controller, work: (run: number) => Promise<void>) {
-  const answered: number[] = [];
+  const returned: number[] = [];
   const done = await timed(runs, async (run) => {
     const start = performance.now();
     await work(run);
-    answered.push(performance.now() - start);
+    returned.push(performance.now() - start);
     await controller.idle();
   });
-  return { answered: timingOf(answered), done };
+  return { returned: timingOf(returned), done };
 }

@@ -95,8 +95,8 @@ async function hostDemo(dirs: readonly string[], env: DemoEnv, host: Shell, outs
 }
 
 /** Inline scripts, because lab nodes can't see the demo's files if the repository is under /tmp. */
-const serverScript = `require("http").createServer((_, answer) => answer.end("hello from node1")).listen(80)`;
-const clientScript = `fetch("http://web/").then((answer) => answer.text()).then(console.log)`;
+const serverScript = `require("http").createServer((_, response) => response.end("hello from node1")).listen(80)`;
+const clientScript = `fetch("http://web/").then((response) => response.text()).then(console.log)`;
 
 async function clusterDemo(host: Shell): Promise<void> {
   if (statfsSync("/").type === OVERLAYFS_SUPER_MAGIC)
@@ -111,8 +111,8 @@ async function clusterDemo(host: Shell): Promise<void> {
 
   say("A client on node3 can reach a web server on node1 by name:");
   await on("node1", "run", "-d", "--name", "web", "--network", "app", ...hostNode, "-e", serverScript);
-  const answer = await on("node3", "run", "--network", "app", ...hostNode, "-e", clientScript);
-  expect(answer.includes("hello from node1"), "node3 cannot reach web on node1");
+  const response = await on("node3", "run", "--network", "app", ...hostNode, "-e", clientScript);
+  expect(response.includes("hello from node1"), "node3 cannot reach web on node1");
 
   say(
     "Block the VXLAN port on node3. weft trace follows a real packet and finds the firewall rule that drops it:",

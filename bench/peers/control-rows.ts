@@ -42,7 +42,7 @@ export async function networkRows(hosts: BenchHosts, rounds: number): Promise<re
 
 /** Time in ms until the call returns, and until background teardown finishes. */
 interface TeardownTime {
-  readonly answered: number;
+  readonly returned: number;
   readonly complete: number;
 }
 
@@ -57,9 +57,9 @@ async function timeLifecycle(peer: BenchPeer, sandbox: PeerSandbox, name: string
 async function timedRemoval(peer: BenchPeer, work: () => Promise<void>): Promise<TeardownTime> {
   const start = performance.now();
   await work();
-  const answered = performance.now() - start;
+  const returned = performance.now() - start;
   await peer.settled();
-  return { answered, complete: performance.now() - start };
+  return { returned, complete: performance.now() - start };
 }
 
 /** Returns the result of `work` and its duration in ms. */
@@ -70,14 +70,14 @@ async function timedResult<T>(work: () => Promise<T>): Promise<readonly [T, numb
 }
 
 function teardownSamples(work: string) {
-  const answered = new Samples(`${work}, until the call returns`, "ms");
+  const returned = new Samples(`${work}, until the call returns`, "ms");
   const complete = new Samples(`${work}, total time`, "ms");
   return {
     add: (who: Contestant, time: TeardownTime) => {
-      answered.add(who, time.answered);
+      returned.add(who, time.returned);
       complete.add(who, time.complete);
     },
-    rows: () => [answered.row(), complete.row()],
+    rows: () => [returned.row(), complete.row()],
   };
 }
 

@@ -8,13 +8,13 @@ function scriptArgs(script: string): readonly string[] {
 }
 
 /** Opens a new connection per request, so that the service VIPs load-balance every request. */
-const get = `(url) => http.get(url, { agent: false, signal: AbortSignal.timeout(900) }, (answer) => answer.resume()).on("error", () => {})`;
+const get = `(url) => http.get(url, { agent: false, signal: AbortSignal.timeout(900) }, (response) => response.resume()).on("error", () => {})`;
 
 /** A server that calls its backends on each request and responds with `bytes` bytes. */
 function server(port: number, bytes: number, ...backends: readonly string[]): readonly string[] {
   const ask = backends.length === 0 ? "" : `${JSON.stringify(backends)}.map(${get}); `;
   return scriptArgs(
-    `http.createServer((_, answer) => { ${ask}answer.end("x".repeat(${bytes})) }).listen(${port})`,
+    `http.createServer((_, response) => { ${ask}response.end("x".repeat(${bytes})) }).listen(${port})`,
   );
 }
 

@@ -82,14 +82,14 @@ export function rawRequest(
       agent: false,
     });
     request.on("error", reject);
-    request.on("response", (answer) => {
+    request.on("response", (response) => {
       const chunks: Buffer[] = [];
-      answer.on("data", (chunk: Buffer) => chunks.push(chunk));
-      answer.on("error", reject);
-      answer.on("end", () =>
+      response.on("data", (chunk: Buffer) => chunks.push(chunk));
+      response.on("error", reject);
+      response.on("end", () =>
         resolve({
-          status: answer.statusCode ?? 0,
-          headers: answer.headers,
+          status: response.statusCode ?? 0,
+          headers: response.headers,
           text: Buffer.concat(chunks).toString(),
         }),
       );
@@ -128,14 +128,14 @@ export async function sendUntilRejected(
   {
     chunk,
     bytes,
-    answer,
-  }: { readonly chunk: Buffer; readonly bytes: number; readonly answer: Promise<string> },
+    response,
+  }: { readonly chunk: Buffer; readonly bytes: number; readonly response: Promise<string> },
 ): Promise<number> {
   let rejected = false;
-  void answer.then(() => {
+  void response.then(() => {
     rejected = true;
   });
   for (let sent = 0; !rejected && sent < bytes; sent += chunk.length)
-    if (!socket.write(chunk)) await Promise.race([once(socket, "drain").catch(() => {}), answer]);
+    if (!socket.write(chunk)) await Promise.race([once(socket, "drain").catch(() => {}), response]);
   return socket.bytesWritten - socket.writableLength;
 }

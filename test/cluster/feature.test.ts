@@ -61,9 +61,9 @@ test("replicates each record only to the nodes that need it", async () => {
   };
   const { cluster, manager, one } = await clusterWith([feature]);
   const sent = new Set<string>();
-  cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+  cluster.exchanges.subscribe(({ caller, operation, response }) => {
     if (operation !== "records") return;
-    for (const key of Object.keys(RecordChanges.parse(answer).Records))
+    for (const key of Object.keys(RecordChanges.parse(response).Records))
       if (/^(secret|own)\//.test(key)) sent.add(`${key.split("/")[0]} to ${caller.name}`);
   });
   const { store } = manager.node.manager;

@@ -23,7 +23,7 @@ const sourcePort = 5000;
 const table: readonly (readonly [
   string,
   NetworkOptions,
-  answersTo: (sandbox: PlainAddresses) => PlainAddresses,
+  repliesTo: (sandbox: PlainAddresses) => PlainAddresses,
 ])[] = [
   ["masqueraded", {}, () => hostAddresses],
   ["not masqueraded", { options: { [bridgeOption.masquerade]: "false" } }, (sandbox) => sandbox],

@@ -16,7 +16,7 @@ import {
 } from "./agent-protocol.ts";
 import { queryName } from "./dns-query.ts";
 
-type Answer<Call extends keyof AgentCalls> = AgentCalls[Call]["answer"];
+type Result<Call extends keyof AgentCalls> = AgentCalls[Call]["result"];
 
 const clients = new Set<string>();
 
@@ -40,20 +40,20 @@ async function serve(): Promise<void> {
   await Promise.all([once(tcp, "listening"), once(udp, "listening")]);
 }
 
-function reach(request: ReachRequest): Promise<Answer<"reach">> {
+function reach(request: ReachRequest): Promise<Result<"reach">> {
   const probes = { tcp: reachByTcp, udp: reachByUdp, icmp: reachByPing };
   return probes[request.protocol](request);
 }
 
-function reachByTcp({ address, port = agentPort, ms }: ReachRequest): Promise<Answer<"reach">> {
+function reachByTcp({ address, port = agentPort, ms }: ReachRequest): Promise<Result<"reach">> {
   return new Promise((resolve) => {
     let seen = "";
     const socket = connect({ host: address, port });
     const timer = setTimeout(() => finish({ failed: "timeout" }), ms);
-    const finish = (answer: Answer<"reach">) => {
+    const finish = (result: Result<"reach">) => {
       clearTimeout(timer);
       socket.destroy();
-      resolve(answer);
+      resolve(result);
     };
     socket.setEncoding("utf8").on("data", (text: string) => {
       seen += text;
@@ -64,14 +64,14 @@ function reachByTcp({ address, port = agentPort, ms }: ReachRequest): Promise<An
 }
 
 /** Retransmits until it gets a reply or times out, like any UDP client. */
-function reachByUdp({ address, port = agentPort, ms }: ReachRequest): Promise<Answer<"reach">> {
+function reachByUdp({ address, port = agentPort, ms }: ReachRequest): Promise<Result<"reach">> {
   return new Promise((resolve) => {
     const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
     const timers: NodeJS.Timeout[] = [];
-    const finish = (answer: Answer<"reach">) => {
+    const finish = (result: Result<"reach">) => {
       for (const timer of timers) clearInterval(timer);
       socket.close();
-      resolve(answer);
+      resolve(result);
     };
     socket.on("error", (error) => finish({ failed: codeOf(error) }));
     socket.on("message", (message) => finish({ seen: message.toString() }));
@@ -88,16 +88,16 @@ function reachByUdp({ address, port = agentPort, ms }: ReachRequest): Promise<An
   });
 }
 
-async function reachByPing({ address, ms }: ReachRequest): Promise<Answer<"reach">> {
+async function reachByPing({ address, ms }: ReachRequest): Promise<Result<"reach">> {
   const seconds = String(Math.ceil(ms / 1000));
   const ping = spawn("busybox", ["ping", "-c", "1", "-W", seconds, address], { stdio: "ignore" });
   const timer = setTimeout(() => ping.kill("SIGKILL"), ms);
   await once(ping, "exit");
   clearTimeout(timer);
-  return ping.exitCode === 0 ? { seen: "" } : { failed: ping.exitCode === null ? "timeout" : "no answer" };
+  return ping.exitCode === 0 ? { seen: "" } : { failed: ping.exitCode === null ? "timeout" : "no reply" };
 }
 
-async function lookUp(name: string): Promise<Answer<"lookup">> {
+async function lookUp(name: string): Promise<Result<"lookup">> {
   try {
     return (await lookup(name, { all: true })).map(({ address }) => address).sort();
   } catch (error) {
@@ -115,7 +115,7 @@ function codeOf(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : String(error);
 }
 
-async function answer(request: AgentRequest): Promise<unknown> {
+async function handle(request: AgentRequest): Promise<unknown> {
   switch (request.call) {
     case "reach":
       return reach(request.args);
@@ -138,8 +138,8 @@ await serve();
 const lines = createInterface({ input: process.stdin });
 lines.on("line", (line) => {
   const request = JSON.parse(line) as AgentRequest; // sent by test/e2e/agent.ts
-  answer(request).then(
-    (result) => reply({ id: request.id, answer: result }),
+  handle(request).then(
+    (result) => reply({ id: request.id, result }),
     (error: unknown) => reply({ id: request.id, error: String(error) }),
   );
 });

@@ -29,15 +29,15 @@ export interface AgentCalls {
   /** Connects to another agent. Returns the source address that the peer saw, or the failure reason. */
   reach: {
     readonly args: ReachRequest;
-    readonly answer: { readonly seen: string } | { readonly failed: string };
+    readonly result: { readonly seen: string } | { readonly failed: string };
   };
   /** Lists the source addresses that have contacted this agent since the previous call. */
-  heard: { readonly args: Record<string, never>; readonly answer: readonly string[] };
+  heard: { readonly args: Record<string, never>; readonly result: readonly string[] };
   /** Queries a DNS server directly. */
-  query: { readonly args: DnsQuery; readonly answer: DnsResult };
+  query: { readonly args: DnsQuery; readonly result: DnsResult };
   /** Resolves a name with getaddrinfo. Returns the sorted addresses or an error code. */
-  lookup: { readonly args: { readonly name: string }; readonly answer: readonly string[] | string };
-  read: { readonly args: { readonly path: string }; readonly answer: string };
+  lookup: { readonly args: { readonly name: string }; readonly result: readonly string[] | string };
+  read: { readonly args: { readonly path: string }; readonly result: string };
 }
 
 export type AgentCall = keyof AgentCalls;
@@ -50,7 +50,7 @@ export type AgentRequest = {
 /** A response from an agent, sent as one line of JSON. */
 export interface AgentReply {
   readonly id: number;
-  readonly answer?: unknown;
+  readonly result?: unknown;
   /** Set if the call threw. */
   readonly error?: string;
 }

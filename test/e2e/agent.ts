@@ -31,7 +31,7 @@ export interface AgentProcess {
 }
 
 interface PendingCall {
-  readonly resolve: (answer: unknown) => void;
+  readonly resolve: (result: unknown) => void;
   readonly reject: (error: Error) => void;
 }
 
@@ -62,19 +62,19 @@ export class Agent {
   async ask<Call extends AgentCall>(
     call: Call,
     args: AgentCalls[Call]["args"],
-  ): Promise<AgentCalls[Call]["answer"]> {
+  ): Promise<AgentCalls[Call]["result"]> {
     if (this.#ended) throw new Error("the agent has ended");
     const id = ++this.#lastId;
-    const answer = new Promise<unknown>((resolve, reject) => this.#waiting.set(id, { resolve, reject }));
+    const result = new Promise<unknown>((resolve, reject) => this.#waiting.set(id, { resolve, reject }));
     this.#process.stdin.write(`${JSON.stringify({ id, call, args })}\n`);
-    return (await answer) as AgentCalls[Call]["answer"]; // agent-program.ts returns the matching type
+    return (await result) as AgentCalls[Call]["result"]; // agent-program.ts returns the matching type
   }
 
   /** Connects to the agent at `address` and returns the source IP seen there. Throws on failure. */
   async reach(address: string, protocol: Protocol = "tcp", port = agentPort): Promise<string> {
-    const answer = await this.ask("reach", { address, protocol, port, ms: timeoutMs });
-    if ("failed" in answer) throw new Error(`${address} was not reached by ${protocol}: ${answer.failed}`);
-    return answer.seen;
+    const result = await this.ask("reach", { address, protocol, port, ms: timeoutMs });
+    if ("failed" in result) throw new Error(`${address} was not reached by ${protocol}: ${result.failed}`);
+    return result.seen;
   }
 
   /** Returns why the agent at `address` is unreachable, or undefined if it is reachable. */
@@ -83,8 +83,8 @@ export class Agent {
     protocol: Protocol = "tcp",
     port = agentPort,
   ): Promise<string | undefined> {
-    const answer = await this.ask("reach", { address, protocol, port, ms: unreachableMs });
-    return "failed" in answer ? answer.failed : undefined;
+    const result = await this.ask("reach", { address, protocol, port, ms: unreachableMs });
+    return "failed" in result ? result.failed : undefined;
   }
 
   /** Queries the sandbox's embedded DNS resolver. */
@@ -109,10 +109,10 @@ export class Agent {
     }
   }
 
-  #onReply({ id, answer, error }: AgentReply): void {
+  #onReply({ id, result, error }: AgentReply): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
-    if (error === undefined) waiting?.resolve(answer);
+    if (error === undefined) waiting?.resolve(result);
     else waiting?.reject(new Error(error));
   }
 }

@@ -149,9 +149,9 @@ attacks("a sandbox that abuses connection tracking", {
         { source: outside.addresses[family], target: victim.addresses[family] },
         udp(4003, targetPort, ""),
       );
-      const answer = { source: victim.addresses[family], target: outside.addresses[family] };
+      const reply = { source: victim.addresses[family], target: outside.addresses[family] };
       const unreachable = portUnreachable(family === "ipv4" ? 4 : 6, quoted, labeled("a refusal"));
-      await fixture.arrives("outside", attack(victim, answer, unreachable));
+      await fixture.arrives("outside", attack(victim, reply, unreachable));
     }
   },
 

@@ -40,12 +40,12 @@ attacks("a sandbox with full control of its link", {
     }
     ask(attacker.addresses.ipv4, outsideAddresses.ipv4);
     ask(attacker.addresses.ipv4, attacker.gateways.ipv4);
-    const answered: string[] = [];
+    const replied: string[] = [];
     await until("the attacker's gateway replies", () => {
-      answered.push(...attacker.link.drain().flatMap((received) => arpReplySender(received) ?? []));
-      return answered.includes(attacker.gateways.ipv4);
+      replied.push(...attacker.link.drain().flatMap((received) => arpReplySender(received) ?? []));
+      return replied.includes(attacker.gateways.ipv4);
     });
-    assert.deepEqual(answered, [attacker.gateways.ipv4]);
+    assert.deepEqual(replied, [attacker.gateways.ipv4]);
   },
 
   "cannot ARP-spoof the host, its neighbor or other networks": async (fixture) => {
@@ -108,10 +108,10 @@ attacks("a sandbox with full control of its link", {
       await fixture.arrives("outside", attack(victim, out, udp(1, quietPort, labeled(`out over ${family}`))));
       const toHost = { source: victim.addresses[family], target: victim.gateways[family] };
       await fixture.arrives("host", attack(victim, toHost, udp(1, quietPort, labeled(`in over ${family}`))));
-      const answer = { source: outsideAddresses[family], target: hostAddresses[family] };
+      const reply = { source: outsideAddresses[family], target: hostAddresses[family] };
       await fixture.arrives(
         "victim",
-        attack(fixture.outside, answer, udp(quietPort, 1, labeled(`answer over ${family}`))),
+        attack(fixture.outside, reply, udp(quietPort, 1, labeled(`answer over ${family}`))),
       );
     }
     const sniffed = attacker.link

@@ -7,14 +7,14 @@ const [old, now] = ["a", "b"].map((digit) => `@sha256:${digit.repeat(64)}`) as [
 const specOf = (Image: string) => ServiceSpec.parse({ Name: "web", Container: { Command: { Image } } });
 
 const cases = [
-  ["app", undefined, "always", "answers", `app:latest${now}`],
-  ["host:5000/app", undefined, "always", "answers", `host:5000/app:latest${now}`],
-  ["app:1", `app:1${old}`, "always", "answers", `app:1${now}`],
-  [`app:1${old}`, undefined, "always", "answers", `app:1${old}`],
-  ["app:1", `app:1${old}`, "changed", "answers", `app:1${old}`],
-  ["app:1", "app:1", "changed", "answers", "app:1"],
-  ["app:1", `app:10${old}`, "changed", "answers", `app:1${now}`],
-  ["app:1", `app:1${old}`, "never", "answers", "app:1"],
+  ["app", undefined, "always", "responds", `app:latest${now}`],
+  ["host:5000/app", undefined, "always", "responds", `host:5000/app:latest${now}`],
+  ["app:1", `app:1${old}`, "always", "responds", `app:1${now}`],
+  [`app:1${old}`, undefined, "always", "responds", `app:1${old}`],
+  ["app:1", `app:1${old}`, "changed", "responds", `app:1${old}`],
+  ["app:1", "app:1", "changed", "responds", "app:1"],
+  ["app:1", `app:10${old}`, "changed", "responds", `app:1${now}`],
+  ["app:1", `app:1${old}`, "never", "responds", "app:1"],
   [
     "app",
     `app:latest${old}`,
@@ -37,7 +37,7 @@ const cases = [
 test("pins the image to a digest, and keeps the current digest if the registry is unreachable", async () => {
   for (const [image, previous, Resolve, registry, expected, warning = /^$/] of cases) {
     const digestOf = async () =>
-      registry === "answers" ? now.slice(1) : Promise.reject(new Error("no route"));
+      registry === "responds" ? now.slice(1) : Promise.reject(new Error("no route"));
     const { spec, warnings } = await pinImage(
       specOf(image),
       previous && specOf(previous),

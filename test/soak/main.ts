@@ -147,8 +147,8 @@ async function soak(user: ExampleUser): Promise<void> {
       const release = (await httpGet(fixture.outside, url)).trim();
       if (release !== String(2 * round)) problems.add(`round ${round}: ${url} serves release "${release}"`);
     }
-    const answers = [disturbed, calm].flatMap((load) => Object.entries(load.answers));
-    for (const [body] of answers)
+    const responses = [disturbed, calm].flatMap((load) => Object.entries(load.responses));
+    for (const [body] of responses)
       if (!/^\d+$/.test(body)) problems.add(`round ${round}: web responded with "${body}"`);
     await database.verify(`round ${round}`);
     records = readRecords();
@@ -158,7 +158,7 @@ async function soak(user: ExampleUser): Promise<void> {
 
     usage.push(await Promise.all(nodes.map(usageOf)));
     const requests = {
-      ok: answers.reduce((sum, [, times]) => sum + times, 0),
+      ok: responses.reduce((sum, [, times]) => sum + times, 0),
       failedDuringFault: disturbed.failures.length,
     };
     const figures = { round, fault: fault.name, recoverySeconds, starts: records.starts, requests };

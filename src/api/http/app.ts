@@ -119,7 +119,7 @@ function logRequest(log: HttpLog, { incoming, outgoing }: HttpExchange, ms: numb
   const [path] = url.split("?", 1);
   const status = outgoing.headersSent ? outgoing.statusCode : undefined;
   log.debug(
-    { method, path, status, ms: Math.round(ms * 10) / 10, answered: outgoing.writableFinished },
+    { method, path, status, ms: Math.round(ms * 10) / 10, responded: outgoing.writableFinished },
     "request",
   );
 }

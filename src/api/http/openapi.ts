@@ -16,7 +16,7 @@ export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unk
   }
   const errorResponse = {
     description: "The request was rejected. No changes were made.",
-    content: jsonContent(schemas.answer(ErrorBody)),
+    content: jsonContent(schemas.response(ErrorBody)),
   };
   const document = {
     openapi: "3.1.1",
@@ -87,14 +87,14 @@ function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
       return {
         [response.status]: {
           description: response.status === 201 ? "Created." : "Success.",
-          content: jsonContent(schemas.answer(response.schema)),
+          content: jsonContent(schemas.response(response.schema)),
         },
       };
     case "list":
       return {
         200: {
           description: "A list of results.",
-          content: jsonContent(schemas.answer(z.array(response.item))),
+          content: jsonContent(schemas.response(z.array(response.item))),
         },
       };
     case "nothing":
@@ -110,7 +110,7 @@ function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
       return {
         200: {
           description: "A stream of newline-delimited JSON. Empty lines are keepalives.",
-          content: { "application/x-ndjson": { schema: schemas.answer(response.item) } },
+          content: { "application/x-ndjson": { schema: schemas.response(response.item) } },
         },
       };
     case "bytes":

@@ -2,7 +2,7 @@ import { z } from "zod";
 import { Filters } from "../schema/index.ts";
 
 type Json = Readonly<Record<string, unknown>>;
-type Direction = "request" | "answer";
+type Direction = "request" | "response";
 
 /**
  * Collects the JSON Schemas for an OpenAPI document. Schemas with an ID become shared components.
@@ -11,7 +11,10 @@ type Direction = "request" | "answer";
  * fields. If both forms are used, the response component is named `…Output`.
  */
 export class SchemaCollection {
-  readonly #found: Readonly<Record<Direction, Map<string, Json>>> = { request: new Map(), answer: new Map() };
+  readonly #found: Readonly<Record<Direction, Map<string, Json>>> = {
+    request: new Map(),
+    response: new Map(),
+  };
 
   constructor() {
     this.request(Filters);
@@ -23,16 +26,16 @@ export class SchemaCollection {
   }
 
   /** Converts a response schema to JSON Schema. Fields with defaults are required. */
-  answer(schema: z.ZodType): Json {
-    return this.#add(schema, "answer");
+  response(schema: z.ZodType): Json {
+    return this.#add(schema, "response");
   }
 
   /** Adds the collected components to `document` and rewrites each `$ref` to its final name. */
   resolve(document: Json & { readonly components: Json }): Record<string, unknown> {
-    const { request, answer } = this.#found;
+    const { request, response } = this.#found;
     const schemas: Record<string, unknown> = {};
     for (const [id, schema] of request) schemas[id] = schema;
-    for (const [id, schema] of answer) schemas[this.#name(id, "answer")] = schema;
+    for (const [id, schema] of response) schemas[this.#name(id, "response")] = schema;
     const sorted = Object.fromEntries(Object.entries(schemas).sort(([a], [b]) => (a < b ? -1 : 1)));
     const whole = { ...document, components: { schemas: sorted, ...document.components } };
     return this.#resolveRefs(whole) as Record<string, unknown>; // preserves the shape
@@ -52,14 +55,14 @@ export class SchemaCollection {
   }
 
   #name(id: string, direction: Direction): string {
-    return direction === "answer" && this.#found.request.has(id) ? `${id}Output` : id;
+    return direction === "response" && this.#found.request.has(id) ? `${id}Output` : id;
   }
 
   #resolveRefs(value: unknown): unknown {
     return mapReferences(value, (reference) => {
-      const [, direction, id] = reference.match(/^(request|answer):(.+)$/) ?? [];
+      const [, direction, id] = reference.match(/^(request|response):(.+)$/) ?? [];
       if (id === undefined) return reference;
-      return `#/components/schemas/${this.#name(id, direction === "answer" ? "answer" : "request")}`;
+      return `#/components/schemas/${this.#name(id, direction === "response" ? "response" : "request")}`;
     });
   }
 }

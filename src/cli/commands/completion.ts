@@ -23,16 +23,16 @@ Examples:
 
 const bash = `# bash completion for weft
 _weft() {
-  local line=\${COMP_LINE:0:COMP_POINT} words current answer extra value prefix
+  local line=\${COMP_LINE:0:COMP_POINT} words current output extra value prefix
   read -ra words <<< "$line"
   if [[ $line == *[[:space:]] || \${#words[@]} -eq 0 ]]; then words+=(""); fi
   current=\${words[-1]}
-  answer=$("\${words[0]}" __complete -- "\${words[@]:1}" 2>/dev/null) || return 0
-  extra=\${answer##*$'\\n'}
+  output=$("\${words[0]}" __complete -- "\${words[@]:1}" 2>/dev/null) || return 0
+  extra=\${output##*$'\\n'}
   COMPREPLY=()
   while IFS=$'\\t' read -r value _; do
     if [[ $value != :* ]]; then COMPREPLY+=("$value"); fi
-  done <<< "$answer"
+  done <<< "$output"
   if [[ $current == --*=* ]]; then prefix=\${current%%=*}=; fi
   case $extra in
     :files) mapfile -t -O "\${#COMPREPLY[@]}" COMPREPLY < <(compgen -f -P "$prefix" -- "\${current#"$prefix"}") ;;
@@ -51,10 +51,10 @@ complete -F _weft weft
 const zsh = `#compdef weft
 # zsh completion for weft
 _weft() {
-  local answer line value
+  local output line value
   local -a lines values shown
-  answer=$("\${words[1]}" __complete -- "\${(@)words[2,CURRENT]}" 2>/dev/null) || return 1
-  lines=("\${(@f)answer}")
+  output=$("\${words[1]}" __complete -- "\${(@)words[2,CURRENT]}" 2>/dev/null) || return 1
+  lines=("\${(@f)output}")
   for line in "\${(@)lines[1,-2]}"; do
     value=\${line%%$'\\t'*}
     values+=("$value")
@@ -75,12 +75,12 @@ const fish = `# fish completion for weft
 function __weft_complete
     set -l words (commandline --tokenize --cut-at-cursor --current-process)
     set -l current (commandline --cut-at-cursor --current-token)
-    set -l answer ($words[1] __complete -- $words[2..-1] "$current" 2>/dev/null)
+    set -l output ($words[1] __complete -- $words[2..-1] "$current" 2>/dev/null)
     or return
-    for line in $answer[1..-2]
+    for line in $output[1..-2]
         echo $line
     end
-    switch $answer[-1]
+    switch $output[-1]
         case :files
             __fish_complete_path "$current"
         case :folders

@@ -9,7 +9,7 @@ export type ProbeResult = "accepted" | "refused" | "silent";
 /** Times of the last probe to a host, its last reply and its last accepted connection, in monotonic ms. */
 export interface ProbeHistory {
   readonly sent: number;
-  readonly answered: number;
+  readonly replied: number;
   readonly accepted: number;
   /** Start of the current run of refused connections, or Infinity if the last probe wasn't refused. */
   readonly refusedSince: number;
@@ -21,7 +21,7 @@ const probeTimeoutMs = 2000;
 
 const never = Number.NEGATIVE_INFINITY;
 const notYet = Number.POSITIVE_INFINITY;
-const emptyHistory: ProbeHistory = { sent: never, answered: never, accepted: never, refusedSince: notYet };
+const emptyHistory: ProbeHistory = { sent: never, replied: never, accepted: never, refusedSince: notYet };
 
 /**
  * Checks whether the hosts of unresponsive nodes are still up. A probe is a TCP connection to the gossip
@@ -55,9 +55,9 @@ export class HostProbes {
     if (now - host.sent >= probeIntervalMs * 0.8) {
       host.sent = now;
       void this.#send(to).then((result) => {
-        if (result !== "silent") host.answered = this.#clock.monotonic();
-        if (result === "accepted") host.accepted = host.answered;
-        host.refusedSince = result === "refused" ? Math.min(host.refusedSince, host.answered) : notYet;
+        if (result !== "silent") host.replied = this.#clock.monotonic();
+        if (result === "accepted") host.accepted = host.replied;
+        host.refusedSince = result === "refused" ? Math.min(host.refusedSince, host.replied) : notYet;
       });
     }
     return host;

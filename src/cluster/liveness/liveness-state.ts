@@ -19,7 +19,7 @@ export interface Evidence extends ProbeHistory {
 /** The manager's own condition at one check. */
 export interface Observer {
   /**
-   * - `connected`: another host is sending heartbeats or answering probes.
+   * - `connected`: another host is sending heartbeats or replying to probes.
    * - `isolated`: several hosts went silent and none is left, so this manager is probably partitioned.
    * - `alone`: no host responds, but only one went silent or the grace period is over. Verdicts are doubtful.
    */
@@ -68,7 +68,7 @@ export function nextObserver(
   const { now, times, hasQuorum } = input;
   const hasStalled = previous === undefined || now - previous.now > stalledMs;
   const hasContact = nodes.some(
-    (node) => !node.isSelf && isRecent(Math.max(node.lastSeen, node.answered), input),
+    (node) => !node.isSelf && isRecent(Math.max(node.lastSeen, node.replied), input),
   );
   const lastContact = hasContact || hasStalled ? now : previous.lastContact;
   // Ignore nodes not seen since a restore, because they may really be gone.
@@ -86,7 +86,7 @@ export function nextObserver(
 
 /** Assesses one node. */
 export function nextVerdict(node: Evidence, observer: Observer): Verdict {
-  const { status, sent, answered, accepted, refusedSince } = node;
+  const { status, sent, replied, accepted, refusedSince } = node;
   const { now, times, lastOutage } = observer;
   const state = stateOf(node, observer);
   const silentSince = Math.max(node.lastSeen, node.firstChecked);
@@ -102,7 +102,7 @@ export function nextVerdict(node: Evidence, observer: Observer): Verdict {
   const isStopped = status.state === "away";
   // A node that just came back may have sent its first heartbeat to another manager.
   if (state === "silent" && !isStopped && !isOverdue(node.lastOffline)) return "unchanged";
-  if (isOverdue(answered)) return sent > Math.max(silentSince, answered) ? "host-unreachable" : "unchanged";
+  if (isOverdue(replied)) return sent > Math.max(silentSince, replied) ? "host-unreachable" : "unchanged";
   if (state === "unsupervised") return "unchanged";
   // Don't assume a crash if we could have missed a shutdown notice. Measure from the first refused connection,
   // since the daemon may have been running behind a partition until then.

@@ -73,7 +73,7 @@ export class SilentHosts {
     const { clock, probes } = this.#init;
     const since = previous?.since ?? clock.monotonic();
     const history = probes.probe(id, { address, port: fabric.gossipPort });
-    const host = nextSilence(previous?.host, history.answered);
+    const host = nextSilence(previous?.host, history.replied);
     const containers = nextSilence(previous?.containers, this.#lastAlive(id, history, fabric.gossipPort));
     if (host.checks >= maxSilentChecks || clock.monotonic() - since > fabric.times.restartGrace)
       return { state: "down", since, host, containers };
@@ -81,9 +81,9 @@ export class SilentHosts {
   }
 
   /** Returns when a node's containers last appeared alive, in monotonic ms. Probes them if necessary. */
-  #lastAlive(id: Id, { answered, accepted }: ProbeHistory, port: number): number {
+  #lastAlive(id: Id, { replied, accepted }: ProbeHistory, port: number): number {
     const { records, controller, probes } = this.#init;
-    if (answered === accepted || records.shutdownNotices.get(id)?.Reason === "restart") return answered;
+    if (replied === accepted || records.shutdownNotices.get(id)?.Reason === "restart") return replied;
     // Either the daemon crashed or the host rebooted without weft. Probe containers to tell which.
     const containers = records.networks
       .toSorted((a, b) => Number(b.driver === "overlay") - Number(a.driver === "overlay")) // the host may have no route to the others
@@ -91,9 +91,9 @@ export class SilentHosts {
       .filter(({ node, names }) => node === id && names.length > 0)
       .flatMap(({ addresses }) => addresses.slice(0, 1))
       .slice(0, maxProbed);
-    if (containers.length === 0 && !records.shutdownNotices.has(id)) return answered; // nothing to probe yet
+    if (containers.length === 0 && !records.shutdownNotices.has(id)) return replied; // nothing to probe yet
     const replies = containers.map(
-      (container, i) => probes.probe(`${id} ${i}`, { address: container, port }).answered,
+      (container, i) => probes.probe(`${id} ${i}`, { address: container, port }).replied,
     );
     return Math.max(accepted, ...replies);
   }

@@ -5,7 +5,7 @@ import type { Driver, DriverNetwork } from "../../network/drivers/index.ts";
 import { putDraft } from "../ipam/orders.ts";
 import { allocationTable, asFailure, draftTable, type NetworkDraft } from "../records/plugin-records.ts";
 import { type ClusterNetwork, networkTable, poolsOf, retiredTable } from "../records/records.ts";
-import { ignoreRejection, isUnanswered, type PluginDeps } from "./plugin-deps.ts";
+import { ignoreRejection, isUnreachable, type PluginDeps } from "./plugin-deps.ts";
 import { RetryLimit } from "./retry-limit.ts";
 
 /** Options a driver adds to a network. Size-limited because they are replicated to all nodes. */
@@ -49,7 +49,7 @@ export class DriverSync {
       if (drafts.length > 0 && !this.#isReplayed) await this.#replay(driver);
       for (const draft of drafts)
         await this.#allocate(driver, draft).catch((error: unknown) => {
-          if (isUnanswered(error)) throw error;
+          if (isUnreachable(error)) throw error;
           return this.#fail(error, [draft]);
         });
     } catch (error) {

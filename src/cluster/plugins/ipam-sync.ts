@@ -20,7 +20,7 @@ import {
 } from "../records/plugin-records.ts";
 import { type ClusterSubnet, networkIn } from "../records/records.ts";
 import { Leases } from "./leases.ts";
-import { isUnanswered, type PluginDeps } from "./plugin-deps.ts";
+import { isUnreachable, type PluginDeps } from "./plugin-deps.ts";
 import { RetryLimit } from "./retry-limit.ts";
 import { UnneededLeases } from "./unneeded-leases.ts";
 
@@ -86,7 +86,7 @@ export class IpamSync {
 
   /** A rejected request is the only sign that a plugin restarted between calls. */
   #mayHaveRestarted({ capabilities }: IpamDriver, error: unknown): boolean {
-    return capabilities.requiresRequestReplay && !isUnanswered(error) && this.#isReplayOld;
+    return capabilities.requiresRequestReplay && !isUnreachable(error) && this.#isReplayOld;
   }
 
   get #isReplayOld(): boolean {
@@ -125,7 +125,7 @@ export class IpamSync {
       const draft = draftTable.get(transaction, network.id);
       const granted = poolLeaseTable
         .list(transaction, `${network.id}/`)
-        .filter(({ answer, isReleasing }) => answer && !isReleasing);
+        .filter(({ response, isReleasing }) => response && !isReleasing);
       // The requesting manager may have timed out, or another leader may have released the pools.
       if (draft?.wanted === undefined || draft.failure || granted.length !== pools.length) return;
       assertSubnetsFree(transaction, network, subnets);
@@ -145,12 +145,12 @@ export class IpamSync {
     const wanted = subnets.find((one) => one.subnet === subnet);
     const pool = poolLeaseTable
       .list(store, `${network}/`)
-      .find(({ answer }) => answer?.pool === subnet)?.answer;
+      .find(({ response }) => response?.pool === subnet)?.response;
     if (pool === undefined || wanted === undefined)
       throw new WeftError("INVALID_POOL", `plugin ${this.#name} has not allocated pool ${subnet}`);
     const known = addressLeaseTable.list(store, `${network}/`);
     for (const address of chosen)
-      if (!known.some(({ answer }) => answer === address))
+      if (!known.some(({ response }) => response === address))
         await leases.leaseAddress(network, pool, { address, options });
     let given = 0;
     try {
@@ -166,7 +166,7 @@ export class IpamSync {
         given++;
       }
     } catch (error) {
-      if (given === 0 || isUnanswered(error)) throw error;
+      if (given === 0 || isUnreachable(error)) throw error;
     }
     if (given === 0 && count > 0)
       throw new WeftError(
@@ -180,7 +180,7 @@ export class IpamSync {
 
   /** Stores a plugin's error on the failed requests. Rethrows it if the plugin never responded. */
   async #fail(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
-    if (isUnanswered(error)) throw error;
+    if (isUnreachable(error)) throw error;
     await this.#recordFailure(error, drafts, orders);
   }
 

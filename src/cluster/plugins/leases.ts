@@ -29,7 +29,7 @@ import {
   type PoolRecord,
   poolLeaseTable,
 } from "../records/plugin-records.ts";
-import { ignoreRejection, isUnanswered } from "./plugin-deps.ts";
+import { ignoreRejection, isUnreachable } from "./plugin-deps.ts";
 import type { RetryLimit } from "./retry-limit.ts";
 
 /**
@@ -105,26 +105,27 @@ export class Leases {
       else await this.#manager.store.transact((transaction) => table.delete(transaction, key));
     };
     for (const [key, record] of this.#leases(poolLeaseTable))
-      if (record.answer === undefined) await again(poolLeaseTable, key, () => this.#requestPool(key, record));
+      if (record.response === undefined)
+        await again(poolLeaseTable, key, () => this.#requestPool(key, record));
     for (const [key, record] of this.#leases(addressLeaseTable))
-      if (record.answer === undefined)
+      if (record.response === undefined)
         await again(addressLeaseTable, key, () => this.#requestAddress(key, record));
   }
 
   /** Releases the leases marked for release: addresses first, then pools. */
   async release(): Promise<void> {
     const { store } = this.#manager;
-    for (const [key, { isReleasing, poolId, answer }] of this.#leases(addressLeaseTable)) {
-      if (!isReleasing || answer === undefined) continue;
-      await this.#retries.attempt(key, () => this.#plugin.releaseAddress(poolId, answer));
+    for (const [key, { isReleasing, poolId, response }] of this.#leases(addressLeaseTable)) {
+      if (!isReleasing || response === undefined) continue;
+      await this.#retries.attempt(key, () => this.#plugin.releaseAddress(poolId, response));
       await store.transact((transaction) => addressLeaseTable.delete(transaction, key));
     }
-    for (const [key, { isReleasing, answer }] of this.#leases(poolLeaseTable)) {
-      if (!isReleasing || answer === undefined) continue;
+    for (const [key, { isReleasing, response }] of this.#leases(poolLeaseTable)) {
+      if (!isReleasing || response === undefined) continue;
       await this.#retries.attempt(key, async () => {
-        const gateway = gatewayOf(answer); // like Docker, also release the pool's gateway
-        if (gateway !== undefined) await this.#plugin.releaseAddress(answer.poolId, gateway);
-        await this.#plugin.releasePool(answer.poolId);
+        const gateway = gatewayOf(response); // like Docker, also release the pool's gateway
+        if (gateway !== undefined) await this.#plugin.releaseAddress(response.poolId, gateway);
+        await this.#plugin.releasePool(response.poolId);
       });
       await store.transact((transaction) => poolLeaseTable.delete(transaction, key));
     }
@@ -132,18 +133,18 @@ export class Leases {
 
   /** Requests all leases again to restore a restarted plugin's state. Rejections are ignored. */
   async replay(): Promise<void> {
-    for (const [key, { request, answer }] of this.#leases(poolLeaseTable)) {
-      if (answer === undefined) continue;
+    for (const [key, { request, response }] of this.#leases(poolLeaseTable)) {
+      if (response === undefined) continue;
       const again = await this.#plugin
-        .requestPool({ ...poolRequestOf(request), pool: answer.pool })
+        .requestPool({ ...poolRequestOf(request), pool: response.pool })
         .catch(ignoreRejection);
-      if (again?.pool === answer.pool && again.poolId !== answer.poolId)
+      if (again?.pool === response.pool && again.poolId !== response.poolId)
         await this.#rename(key, again.poolId);
     }
-    for (const [, { poolId, request, answer }] of this.#leases(addressLeaseTable))
-      if (answer !== undefined)
+    for (const [, { poolId, request, response }] of this.#leases(addressLeaseTable))
+      if (response !== undefined)
         await this.#plugin
-          .requestAddress(poolId, { address: answer, options: request.options })
+          .requestAddress(poolId, { address: response, options: request.options })
           .catch(ignoreRejection);
   }
 
@@ -151,10 +152,10 @@ export class Leases {
   #rename(key: string, poolId: string): Promise<void> {
     return this.#manager.store.transact((transaction) => {
       const lease = poolLeaseTable.get(transaction, key);
-      if (lease?.answer === undefined) return;
-      poolLeaseTable.put(transaction, key, { ...lease, answer: { ...lease.answer, poolId } });
+      if (lease?.response === undefined) return;
+      poolLeaseTable.put(transaction, key, { ...lease, response: { ...lease.response, poolId } });
       for (const [other, address] of addressLeaseTable.entries(transaction, `${lease.network}/`))
-        if (address.pool === lease.answer.pool)
+        if (address.pool === lease.response.pool)
           addressLeaseTable.put(transaction, other, { ...address, poolId });
     });
   }
@@ -178,23 +179,23 @@ export class Leases {
   }
 
   async #requestPool(key: string, record: PoolRecord): Promise<PoolLease> {
-    const answer = await this.#call(poolLeaseTable, key, () =>
+    const response = await this.#call(poolLeaseTable, key, () =>
       this.#plugin.requestPool(poolRequestOf(record.request)),
     );
     const isKnown = await this.#manager.store.transact((transaction) => {
       assertPending(poolLeaseTable.get(transaction, key));
       // If another network already has this pool, drop the record but don't release the pool.
       const isKnown = leasesOf(transaction, poolLeaseTable, record.plugin).some(
-        ([, other]) => other.answer?.poolId === answer.poolId,
+        ([, other]) => other.response?.poolId === response.poolId,
       );
       if (isKnown) poolLeaseTable.delete(transaction, key);
-      else poolLeaseTable.put(transaction, key, { ...record, answer });
+      else poolLeaseTable.put(transaction, key, { ...record, response });
       return isKnown;
     });
-    if (!isKnown) return answer;
+    if (!isKnown) return response;
     throw new WeftError(
       "POOL_OVERLAP",
-      `plugin ${record.plugin} already allocated pool ${answer.pool} to another network. Choose a different one with --subnet`,
+      `plugin ${record.plugin} already allocated pool ${response.pool} to another network. Choose a different one with --subnet`,
     );
   }
 
@@ -203,16 +204,16 @@ export class Leases {
     const given = await this.#call(addressLeaseTable, key, () =>
       requestAddress(this.#plugin, record, { ...compact({ address }), options }),
     );
-    const answer = given && addressPart(given);
+    const response = given && addressPart(given);
     return this.#manager.store.transact((transaction) => {
       assertPending(addressLeaseTable.get(transaction, key));
       // A plugin that lost its state can return a duplicate. Don't release it: the address is in use.
       const isKnown = addressLeaseTable
         .list(transaction, `${record.network}/`)
-        .some((other) => other.answer === answer);
+        .some((other) => other.response === response);
       if (isKnown) addressLeaseTable.delete(transaction, key);
-      else addressLeaseTable.put(transaction, key, { ...record, answer });
-      return isKnown ? undefined : answer;
+      else addressLeaseTable.put(transaction, key, { ...record, response });
+      return isKnown ? undefined : response;
     });
   }
 
@@ -221,7 +222,7 @@ export class Leases {
     try {
       return await call();
     } catch (error) {
-      if (!isUnanswered(error))
+      if (!isUnreachable(error))
         await this.#manager.store.transact((transaction) => table.delete(transaction, key));
       throw error;
     }
@@ -253,6 +254,6 @@ function gatewayOf({ data }: PoolLease): IpAddress | undefined {
 
 /** Throws if another leader already handled this lease request, which can happen during failover. */
 function assertPending(record: PoolRecord | AddressRecord | undefined): void {
-  if (record === undefined || record.answer !== undefined)
+  if (record === undefined || record.response !== undefined)
     throw new WeftError("NOT_A_MANAGER", "the leader changed during the request. Try again");
 }

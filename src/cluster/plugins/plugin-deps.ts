@@ -10,7 +10,7 @@ export interface PluginDeps {
 }
 
 /** Whether a call failed without a response, so the plugin may still have carried it out. */
-export function isUnanswered(error: unknown): boolean {
+export function isUnreachable(error: unknown): boolean {
   return isWeftError(error, "PLUGIN_UNREACHABLE") || isWeftError(error, "DRIVER_NOT_FOUND");
 }
 
@@ -19,6 +19,6 @@ export function isUnanswered(error: unknown): boolean {
  * plugin is unreachable.
  */
 export function ignoreRejection(error: unknown): undefined {
-  if (isUnanswered(error)) throw error;
+  if (isUnreachable(error)) throw error;
   return undefined;
 }

@@ -59,7 +59,8 @@ export class UnneededLeases {
     const { store } = this.#manager;
     const dueIn = (reader: StoreReader) =>
       leasesOf(reader, table, this.#plugin).filter(
-        ([key, lease]) => lease.answer !== undefined && !lease.isReleasing && isUnneeded(reader, key, lease),
+        ([key, lease]) =>
+          lease.response !== undefined && !lease.isReleasing && isUnneeded(reader, key, lease),
       );
     if (dueIn(store).length > 0)
       await store.transact((transaction) => {
@@ -67,7 +68,7 @@ export class UnneededLeases {
           table.put(transaction, key, { ...lease, isReleasing: true });
       });
     return leasesOf(store, table, this.#plugin).some(
-      ([, { answer, isReleasing }]) => answer === undefined || isReleasing,
+      ([, { response, isReleasing }]) => response === undefined || isReleasing,
     );
   }
 }
@@ -79,6 +80,6 @@ function hasSubnets(reader: StoreReader, network: Id): boolean {
   return networkTable.has(reader, network) || retiredTable.has(reader, network);
 }
 
-function isIdle(reader: StoreReader, { network, answer, isReserved }: AddressRecord): boolean {
-  return answer !== undefined && !isReserved && !isAllocated(reader, network, answer);
+function isIdle(reader: StoreReader, { network, response, isReserved }: AddressRecord): boolean {
+  return response !== undefined && !isReserved && !isAllocated(reader, network, response);
 }

@@ -96,7 +96,7 @@ const PoolRecord = recordOf({
     subPool: z.string().optional(),
     options: mapOf(z.string()),
   }),
-  answer: recordOf({ poolId: z.string(), pool: PrefixText, data: mapOf(z.string()) }).optional(),
+  response: recordOf({ poolId: z.string(), pool: PrefixText, data: mapOf(z.string()) }).optional(),
 });
 export type PoolRecord = z.infer<typeof PoolRecord>;
 
@@ -113,7 +113,7 @@ const AddressRecord = recordOf({
   poolId: z.string(),
   pool: PrefixText,
   request: recordOf({ address: AddressText.optional(), options: mapOf(z.string()) }),
-  answer: AddressText.optional(),
+  response: AddressText.optional(),
   /** Set for gateway and auxiliary addresses, which are kept for the network's lifetime. */
   isReserved: z.literal(true).optional(),
 });
@@ -145,7 +145,7 @@ export const pluginTables: readonly AnyTable[] = [
 export function leasedIn(reader: StoreReader, network: Id): readonly IpAddress[] {
   return addressLeaseTable
     .list(reader, `${network}/`)
-    .flatMap(({ answer, isReserved, isReleasing }) => (isReserved || isReleasing ? [] : (answer ?? [])))
+    .flatMap(({ response, isReserved, isReleasing }) => (isReserved || isReleasing ? [] : (response ?? [])))
     .sort((a, b) => Number(addressToBigInt(a) - addressToBigInt(b)));
 }
 

@@ -1,5 +1,5 @@
 // Multiplexes concurrent calls and byte streams over one connection, in both directions. Each frame is a type
-// (1 byte), a call ID (4 bytes), a payload length (4 bytes) and the payload. A request is answered with a
+// (1 byte), a call ID (4 bytes), a payload length (4 bytes) and the payload. The response to a request is a
 // result or an error, or is accepted as a stream that keeps its ID. Abandoning a call leaves the connection
 // open, so a timeout never costs a handshake.
 //

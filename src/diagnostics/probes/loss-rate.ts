@@ -1,4 +1,4 @@
-// Packet loss is measured with a burst of echoes, each on its own flow. Daemons answer echoes in order, so a
+// Packet loss is measured with a burst of echoes, each on its own flow. Daemons return echoes in order, so a
 // busy or restarting daemon leaves one continuous gap in the replies, whereas a lossy path scatters them.
 
 /** Number of echoes in a burst. */
@@ -9,15 +9,15 @@ const minReportedPercent = 5;
 const minChangePercent = 20;
 
 /**
- * Returns the percentage of echoes that were lost, given which were answered, in the order they were sent.
+ * Returns the percentage of echoes that were lost, given which got a reply, in the order they were sent.
  * Returns undefined if the burst was interrupted and is therefore inconclusive.
  */
-export function lossPercentOf(answered: readonly boolean[]): number | undefined {
-  if (!answered.includes(true)) return 100;
-  const sample = answered.slice(answered.indexOf(true), answered.lastIndexOf(true) + 1);
-  const missed = sample.filter((isAnswered) => !isAnswered).length;
-  const gaps = sample.filter((isAnswered, at) => !isAnswered && sample[at - 1]).length;
-  if (gaps < 2 && (missed > 1 || sample.length < answered.length / 2)) return undefined;
+export function lossPercentOf(replied: readonly boolean[]): number | undefined {
+  if (!replied.includes(true)) return 100;
+  const sample = replied.slice(replied.indexOf(true), replied.lastIndexOf(true) + 1);
+  const missed = sample.filter((hasReply) => !hasReply).length;
+  const gaps = sample.filter((hasReply, at) => !hasReply && sample[at - 1]).length;
+  if (gaps < 2 && (missed > 1 || sample.length < replied.length / 2)) return undefined;
   return Math.round((100 * missed) / sample.length);
 }
 

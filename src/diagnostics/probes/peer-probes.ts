@@ -51,7 +51,7 @@ export class PeerProbes {
     const sharesEncryption = [...encrypted].some((id) =>
       controller.remotes(id).some((remote) => remote.node === peer.id),
     );
-    const ping = async () => ((await node.gossip?.ping(peer)) ? ("answered" as const) : undefined);
+    const ping = async () => ((await node.gossip?.ping(peer)) ? ("replied" as const) : undefined);
     let hasMissedEcho = false;
     const clearEcho = async () => {
       const reply = await this.#echo(peer, "clear", noManager);
@@ -86,7 +86,7 @@ export class PeerProbes {
   async measureLoss(peer: NodeRecord, noManager: boolean): Promise<number | undefined> {
     const { clock } = this.#deps;
     const sent: number[] = [];
-    const isAnswered = (number: number) => !this.#waiting.has(number);
+    const hasReply = (number: number) => !this.#waiting.has(number);
     this.#activeBursts++;
     try {
       while (sent.length < burstSize && !this.#isClosed) {
@@ -96,8 +96,8 @@ export class PeerProbes {
         this.#tunnel.send(peer, "clear", { isRequest: true, noManager, number });
         await clock.sleep(burstIntervalMs * this.#activeBursts);
       }
-      await waitUntil(clock, { timeoutMs: tries.lastMs, intervalMs: pollMs }, () => sent.every(isAnswered));
-      return lossPercentOf(sent.map(isAnswered));
+      await waitUntil(clock, { timeoutMs: tries.lastMs, intervalMs: pollMs }, () => sent.every(hasReply));
+      return lossPercentOf(sent.map(hasReply));
     } finally {
       this.#activeBursts--;
       for (const number of sent) this.#waiting.delete(number);

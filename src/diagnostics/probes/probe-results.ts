@@ -4,11 +4,11 @@ import type { ProbeChannel } from "./records.ts";
 export interface ProbeResults {
   /** Round-trip time in ms of a tunneled UDP echo to the peer's daemon, or `silent` on timeout. */
   readonly echo: number | "silent";
-  /** Whether a cleartext echo went unanswered, even if a retry succeeded. */
+  /** Whether a cleartext echo got no reply, even if a retry succeeded. */
   readonly hasMissedEcho: boolean;
   readonly encryptedEcho: number | "silent" | undefined;
-  /** The gossip ping is answered by the peer's daemon, whereas TCP probes only need its kernel. */
-  readonly gossipPing: "answered" | "silent";
+  /** The gossip ping needs the peer's daemon, whereas TCP probes only need its kernel. */
+  readonly gossipPing: "replied" | "silent";
   readonly tunnelTcp: ConnectResult;
   readonly gossipTcp: ConnectResult;
   readonly manager: ConnectResult | undefined;
@@ -25,7 +25,7 @@ export type ConnectResult = "accepted" | "refused" | "silent";
  * the daemon is hung.
  */
 export function isDaemonUp({ echo, gossipPing, gossipTcp, manager, isAlive }: ProbeResults): boolean {
-  if (echo !== "silent" || gossipPing === "answered") return true;
+  if (echo !== "silent" || gossipPing === "replied") return true;
   if (manager === "accepted" && gossipTcp !== "accepted") return true;
   return isAlive && gossipTcp !== "refused"; // gossip takes a few seconds to detect a stopped daemon
 }

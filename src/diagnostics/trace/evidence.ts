@@ -275,7 +275,7 @@ export type HttpOutcome = z.infer<typeof HttpOutcome>;
  * handshake. `stalled` means only the handshake succeeded.
  */
 export const ProbeOutcome = z.object({
-  result: z.enum(["answered", "closed", "reset", "stalled", "silent", "error"]),
+  result: z.enum(["replied", "closed", "reset", "stalled", "silent", "error"]),
   errno: StatusMessage.optional(),
   rttMs: Count.max(60_000).optional(),
   /** The largest IP packet that the socket would send. */

@@ -113,7 +113,7 @@ async function runRound(
   );
   const reports = await report(
     [...outcomes.keys()],
-    outcomes.some(({ result }) => result !== "answered"),
+    outcomes.some(({ result }) => result !== "replied"),
   );
   const of = <Item>(responses: readonly NodeResponse<Item>[], id: Id) =>
     responses.find(({ node }) => node === id);

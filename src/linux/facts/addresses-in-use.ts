@@ -32,7 +32,7 @@ export async function addressesInUse(
   const rest = probe.addresses.filter((address) => !onLink.has(address));
   if (isDown || rest.length === 0 || probe.shouldStop?.(inUse) === true) return inUse;
   const { shouldStop } = probe;
-  const answered = await prober.probe(
+  const replied = await prober.probe(
     { index, mac },
     {
       ...probe,
@@ -40,7 +40,7 @@ export async function addressesInUse(
       ...(shouldStop === undefined ? {} : { shouldStop: (others) => shouldStop([...inUse, ...others]) }),
     },
   );
-  return [...inUse, ...answered];
+  return [...inUse, ...replied];
 }
 
 /**

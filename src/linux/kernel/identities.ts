@@ -222,7 +222,7 @@ export function removedWith(object: KernelObject): readonly Identity[] {
 }
 
 /**
- * Whether deleting `parent` also removes `object`. If `object` is omitted, the answer applies to the parent's
+ * Whether deleting `parent` also removes `object`. If `object` is omitted, the result applies to the parent's
  * contents in general.
  *
  * Deleting a link that weft didn't create is a no-op. Deleting a container runtime's namespace only unmounts

@@ -168,7 +168,7 @@ export interface PortObject {
   readonly isolated: boolean;
   /**
    * True for a VXLAN port. Disables learning and flooding, so the port only receives frames for MAC addresses
-   * with an FDB entry, and makes the bridge answer ARP and NDP requests locally.
+   * with an FDB entry, and makes the bridge reply to ARP and NDP requests locally.
    */
   readonly tunnel?: true | undefined;
   /** Floods broadcast, multicast and unknown unicast to the tunnel, and disables ARP/NDP suppression. */

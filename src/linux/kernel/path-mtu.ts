@@ -75,23 +75,23 @@ export async function maxEcho(
   clock: Pick<Clock, "monotonic" | "sleep">,
   signal?: AbortSignal,
 ): Promise<number | undefined> {
-  if ((await maxAnswered([max], pinger, clock, signal)) === max) return max;
-  let answered = minMtu.ipv6 - 1; // a sentinel
+  if ((await maxReplied([max], pinger, clock, signal)) === max) return max;
+  let replied = minMtu.ipv6 - 1; // a sentinel
   let tooLarge = max;
-  while (tooLarge - answered > 1) {
-    const step = Math.ceil((tooLarge - answered - 1) / sizesPerRound);
+  while (tooLarge - replied > 1) {
+    const step = Math.ceil((tooLarge - replied - 1) / sizesPerRound);
     const sizes: number[] = [];
-    for (let size = answered + 1; size < tooLarge; size += step) sizes.push(size);
+    for (let size = replied + 1; size < tooLarge; size += step) sizes.push(size);
     // Keep retrying the maximum, so that a brief outage or heavy packet loss doesn't look like a low MTU.
     sizes.push(...Array.from({ length: sizesPerRound / 2 }, () => max));
-    answered = (await maxAnswered(sizes, pinger, clock, signal)) ?? answered;
-    tooLarge = sizes.find((size) => size > answered) ?? tooLarge;
+    replied = (await maxReplied(sizes, pinger, clock, signal)) ?? replied;
+    tooLarge = sizes.find((size) => size > replied) ?? tooLarge;
   }
-  return answered < minMtu.ipv6 ? undefined : answered;
+  return replied < minMtu.ipv6 ? undefined : replied;
 }
 
 /** Returns the largest of `sizes` (sorted ascending) that gets a reply, or undefined if none does. */
-async function maxAnswered(
+async function maxReplied(
   sizes: readonly number[],
   pinger: Pinger,
   clock: Pick<Clock, "monotonic" | "sleep">,
@@ -106,8 +106,8 @@ async function maxAnswered(
     for (let expired = false; !expired && largest !== sizes.at(-1); ) {
       await clock.sleep(pollMs, signal);
       expired = clock.monotonic() >= end; // check before reading, so that a process stall doesn't miss replies
-      const answered = pinger.replies().filter((size) => sizes.includes(size)); // some hosts truncate replies
-      if (answered.length > 0) largest = Math.max(largest ?? 0, ...answered);
+      const replied = pinger.replies().filter((size) => sizes.includes(size)); // some hosts truncate replies
+      if (replied.length > 0) largest = Math.max(largest ?? 0, ...replied);
     }
   }
   return largest;

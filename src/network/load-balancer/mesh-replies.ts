@@ -52,7 +52,7 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
   ];
   const chains = {
     remember: nftables.filterChain("inet", "prerouting", priorities.raw, [remember]),
-    answer: nftables.filterChain("inet", "postrouting", afterAllRules, [mark]),
+    recall: nftables.filterChain("inet", "postrouting", afterAllRules, [mark]),
     // Two connections that arrive through different ingress nodes can have the same client port. An empty NAT
     // chain makes the kernel give one of them a different port.
     ports: nftables.natChain("inet", "input", priorities.srcnat, []),
@@ -71,7 +71,7 @@ export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelO
 }
 
 /**
- * Plans the rules that keep a task from opening IPv6 connections over `link`, where it has IPv6 only to answer
+ * Plans the rules that keep a task from opening IPv6 connections over `link`, where it has IPv6 only to serve
  * mesh clients. Otherwise, publishing a port could bypass a VPN or change a mail server's source address. As a
  * NAT chain, it sees only the first packet of an outbound connection.
  */

@@ -13,16 +13,16 @@ export interface ProxyLimits {
   readonly maxSessions: number;
   readonly maxSessionsPerPort: number;
   /** Idle timeout for a UDP session whose target has never replied. */
-  readonly unansweredSessionIdleMs: number;
+  readonly unrepliedSessionIdleMs: number;
   /** Idle timeout for a UDP session whose target has replied. */
-  readonly answeredSessionIdleMs: number;
+  readonly repliedSessionIdleMs: number;
 }
 
 /**
  * Matches the defaults of nf_conntrack_udp_timeout and nf_conntrack_udp_timeout_stream (Linux:
  * Documentation/networking/nf_conntrack-sysctl.rst), so proxied UDP sessions last as long as NATed ones.
  */
-const sessionTimeouts = { unansweredSessionIdleMs: 30_000, answeredSessionIdleMs: 120_000 };
+const sessionTimeouts = { unrepliedSessionIdleMs: 30_000, repliedSessionIdleMs: 120_000 };
 
 /** Derives limits from the open file limit, so that the proxies use at most half of the descriptors. */
 export function proxyLimits(maxDescriptors: number): ProxyLimits {

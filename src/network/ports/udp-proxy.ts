@@ -20,7 +20,7 @@ export interface UdpSession {
   /** When the session was last moved to the end of the LRU order. */
   orderedAt: number;
   /** Whether the target has sent a datagram. */
-  answered: boolean;
+  replied: boolean;
 }
 
 /** State shared by all UDP proxies. */
@@ -99,7 +99,7 @@ export class UdpProxy {
       for (let i = 0; i < maxDatagrams; i++) {
         const length = sys.recvNow(session.fd, datagram.payload, "a port's target");
         if (length === undefined) return;
-        session.answered = true;
+        session.replied = true;
         this.#markUsed(session);
         this.#sendReply(session.origin, length);
       }
@@ -137,7 +137,7 @@ export class UdpProxy {
     try {
       fd = this.#openSocket(this.#ipv4Target && isMappedIpv4(origin.name) ? this.#ipv4Target : this.#target);
       const now = context.now();
-      const session: UdpSession = { fd, origin, port: this, lastSeen: now, orderedAt: now, answered: false };
+      const session: UdpSession = { fd, origin, port: this, lastSeen: now, orderedAt: now, replied: false };
       context.poller.add(fd, sys.EPOLLIN, () => this.#receiveReplies(session));
       this.#sessions.set(origin.key, session);
       sessions.add(session);
@@ -188,12 +188,12 @@ export class UdpProxy {
 
 /** Closes the sessions that have been idle for too long. */
 export function expireSessions({ context, sessions }: UdpProxyShared): void {
-  const { unansweredSessionIdleMs, answeredSessionIdleMs } = context.limits;
+  const { unrepliedSessionIdleMs, repliedSessionIdleMs } = context.limits;
   const now = context.now();
   for (const session of sessions) {
     // The remaining sessions were used more recently.
-    if (now - session.orderedAt < unansweredSessionIdleMs) return;
-    const maxIdleMs = session.answered ? answeredSessionIdleMs : unansweredSessionIdleMs;
+    if (now - session.orderedAt < unrepliedSessionIdleMs) return;
+    const maxIdleMs = session.replied ? repliedSessionIdleMs : unrepliedSessionIdleMs;
     if (now - session.lastSeen >= maxIdleMs) session.port.closeSession(session);
   }
 }

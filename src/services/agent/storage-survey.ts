@@ -1,5 +1,4 @@
-// Answers the question that a manager asks before it changes a service: what is in this storage, and who is
-// writing to it?
+// Reports what a manager must know before it changes a service: what a storage contains, and who writes to it.
 
 import { allowsWriters, locationOf, type WriterGuard } from "../../containers/index.ts";
 import { taskLabel } from "../../core/index.ts";

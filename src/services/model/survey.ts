@@ -50,9 +50,9 @@ export function copiesOf({ responses }: Survey, source: string) {
 
 /** Whether a node has files in a volume or directory, or did not say. */
 export function mayHaveData(survey: Survey, node: Id, source: string): boolean {
-  const hasAnswered = survey.responses.some((one) => one.node === node && one.failure === undefined);
+  const hasResponded = survey.responses.some((one) => one.node === node && one.failure === undefined);
   return (
-    !hasAnswered || copiesOf(survey, source).some((copy) => copy.node === node && copy.Content === "data")
+    !hasResponded || copiesOf(survey, source).some((copy) => copy.node === node && copy.Content === "data")
   );
 }
 

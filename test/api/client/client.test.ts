@@ -47,7 +47,7 @@ describe("WeftClient when the daemon is unreachable", () => {
 });
 
 describe("WeftClient given a bad response", () => {
-  const cases: readonly (readonly [what: string, answer: string, code: string, message: string])[] = [
+  const cases: readonly (readonly [what: string, response: string, code: string, message: string])[] = [
     [
       "closes without responding",
       "",

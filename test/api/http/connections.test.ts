@@ -76,13 +76,13 @@ describe("HTTP connection handling", () => {
       await withServer(service, async ({ socketPath }) => {
         const socket = await connectTo(socketPath);
         socket.write(`POST /v1/networks HTTP/1.1\r\nContent-Type: application/json\r\n${head}\r\n\r\n`);
-        const answer = readToEnd(socket);
+        const response = readToEnd(socket);
         const sent = await sendUntilRejected(socket, {
           chunk: frame(Buffer.alloc(65_536, 0x20)),
           bytes: hundredMegabytes,
-          answer,
+          response,
         });
-        assert.match(await answer, /^HTTP\/1.1 413 .*[Cc]onnection: close.*"code":"BODY_TOO_LARGE"/s);
+        assert.match(await response, /^HTTP\/1.1 413 .*[Cc]onnection: close.*"code":"BODY_TOO_LARGE"/s);
         assert.ok(sent < 4 * 1024 * 1024, `the kernel accepted ${sent} bytes`);
         assert.deepEqual(calls, []);
         socket.destroy();
@@ -163,10 +163,10 @@ describe("HTTP connection handling", () => {
   it("keeps the connection alive after an error unless the request body is unread", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
-      const answer = readToEnd(socket);
+      const response = readToEnd(socket);
       socket.write("GET /v1/nothing HTTP/1.1\r\n\r\nPUT /v1/networks HTTP/1.1\r\n\r\n");
       socket.write("PUT /v1/networks HTTP/1.1\r\nContent-Length: 9\r\n\r\n{");
-      const statuses = [...(await answer).matchAll(/HTTP\/1.1 (\d+)|^Connection: (.*)$/gim)];
+      const statuses = [...(await response).matchAll(/HTTP\/1.1 (\d+)|^Connection: (.*)$/gim)];
       assert.deepEqual(
         statuses.map(([, status, connection]) => status ?? connection),
         ["404", "keep-alive", "405", "keep-alive", "405", "close"],
@@ -198,16 +198,16 @@ describe("client disconnects", () => {
     await withServer(service, async ({ socketPath, server, log }) => {
       const abort = new AbortController();
       const client = new WeftClient({ socketPath, signal: abort.signal });
-      const answer = client.createNetwork({ Name: "web" });
+      const response = client.createNetwork({ Name: "web" });
       await started;
       abort.abort(new Error("gave up"));
-      await assert.rejects(answer, { code: "ABORTED", message: "aborted: gave up" });
+      await assert.rejects(response, { code: "ABORTED", message: "aborted: gave up" });
       while (server.connections > 0) await turn();
       assert.equal(done, false);
       release();
       while (!done) await turn();
       assert.deepEqual(
-        log.map(({ level, fields }) => [level, fields.answered]),
+        log.map(({ level, fields }) => [level, fields.responded]),
         [["debug", false]],
       );
     });

@@ -74,7 +74,7 @@ interface Case {
   readonly operation: string;
   readonly ask: (client: WeftClient) => Promise<unknown>;
   readonly call?: Call;
-  readonly answer?: z.ZodType;
+  readonly response?: z.ZodType;
 }
 
 const credentials = { Registry: "docker.io", Username: "me", Password: "mine" };
@@ -94,20 +94,20 @@ const denyAll = { name: "db", network: "app", select: {}, ingress: [] };
 
 const cases: readonly Case[] = [
   { operation: "ping", ask: (client) => client.ping() },
-  { operation: "openapi", ask: (client) => client.openapi(), answer: OpenApiDocument },
-  { operation: "version", ask: (client) => client.version(), call: ["version"], answer: Version },
-  { operation: "info", ask: (client) => client.info(), call: ["info"], answer: Info },
+  { operation: "openapi", ask: (client) => client.openapi(), response: OpenApiDocument },
+  { operation: "version", ask: (client) => client.version(), call: ["version"], response: Version },
+  { operation: "info", ask: (client) => client.info(), call: ["info"], response: Info },
   {
     operation: "createNetwork",
     ask: (client) => client.createNetwork({ Name: "web", Labels: { a: "b" } }),
     call: ["createNetwork", { Name: "web", ...networkDefaults, Labels: { a: "b" } }],
-    answer: Created,
+    response: Created,
   },
   {
     operation: "networks",
     ask: (client) => client.networks(),
     call: ["networks", {}],
-    answer: Network.array(),
+    response: Network.array(),
   },
   {
     operation: "networks",
@@ -118,7 +118,7 @@ const cases: readonly Case[] = [
     operation: "network",
     ask: (client) => client.network("we/b %2F?#ü"),
     call: ["network", "we/b %2F?#ü", { verbose: false }],
-    answer: Network,
+    response: Network,
   },
   {
     operation: "network",
@@ -134,7 +134,7 @@ const cases: readonly Case[] = [
     operation: "pruneNetworks",
     ask: (client) => client.pruneNetworks({ filters: { until: ["1h"] } }),
     call: ["pruneNetworks", { until: ["1h"] }],
-    answer: PruneReport,
+    response: PruneReport,
   },
   {
     operation: "connect",
@@ -150,7 +150,7 @@ const cases: readonly Case[] = [
     operation: "exposeNetwork",
     ask: (client) => client.exposeNetwork("web"),
     call: ["exposeNetwork", "web"],
-    answer: Exposure,
+    response: Exposure,
   },
   {
     operation: "unexposeNetwork",
@@ -165,19 +165,19 @@ const cases: readonly Case[] = [
       ContainerCreate.parse({ Name: "db", Command: { Args: ["a"] } }),
       { start: true },
     ],
-    answer: Created,
+    response: Created,
   },
   {
     operation: "containers",
     ask: (client) => client.containers({ all: true, filters: { name: ["d"] } }),
     call: ["containers", { name: ["d"] }, { all: true }],
-    answer: ContainerSummary.array(),
+    response: ContainerSummary.array(),
   },
   {
     operation: "container",
     ask: (client) => client.container("db"),
     call: ["container", "db"],
-    answer: Container,
+    response: Container,
   },
   {
     operation: "removeContainer",
@@ -218,25 +218,25 @@ const cases: readonly Case[] = [
     operation: "waitContainer",
     ask: (client) => client.waitContainer("db"),
     call: ["waitContainer", "db", { start: false }],
-    answer: WaitResult,
+    response: WaitResult,
   },
   {
     operation: "waitContainer",
     ask: (client) => client.waitContainer("db", { start: true }),
     call: ["waitContainer", "db", { start: true }],
-    answer: WaitResult,
+    response: WaitResult,
   },
   {
     operation: "attachContainer",
     ask: (client) => client.attachContainer("db"),
     call: ["attachContainer", "db"],
-    answer: ContainerConsole,
+    response: ContainerConsole,
   },
   {
     operation: "containerProcesses",
     ask: (client) => client.containerProcesses("db"),
     call: ["containerProcesses", "db"],
-    answer: ContainerProcess.array(),
+    response: ContainerProcess.array(),
   },
   {
     operation: "logs",
@@ -264,50 +264,50 @@ const cases: readonly Case[] = [
       "init",
       { AdvertiseAddr: "192.0.2.1", DataPathPort: 4789, GossipPort: 7946, DefaultAddrPools: [] },
     ],
-    answer: ClusterMembership,
+    response: ClusterMembership,
   },
   {
     operation: "joinCluster",
     ask: (client) => client.joinCluster({ Token: sampleToken, Manager: "[fd00::1]:2377" }),
     call: ["join", { Token: sampleToken, Manager: "[fd00::1]:2377" }],
-    answer: ClusterMembership,
+    response: ClusterMembership,
   },
   {
     operation: "leaveCluster",
     ask: (client) => client.leaveCluster({ force: true }),
     call: ["leave", { force: true }],
   },
-  { operation: "cluster", ask: (client) => client.cluster(), call: ["inspect"], answer: Cluster },
+  { operation: "cluster", ask: (client) => client.cluster(), call: ["inspect"], response: Cluster },
   {
     operation: "updateCluster",
     ask: (client) => client.updateCluster({ CertificateExpiry: 3600 }),
     call: ["update", { CertificateExpiry: 3600 }],
   },
-  { operation: "clusterKeys", ask: (client) => client.clusterKeys(), call: ["keys"], answer: ClusterKeys },
+  { operation: "clusterKeys", ask: (client) => client.clusterKeys(), call: ["keys"], response: ClusterKeys },
   { operation: "rotateClusterKeys", ask: (client) => client.rotateClusterKeys(), call: ["rotateKeys"] },
   {
     operation: "engines",
     ask: (client) => client.engines(),
     call: ["engines"],
-    answer: Engine.array(),
+    response: Engine.array(),
   },
   {
     operation: "addEngine",
     ask: (client) => client.addEngine({ Name: "docker" }),
     call: ["addEngine", { Name: "docker" }],
-    answer: EngineChanges,
+    response: EngineChanges,
   },
   {
     operation: "removeEngine",
     ask: (client) => client.removeEngine("docker"),
     call: ["removeEngine", "docker", { force: false }],
-    answer: EngineChanges,
+    response: EngineChanges,
   },
   {
     operation: "createAttachment",
     ask: (client) => client.createAttachment(attach),
     call: ["createAttachment", Attach.parse(attach)],
-    answer: AttachResult,
+    response: AttachResult,
   },
   {
     operation: "removeAttachment",
@@ -319,15 +319,15 @@ const cases: readonly Case[] = [
     operation: "joinToken",
     ask: (client) => client.joinToken({ role: "manager", rotate: true }),
     call: ["joinToken", "manager", { rotate: true }],
-    answer: JoinToken,
+    response: JoinToken,
   },
   {
     operation: "nodes",
     ask: (client) => client.nodes({ filters: { role: ["worker"] } }),
     call: ["nodes", { role: ["worker"] }],
-    answer: Node.array(),
+    response: Node.array(),
   },
-  { operation: "node", ask: (client) => client.node("self"), call: ["node", "self"], answer: Node },
+  { operation: "node", ask: (client) => client.node("self"), call: ["node", "self"], response: Node },
   {
     operation: "updateNode",
     ask: (client) => client.updateNode("east", { Availability: "drain", RemovedLabels: ["a"] }),
@@ -338,14 +338,14 @@ const cases: readonly Case[] = [
     ask: (client) => client.removeNode("east"),
     call: ["removeNode", "east", { force: false }],
   },
-  { operation: "drift", ask: (client) => client.drift(), call: ["drift"], answer: DriftItem.array() },
-  { operation: "repair", ask: (client) => client.repair(), call: ["repair"], answer: RepairReport },
-  { operation: "doctor", ask: (client) => client.doctor(), call: ["doctor"], answer: Finding.array() },
+  { operation: "drift", ask: (client) => client.drift(), call: ["drift"], response: DriftItem.array() },
+  { operation: "repair", ask: (client) => client.repair(), call: ["repair"], response: RepairReport },
+  { operation: "doctor", ask: (client) => client.doctor(), call: ["doctor"], response: Finding.array() },
   {
     operation: "plan",
     ask: (client) => client.plan({ Method: "DELETE", Path: "/v1/networks/web" }),
     call: ["plan", { Method: "DELETE", Path: "/v1/networks/web" }],
-    answer: Plan,
+    response: Plan,
   },
   {
     operation: "events",
@@ -355,55 +355,55 @@ const cases: readonly Case[] = [
       return events;
     },
     call: ["events", { since: "7", until: "2026-11-21T17:00:00Z", filters: {} }],
-    answer: Event.array(),
+    response: Event.array(),
   },
   {
     operation: "trace",
     ask: (client) => client.trace({ From: "web", To: "db" }),
     call: ["trace", { From: "web", To: "db", Protocol: "tcp", IPv6: false, Verbose: false }],
-    answer: Trace,
+    response: Trace,
   },
   {
     operation: "capture",
     ask: (client) => collectAll(client.capture("web", { port: 80 })),
     call: ["capture", "web", { port: 80 }],
   },
-  { operation: "stats", ask: (client) => client.stats(), call: ["stats"], answer: ContainerStats.array() },
+  { operation: "stats", ask: (client) => client.stats(), call: ["stats"], response: ContainerStats.array() },
   {
     operation: "pingNodes",
     ask: (client) => client.pingNodes(),
     call: ["pingNodes"],
-    answer: NodePing.array(),
+    response: NodePing.array(),
   },
   {
     operation: "clusterDoctor",
     ask: (client) => client.clusterDoctor(),
     call: ["clusterDoctor"],
-    answer: NodeFindings.array(),
+    response: NodeFindings.array(),
   },
   {
     operation: "clusterBundle",
     ask: (client) => client.clusterBundle(),
     call: ["clusterBundle"],
-    answer: NodeBundle.array(),
+    response: NodeBundle.array(),
   },
   {
     operation: "clusterEngines",
     ask: (client) => client.clusterEngines(),
     call: ["clusterEngines"],
-    answer: NodeEngines.array(),
+    response: NodeEngines.array(),
   },
   {
     operation: "clusterStats",
     ask: (client) => client.clusterStats(),
     call: ["clusterStats"],
-    answer: NodeStats.array(),
+    response: NodeStats.array(),
   },
   {
     operation: "clusterContainers",
     ask: (client) => client.clusterContainers({ all: true, filters: { name: ["db"] } }),
     call: ["clusterContainers", { name: ["db"] }, { all: true }],
-    answer: NodeContainers.array(),
+    response: NodeContainers.array(),
   },
   {
     operation: "backup",
@@ -424,39 +424,49 @@ const cases: readonly Case[] = [
     operation: "restoreCluster",
     ask: (client) => client.restoreCluster({ Backup: "AA==" }),
     call: ["restoreCluster", { Backup: "AA==" }],
-    answer: ClusterMembership,
+    response: ClusterMembership,
   },
   {
     operation: "createService",
     ask: (client) => client.createService(sampleWebService.Spec),
     call: ["createService", sampleWebService.Spec],
-    answer: ServiceChange,
+    response: ServiceChange,
   },
   {
     operation: "services",
     ask: (client) => client.services({ filters: { mode: ["global"] } }),
     call: ["services", { mode: ["global"] }],
-    answer: Service.array(),
+    response: Service.array(),
   },
-  { operation: "service", ask: (client) => client.service("web"), call: ["service", "web"], answer: Service },
+  {
+    operation: "service",
+    ask: (client) => client.service("web"),
+    call: ["service", "web"],
+    response: Service,
+  },
   {
     operation: "clusterTasks",
     ask: (client) => client.clusterTasks({ filters: { node: ["east"] } }),
     call: ["clusterTasks", { node: ["east"] }],
-    answer: Task.array(),
+    response: Task.array(),
   },
-  { operation: "tasks", ask: (client) => client.tasks("web"), call: ["tasks", "web"], answer: Task.array() },
+  {
+    operation: "tasks",
+    ask: (client) => client.tasks("web"),
+    call: ["tasks", "web"],
+    response: Task.array(),
+  },
   {
     operation: "serviceProgress",
     ask: (client) => collectAll(client.serviceProgress({ Services: ["web"] })),
     call: ["serviceProgress", ["web"]],
-    answer: ServiceProgress.array(),
+    response: ServiceProgress.array(),
   },
   {
     operation: "serviceLogs",
     ask: (client) => collectAll(client.serviceLogs("web", { tail: 3, since: "1m", follow: true })),
     call: ["serviceLogs", "web", { tail: 3, since: "1m", follow: true }],
-    answer: TaskOutput.array(),
+    response: TaskOutput.array(),
   },
   {
     operation: "updateService",
@@ -477,7 +487,7 @@ const cases: readonly Case[] = [
     operation: "runService",
     ask: (client) => client.runService("web", { Args: ["ls"] }),
     call: ["runService", "web", { Args: ["ls"], Env: [] }],
-    answer: ServiceRunTask,
+    response: ServiceRunTask,
   },
   {
     operation: "removeService",
@@ -492,74 +502,74 @@ const cases: readonly Case[] = [
       "app",
       { Networks: [], Secrets: [], Configs: [], Policies: [], Services: [], Prune: false },
     ],
-    answer: StackChange.array(),
+    response: StackChange.array(),
   },
   {
     operation: "applyPolicies",
     ask: (client) => client.applyPolicies({ Policies: [denyAll] }),
     call: ["applyPolicies", { Policies: [denyAll], DryRun: false }],
-    answer: PolicyReport,
+    response: PolicyReport,
   },
   {
     operation: "policies",
     ask: (client) => client.policies({ filters: { network: ["app"] } }),
     call: ["policies", { network: ["app"] }],
-    answer: PolicyInfo.array(),
+    response: PolicyInfo.array(),
   },
-  { operation: "policy", ask: (client) => client.policy("db"), call: ["policy", "db"], answer: PolicyInfo },
+  { operation: "policy", ask: (client) => client.policy("db"), call: ["policy", "db"], response: PolicyInfo },
   {
     operation: "removePolicies",
     ask: (client) => client.removePolicies({ Names: ["db"] }),
     call: ["removePolicies", ["db"]],
-    answer: PolicyReport,
+    response: PolicyReport,
   },
   {
     operation: "policyMatrix",
     ask: (client) => client.policyMatrix("app"),
     call: ["matrix", "app"],
-    answer: PolicyMatrix,
+    response: PolicyMatrix,
   },
   {
     operation: "flows",
     ask: async (client) => (await client.flows({ denied: true, port: "53/udp" }).next()).value,
     call: ["flows", { follow: false, denied: true, port: "53/udp" }],
-    answer: FlowReport,
+    response: FlowReport,
   },
   {
     operation: "removeStack",
     ask: (client) => client.removeStack("app"),
     call: ["removeStack", "app"],
-    answer: StackChange.array(),
+    response: StackChange.array(),
   },
   {
     operation: "images",
     ask: (client) => client.images({ filters: { label: ["a"] } }),
     call: ["images", { label: ["a"] }],
-    answer: Image.array(),
+    response: Image.array(),
   },
   {
     operation: "image",
     ask: (client) => client.image("org/app:1"),
     call: ["image", "org/app:1"],
-    answer: Image,
+    response: Image,
   },
   {
     operation: "pullImage",
     ask: (client) => collectAll(client.pullImage({ Name: "nginx" })),
     call: ["pullImage", { Name: "nginx", IfMissing: false }],
-    answer: PullProgress.array(),
+    response: PullProgress.array(),
   },
   {
     operation: "importImage",
     ask: (client) => client.importImage({ Path: "/box.tar", Name: "box" }),
     call: ["importImage", { Path: "/box.tar", Name: "box" }],
-    answer: Image,
+    response: Image,
   },
   {
     operation: "loadImages",
     ask: (client) => client.loadImages({ Path: "/box.tar" }),
     call: ["loadImages", { Path: "/box.tar" }],
-    answer: Image.array(),
+    response: Image.array(),
   },
   {
     operation: "tagImage",
@@ -570,13 +580,13 @@ const cases: readonly Case[] = [
     operation: "removeImage",
     ask: (client) => client.removeImage("org/app:1", { force: true }),
     call: ["removeImage", "org/app:1", { force: true }],
-    answer: ImageRemoval,
+    response: ImageRemoval,
   },
   {
     operation: "pruneImages",
     ask: (client) => client.pruneImages({ all: true }),
     call: ["pruneImages", { all: true }],
-    answer: ImageRemoval,
+    response: ImageRemoval,
   },
   {
     operation: "checkAuth",
@@ -587,15 +597,15 @@ const cases: readonly Case[] = [
     operation: "createVolume",
     ask: (client) => client.createVolume({ Name: "data" }),
     call: ["createVolume", { Name: "data", Labels: {}, Options: {} }],
-    answer: Volume,
+    response: Volume,
   },
   {
     operation: "volumes",
     ask: (client) => client.volumes({ filters: { label: ["a"] } }),
     call: ["volumes", { label: ["a"] }],
-    answer: Volume.array(),
+    response: Volume.array(),
   },
-  { operation: "volume", ask: (client) => client.volume("data"), call: ["volume", "data"], answer: Volume },
+  { operation: "volume", ask: (client) => client.volume("data"), call: ["volume", "data"], response: Volume },
   { operation: "removeVolume", ask: (client) => client.removeVolume("data"), call: ["removeVolume", "data"] },
   { operation: "clusterVolumes", ask: (client) => client.clusterVolumes(), call: ["clusterVolumes", {}] },
   {
@@ -628,31 +638,31 @@ const cases: readonly Case[] = [
     operation: "releaseVolume",
     ask: (client) => client.releaseVolume("data", { node: "node2" }),
     call: ["releaseVolume", "data", { node: "node2" }],
-    answer: VolumeRelease,
+    response: VolumeRelease,
   },
   {
     operation: "pruneVolumes",
     ask: (client) => client.pruneVolumes({ all: true, filters: { label: ["a"] } }),
     call: ["pruneVolumes", { label: ["a"] }],
-    answer: VolumeRemoval,
+    response: VolumeRemoval,
   },
   {
     operation: "createSecret",
     ask: (client) => client.createSecret({ Name: "password", Data: "AA==" }),
     call: ["createSecret", { Name: "password", Labels: {}, Data: "AA==" }],
-    answer: Created,
+    response: Created,
   },
   {
     operation: "secrets",
     ask: (client) => client.secrets({ filters: { label: ["a"] } }),
     call: ["secrets", { label: ["a"] }],
-    answer: Secret.array(),
+    response: Secret.array(),
   },
   {
     operation: "secret",
     ask: (client) => client.secret("password"),
     call: ["secret", "password"],
-    answer: Secret,
+    response: Secret,
   },
   {
     operation: "removeSecret",
@@ -663,15 +673,15 @@ const cases: readonly Case[] = [
     operation: "createConfig",
     ask: (client) => client.createConfig({ Name: "site", Data: "AA==" }),
     call: ["createConfig", { Name: "site", Labels: {}, Data: "AA==" }],
-    answer: Created,
+    response: Created,
   },
   {
     operation: "configs",
     ask: (client) => client.configs({ filters: { label: ["a"] } }),
     call: ["configs", { label: ["a"] }],
-    answer: Secret.array(),
+    response: Secret.array(),
   },
-  { operation: "config", ask: (client) => client.config("site"), call: ["config", "site"], answer: Secret },
+  { operation: "config", ask: (client) => client.config("site"), call: ["config", "site"], response: Secret },
   { operation: "removeConfig", ask: (client) => client.removeConfig("site"), call: ["removeConfig", "site"] },
   {
     operation: "containerStream",
@@ -691,12 +701,12 @@ const cases: readonly Case[] = [
 ];
 
 describe("API routes", () => {
-  for (const { operation, ask: rawRequest, call, answer } of cases)
+  for (const { operation, ask: rawRequest, call, response } of cases)
     it(`${operation} calls ${call === undefined ? "nothing" : JSON.stringify(call)}`, async () => {
       const { service, calls } = fakeService();
       await withServer(service, async ({ client, log }) => {
         const result = await rawRequest(client);
-        if (answer !== undefined) answer.parse(result);
+        if (response !== undefined) response.parse(result);
         assert.deepEqual(calls, call === undefined ? [] : [call]);
         assert.deepEqual(
           log.filter(({ level }) => level === "error"),

@@ -41,7 +41,7 @@ describe("list responses", () => {
       await turn();
       assert.ok(read < total / 5);
       assert.deepEqual(
-        log.map(({ level, fields }) => [level, fields.answered]),
+        log.map(({ level, fields }) => [level, fields.responded]),
         [["debug", false]],
       );
     });

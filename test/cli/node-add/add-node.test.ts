@@ -29,7 +29,7 @@ interface Fixture {
 async function add(t: TestContext, options: string, fixture: Fixture = {}) {
   const found = { architecture: "amd64", formats: "deb tar.gz", spare_mb: "9000", ...fixture.found };
   const scripts = new Map<string, string>();
-  const answer = async (what: string, script: string) => {
+  const respond = async (what: string, script: string) => {
     scripts.set(what, script.replace(/^printf .* \| sh -s -- /s, "")); // keeps only the options of install.sh
     if (what === "set up weft")
       return Object.entries(found)
@@ -44,11 +44,11 @@ async function add(t: TestContext, options: string, fixture: Fixture = {}) {
   await withServer(service, ({ socketPath }) =>
     withFakeSsh('[ "$1" = -G ] && echo hostname 203.0.113.7; exit', async ({ env, dir }) => {
       t.mock.method(RootShell.prototype, "login", async () => {});
-      t.mock.method(RootShell.prototype, "run", answer);
+      t.mock.method(RootShell.prototype, "run", respond);
       t.mock.method(RootShell.prototype, "temporaryDir", async () => "/staging");
       // The stream opens its file asynchronously, so read it before the directory is removed.
       t.mock.method(RootShell.prototype, "upload", async (content: AsyncIterable<Buffer>) =>
-        answer("upload", await text(content)),
+        respond("upload", await text(content)),
       );
       t.mock.method(RootShell.prototype, "connectToDaemon", () => ({
         connect: async () => net.connect(socketPath),

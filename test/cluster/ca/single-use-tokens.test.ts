@@ -79,8 +79,8 @@ for (const options of [{}, { wireguardSubnet: "198.19.0.0/16" }])
     const { cluster, first, newHost, issue, join } = await setUp(t, options);
     const [host, token] = [await newHost(), await issue()];
     const received: unknown[] = [];
-    cluster.exchanges.subscribe(({ caller, answer }) => {
-      if (caller === host) received.push(answer);
+    cluster.exchanges.subscribe(({ caller, response }) => {
+      if (caller === host) received.push(response);
     });
     const { manager } = first.node;
     const { node, wireguard } = await cluster.during(join(host, token));

@@ -23,7 +23,7 @@ const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 
 class TestManager {
   readonly #store = new MemoryStore();
   overlay: ClusterNetwork | undefined;
-  connection: "works" | "loses requests" | "loses answers" | "delays requests" = "works";
+  connection: "works" | "loses requests" | "loses responses" | "delays requests" = "works";
   /** Delayed requests whose senders have already timed out. */
   readonly #late: (() => Promise<unknown>)[] = [];
   requests = 0;
@@ -61,7 +61,7 @@ class TestManager {
         }: Parameters<ConstructorParameters<typeof NodeIpam>[0]["ask"]>[1],
       ) => {
         this.requests++;
-        const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
+        const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager responds");
         const { overlay, connection } = this;
         if (overlay === undefined || connection === "loses requests") throw unreachable;
         const wanted = {
@@ -76,7 +76,7 @@ class TestManager {
         if (connection === "delays requests") this.#late.push(assign);
         if (connection === "delays requests") throw unreachable;
         const given = await assign();
-        if (connection === "loses answers") throw unreachable;
+        if (connection === "loses responses") throw unreachable;
         return { Addresses: [...given.addresses], Revision: given.revision };
       },
       save: async (pool: string, record: PoolAddresses | undefined) => {
@@ -181,7 +181,7 @@ const steps = fc.array(
       "restart",
       "works",
       "loses requests",
-      "loses answers",
+      "loses responses",
       "delays requests",
     ),
   }),

@@ -18,11 +18,11 @@ import { DaemonLife } from "../simulation/daemon-life.ts";
 function setUp() {
   const time = new ClusterTime();
   const { clock } = new DaemonLife(time);
-  const state = { heartbeatTimeout: 12_000, NotReadyReason: "", answerMs: 0, fails: false };
+  const state = { heartbeatTimeout: 12_000, NotReadyReason: "", responseMs: 0, fails: false };
   const beats: (Heartbeat & { readonly at: number })[] = [];
   const shutdownNotices: ShutdownNotice[] = [];
   const respond = async () => {
-    await clock.sleep(state.answerMs);
+    await clock.sleep(state.responseMs);
     if (state.fails) throw new Error("no manager");
     return {};
   };
@@ -64,8 +64,8 @@ function setUp() {
 test("sends six heartbeats per timeout period, and retries a failed one within a second", async () => {
   for (const [change, expected] of [
     [{}, [0, 2000, 4000]],
-    [{ answerMs: 1500 }, [0, 2000, 4000]],
-    [{ answerMs: 30_000 }, [0, 4000]],
+    [{ responseMs: 1500 }, [0, 2000, 4000]],
+    [{ responseMs: 30_000 }, [0, 4000]],
     [{ fails: true }, [0, 1000, 2000, 3000, 4000]],
     [{ fails: true, heartbeatTimeout: 4800 }, [0, 800, 1600, 2400, 3200, 4000]],
   ] as const) {
@@ -92,7 +92,7 @@ test("sends an extra heartbeat only when the node's status or the heartbeat time
 
 test("sends a status change right after the in-flight heartbeat completes", async () => {
   const { time, state, heartbeats, times } = setUp();
-  state.answerMs = 300;
+  state.responseMs = 300;
   heartbeats.run();
   await time.run(100);
   state.NotReadyReason = "disk full";
@@ -102,13 +102,13 @@ test("sends a status change right after the in-flight heartbeat completes", asyn
 });
 
 test("a stopping daemon waits up to 10 s for the manager to acknowledge the shutdown", async () => {
-  for (const [answerMs, expected] of [
+  for (const [responseMs, expected] of [
     [9900, true],
     [10_100, false],
   ] as const) {
     const { time, state, beats, shutdownNotices, heartbeats } = setUp();
     heartbeats.run();
-    state.answerMs = answerMs;
+    state.responseMs = responseMs;
     const [isConfirmed] = await Promise.all([heartbeats.shutdownNotice("restart", []), time.run(11_000)]);
     assert.deepEqual(
       [isConfirmed, shutdownNotices],

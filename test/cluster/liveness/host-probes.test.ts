@@ -79,6 +79,6 @@ test("probes a host at most twice per second", async () => {
   );
   const node = newId(systemRandom);
   for (; now < 1000; now += 100) await probes.probe(node, { address, port: 1 });
-  const { answered, accepted } = probes.probe(node, { address, port: 1 });
-  assert.deepEqual([results, answered, accepted], [[], 400, 0]);
+  const { replied, accepted } = probes.probe(node, { address, port: 1 });
+  assert.deepEqual([results, replied, accepted], [[], 400, 0]);
 });

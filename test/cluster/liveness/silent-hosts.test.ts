@@ -22,7 +22,7 @@ function verdict(replies: Readonly<Record<string, string>>, Reason?: string, int
     clock: { monotonic: () => now },
     probes: {
       probe: (_: string, { address }: { address: string }) => ({
-        answered: since(address in replies),
+        replied: since(address in replies),
         accepted: since(replies[address] === "accepts"),
         refusedSince: Number.POSITIVE_INFINITY,
       }),

@@ -52,9 +52,9 @@ test("a reconnecting node gets incremental updates instead of the full cluster s
   const { cluster } = fixture;
   await fixture.serve("web", { Replicas: 3 });
   const fullSyncs: string[][] = [];
-  cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+  cluster.exchanges.subscribe(({ caller, operation, response }) => {
     if (caller !== fixture.host(3) || operation !== "records") return;
-    const { Complete, Records } = RecordChanges.parse(answer);
+    const { Complete, Records } = RecordChanges.parse(response);
     if (Complete) fullSyncs.push(Object.keys(Records));
   });
   const before = fixture.host(3).node.records.entries().length;

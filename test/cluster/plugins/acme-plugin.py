@@ -99,8 +99,8 @@ def join(db, message):
     return {"InterfaceName": {"SrcName": f"ac{name}", "DstPrefix": "eth"}, "DisableGatewayService": True}
 
 
-def constant(answer):
-    return lambda db, message: answer
+def constant(response):
+    return lambda db, message: response
 
 
 METHODS = {
@@ -129,23 +129,23 @@ class Handler(http.server.BaseHTTPRequestHandler):
         method = self.path[1:]
         message = json.loads(self.rfile.read(int(self.headers["Content-Length"])) or "{}")
         if method not in METHODS:
-            return self.answer(404, {})
+            return self.respond(404, {})
         db = sqlite3.connect(database, timeout=30)
         try:
             with db:
                 db.execute("insert into calls values (?, ?)", [node, method])
-                answer = METHODS[method](db, message) or {}
+                response = METHODS[method](db, message) or {}
                 fault = db.execute("delete from faults where method = ? returning fault", [method]).fetchall()
         except Exception as error:
-            answer, fault = {"Err": repr(error)}, []
+            response, fault = {"Err": repr(error)}, []
         db.close()
         if fault == [("die",)]:
             os._exit(9)
         if fault == [("hang",)]:
             threading.Event().wait()
-        self.answer(200, answer)
+        self.respond(200, response)
 
-    def answer(self, status, body):
+    def respond(self, status, body):
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())

@@ -39,11 +39,11 @@ export class FakePlugin {
     }));
   }
 
-  async answer<T>(host: string, method: string, argument: unknown, work: () => T): Promise<T> {
+  async respond<T>(host: string, method: string, argument: unknown, work: () => T): Promise<T> {
     this.calls.push(`${host} ${method} ${argument ?? ""}`.trim());
-    const answer = work();
+    const result = work();
     await this.beforeReply(method);
-    return answer;
+    return result;
   }
 
   #ipam(host: string): IpamDriver {
@@ -54,12 +54,12 @@ export class FakePlugin {
       capabilities: { requiresMacAddress: true, requiresRequestReplay: this.needsReplay },
       defaultAddressSpaces: { local: "here", global: "all" },
       requestPool: ({ pool, options }) =>
-        this.answer(host, "requestPool", pool, () => {
+        this.respond(host, "requestPool", pool, () => {
           const given = this.#allocate(options, pool === undefined ? this.pools : [pool]);
           return { poolId: `${this.run} ${given}`, pool: parsePrefix(given), data: this.poolData };
         }),
       requestAddress: (poolId, { address, options }) =>
-        this.answer(host, "requestAddress", address, () => {
+        this.respond(host, "requestAddress", address, () => {
           const [run, pool = ""] = poolId.split(" ");
           if (!this.allocated.has(pool) || Number(run) !== this.run)
             throw new WeftError("INVALID_DRIVER_RESPONSE", "there is no such pool");
@@ -71,9 +71,9 @@ export class FakePlugin {
           };
         }),
       releasePool: (poolId) =>
-        this.answer(host, "releasePool", poolId.slice(2), () => void this.allocated.delete(poolId.slice(2))),
+        this.respond(host, "releasePool", poolId.slice(2), () => void this.allocated.delete(poolId.slice(2))),
       releaseAddress: (_, address) =>
-        this.answer(host, "releaseAddress", address, () => void this.allocated.delete(address)),
+        this.respond(host, "releaseAddress", address, () => void this.allocated.delete(address)),
     };
   }
 
@@ -123,14 +123,14 @@ class FakeDriver extends NativeDriver {
   }
 
   allocateNetwork({ id, name, options }: Omit<DriverNetwork, "answer">, others: readonly unknown[]) {
-    return this.#plugin.answer(this.#host, "allocateNetwork", name, () => {
+    return this.#plugin.respond(this.#host, "allocateNetwork", name, () => {
       this.#plugin.networks.set(id, options);
       return { number: options.number ?? String(others.length + 1) };
     });
   }
 
   freeNetwork(id: Id) {
-    return this.#plugin.answer(
+    return this.#plugin.respond(
       this.#host,
       "freeNetwork",
       undefined,

@@ -11,14 +11,14 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 
 test("lists the container IPs that an IPAM plugin has allocated for a network, in ascending order", async () => {
   const [store, network, other] = [new MemoryStore(), newId(systemRandom), newId(systemRandom)];
-  const answer = (last: number) => parseAddress(`10.0.0.${last}`);
+  const response = (last: number) => parseAddress(`10.0.0.${last}`);
   const leases = [
-    { answer: answer(10) },
-    { answer: answer(9) },
+    { response: response(10) },
+    { response: response(9) },
     {},
-    { answer: answer(1), isReserved: true },
-    { answer: answer(2), isReleasing: true },
-    { answer: answer(3), network: other, plugin: "other" },
+    { response: response(1), isReserved: true },
+    { response: response(2), isReleasing: true },
+    { response: response(3), network: other, plugin: "other" },
   ] as const;
   const common = { plugin: "acme", network, poolId: "1", pool: parsePrefix("10.0.0.0/24") };
   await store.transact((transaction) => {

@@ -22,7 +22,7 @@ export interface RpcExchange {
   /** The route's name, such as `heartbeat`. */
   readonly operation: string;
   readonly body?: unknown;
-  readonly answer: unknown;
+  readonly response: unknown;
 }
 
 /**

@@ -61,13 +61,13 @@ export class MemoryServer {
       const { name: operation, body } = request;
       const reply = await handle(request, bytes);
       if (reply.kind === "result") {
-        observe({ operation, body, answer: reply.value });
+        observe({ operation, body, response: reply.value });
         return reply;
       }
       const serve = (stream: Duplex) => {
         const write = stream.write.bind(stream);
         stream.write = (line: string) => {
-          observe({ operation, answer: JSON.parse(line) });
+          observe({ operation, response: JSON.parse(line) });
           return write(line);
         };
         reply.serve(stream);

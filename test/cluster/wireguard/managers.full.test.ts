@@ -87,7 +87,7 @@ clusterTest(
     ] as const;
     for (const [place, address] of requests)
       await until(
-        `${address} answers`,
+        `${address} responds`,
         async () => (await httpGet(place, `http://${address}/`)) === task?.Name,
       );
     const wget = ["--rootfs", "/var/lib/rootfs", "wget", "-qO-", "http://web/"];

@@ -151,7 +151,7 @@ wgTest("a node reaches the manager through the tunnel if the manager port is blo
 
 wgTest("private keys never appear in RPCs, cluster records or logs", async (s, cluster) => {
   const messages: unknown[] = [];
-  cluster.exchanges.subscribe(({ body, answer }) => messages.push(body, answer));
+  cluster.exchanges.subscribe(({ body, response }) => messages.push(body, response));
   const hosts = [await s.add(), await s.add()] as const;
   const everything = [messages, cluster.log, [...hosts[0].managerStore.range("")], hosts[1].kernel.all()];
   const shared = inspect(everything, { depth: null, maxArrayLength: null });

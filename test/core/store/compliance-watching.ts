@@ -102,13 +102,13 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
 
     test("a watcher may start a transaction", async (t) => {
       const store = await make(t);
-      let answer: Promise<unknown> | undefined;
-      store.watch("question", () => {
-        answer = store.transact((tx) => tx.put("answer", tx.get("question")));
+      let response: Promise<unknown> | undefined;
+      store.watch("request", () => {
+        response = store.transact((tx) => tx.put("response", tx.get("request")));
       });
-      await store.transact((tx) => tx.put("question", 42));
-      await answer;
-      assert.equal(store.get("answer"), 42);
+      await store.transact((tx) => tx.put("request", 42));
+      await response;
+      assert.equal(store.get("response"), 42);
     });
   });
 }

@@ -52,7 +52,7 @@ const healthy: ProbeResults = {
     echo: 1,
     hasMissedEcho: false,
     encryptedEcho: undefined,
-    gossipPing: "answered",
+    gossipPing: "replied",
     tunnelTcp: "accepted",
   },
   ...{ gossipTcp: "accepted", manager: undefined, isAlive: true },

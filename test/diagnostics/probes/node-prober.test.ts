@@ -33,7 +33,7 @@ async function probingCluster(size: number) {
       return {
         ...tunnel,
         encryptedEcho: undefined,
-        gossipPing: "answered",
+        gossipPing: "replied",
         gossipTcp: "accepted",
         manager: undefined,
         isAlive: true,
@@ -113,7 +113,7 @@ for (const [name, probes, bursts, expected] of [
     [],
     ["7946/tcp from host1 to host2 is blocked"],
   ],
-  ["sends no bursts in the background while all echoes are answered", [], [40, 40], []],
+  ["sends no bursts in the background while all echoes get a reply", [], [40, 40], []],
   ["measures packet loss after a missed echo", [missed], [40, 40], [partial]],
   ["ignores packet loss that a second burst does not confirm", [missed], [40, 0], []],
   ["does not mistake partial loss for a blocked tunnel", [noTunnel, noTunnel], [40, 40], [partial]],

@@ -68,7 +68,7 @@ test("probes a peer's plain tunnel, encrypted tunnel, gossip port and manager po
     const { echo, encryptedEcho, ...others } = await first.probes.probe(two, true);
     assert.deepEqual([typeof echo, typeof encryptedEcho], ["number", "number"]);
     assert.deepEqual(others, {
-      ...{ gossipPing: "answered", gossipTcp: "refused", manager: "refused" },
+      ...{ gossipPing: "replied", gossipTcp: "refused", manager: "refused" },
       ...{ hasMissedEcho: false, etcd: undefined, tunnelTcp: "accepted", isAlive: true },
     });
     assert.deepEqual([[...first.heard], [...second.heard]], [[], [`${one.id} true`]]);

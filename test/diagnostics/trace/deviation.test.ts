@@ -105,7 +105,7 @@ describe("a notrack rule", () => {
   });
 });
 
-describe("a redirect that gets an answer", () => {
+describe("a redirect that gets a reply", () => {
   const redirect = { effect: "nat", after: { destination: remote } } as const;
 
   it("leaves an external address reachable and names the rule", () => {

@@ -60,12 +60,12 @@ const arrival: TraceEvent = {
 };
 
 for (const address of ["127.0.0.1", "::1"])
-  test(`a padded SYN to ${address} is answered without reaching the application`, () =>
+  test(`a padded SYN to ${address} gets a reply without reaching the application`, () =>
     withNetns(1, async ([netns]) => {
       const server = listenIn(netns);
       const packet = (size: number, more = {}) => send(netns, { kind: "packet", ...more }, { address, size });
       const { result, errno } = await packet(1500);
-      assert.deepEqual([result, errno], ["answered", undefined]);
+      assert.deepEqual([result, errno], ["replied", undefined]);
       assert.equal((await packet(1501)).errno, "EMSGSIZE");
       assert.equal((await packet(1500, { port: 81 })).errno, "ECONNREFUSED");
       assert.equal(sys.acceptNow(server), undefined);
@@ -81,7 +81,7 @@ for (const deferSeconds of [0, 30])
       const server = listenIn(netns);
       sys.setsockopt(server, sys.IPPROTO_TCP, TCP_DEFER_ACCEPT, deferSeconds);
       const inspect = () => inspectSockets(netns.path, { protocol: "tcp" }, [arrival], instantClock());
-      assert.equal((await send(netns, {})).result, "answered");
+      assert.equal((await send(netns, {})).result, "replied");
       assert.deepEqual((await inspect()).unaccepted, [0]);
       const connection = sys.acceptNow(server) ?? assert.fail();
       assert.deepEqual(await inspect(), { unaccepted: [], symptoms: [] });

@@ -17,7 +17,7 @@ type Sent = rpcs.ProbeSpec & rpcs.Packet & { readonly count: number };
 interface Network {
   /** Returns the name of the recording that shows what happens to a probe, unless it gets through. */
   readonly loses?: (probe: Sent) => string | false;
-  readonly answers?: (probe: Sent) => Partial<ProbeOutcome> | false;
+  readonly replies?: (probe: Sent) => Partial<ProbeOutcome> | false;
   /** Edits the report of the server's node. */
   readonly edit?: (report: NodeReport) => void;
   readonly isDualStack?: boolean;
@@ -34,7 +34,7 @@ async function traceIn(network: Network, request: object = {}) {
     sent.push(probe);
     const name = network.loses?.(probe);
     const recording = name ? recordingOf(name) : healthy(packet.address.includes(":"));
-    return { ...recording, outcome: { ...recording.outcome, ...network.answers?.(probe) } };
+    return { ...recording, outcome: { ...recording.outcome, ...network.replies?.(probe) } };
   };
   let round: ReturnType<typeof send>[] = [];
   const reportOf = (node: number) => {
@@ -43,7 +43,7 @@ async function traceIn(network: Network, request: object = {}) {
       reports[
         Math.max(
           0,
-          round.findIndex(({ outcome }) => outcome.result !== "answered"),
+          round.findIndex(({ outcome }) => outcome.result !== "replied"),
         )
       ] ?? assert.fail(),
     );
@@ -152,11 +152,11 @@ const cases: Readonly<Record<string, readonly [Network, RegExp]>> = {
     /^ok .* pings get through/,
   ],
   "one backend that closes immediately": [
-    { tasks: 3, answers: ({ count }) => count === 1 && { result: "closed" } },
+    { tasks: 3, replies: ({ count }) => count === 1 && { result: "closed" } },
     /^reset .* Other backends/,
   ],
   "backends that all close immediately": [
-    { tasks: 3, answers: ({ kind }) => (kind === "connect" || kind === "hold") && { result: "closed" } },
+    { tasks: 3, replies: ({ kind }) => (kind === "connect" || kind === "hold") && { result: "closed" } },
     /^ok .* closed the connection/,
   ],
   "a black hole": [
@@ -171,7 +171,7 @@ const cases: Readonly<Record<string, readonly [Network, RegExp]>> = {
     { loses: ({ protocol }) => protocol === "icmp" && blocked },
     /^ok .* Full-size replies were not tested/,
   ],
-  "fragmented replies": [{ answers: () => ({ reply: "fragmented" }) }, /^ok .* only as fragments/],
+  "fragmented replies": [{ replies: () => ({ reply: "fragmented" }) }, /^ok .* only as fragments/],
   "a frozen server": [inServer({ unaccepted: [0] }), /^not-accepting /],
   "a server that can't be inspected": [
     inServer({ unaccepted: undefined }),
@@ -187,7 +187,7 @@ const cases: Readonly<Record<string, readonly [Network, RegExp]>> = {
   ],
   "a stalled connection": [inServer({ symptoms: ["retransmitting", "unacknowledged"] }), /^stalled /],
   "a slow reader": [inServer({ symptoms: ["blocked"] }), /^ok .* not reading/],
-  "a reset after the handshake": [{ answers: () => ({ result: "reset" }) }, /^reset /],
+  "a reset after the handshake": [{ replies: () => ({ result: "reset" }) }, /^reset /],
   "a dual-stack name whose IPv6 path is blocked": [
     { isDualStack: true, loses: ({ address }) => address.includes(":") && "only IPv6 is dropped" },
     /^firewall .* IPv4 works/,
@@ -220,9 +220,9 @@ test("judges an HTTP request by its status and the phase that failed", async () 
     [{ status: 200, failure: { phase: "Body" } }, undefined, /^http .* timed out/],
     [{ status: 200, failure: { phase: "Body" } }, "fragmented", /^mtu /],
   ] as const) {
-    const answers = ({ request }: Sent) =>
+    const replies = ({ request }: Sent) =>
       request ? { http: { timings: { Connect: 2 }, bodyBytes: 0, ...http } } : { reply };
-    const { summary, Timings } = await traceIn({ answers }, { Http: { Path: "/", TLS: false } });
+    const { summary, Timings } = await traceIn({ replies }, { Http: { Path: "/", TLS: false } });
     assert.match(summary, expected);
     assert.deepEqual(Timings, { DNS: 1, Connect: 2 });
   }

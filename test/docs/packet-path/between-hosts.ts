@@ -128,7 +128,7 @@ async function trace(from: LabHost, to: LabHost): Promise<string> {
       await until(`br_netfilter is enabled on ${host.name}`, () =>
         host.run(() => readFileSync("/proc/sys/net/bridge/bridge-nf-call-iptables", "utf8").startsWith("1")),
       );
-    const datagram = { to: [to.address, serverPort], ends: "answered" } as const;
+    const datagram = { to: [to.address, serverPort], ends: "replied" } as const;
     const journey = await followDatagram(from.sandbox, datagram, tracers);
     const forward = journey.slice(0, journey.findIndex(({ place: netns }) => netns === to.sandbox.name) + 1);
     return hopTable(forward, { links: new Map(), ports: namedPorts }, { brief: true });

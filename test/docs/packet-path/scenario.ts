@@ -16,7 +16,7 @@ export interface PathScenario {
   readonly source?: string;
   readonly to: readonly [address: string, port: number];
   readonly message?: Buffer;
-  readonly ends: "answered" | "dropped";
+  readonly ends: "replied" | "dropped";
   /** Whether bridged frames traverse the IP hooks. Defaults to true, matching br_netfilter's default. */
   readonly bridgeNetfilter?: boolean;
   /** Modifies the topology for this scenario and all later ones. */
@@ -91,7 +91,7 @@ export async function followDatagram(
   return journeyOf(from.name, seen);
 }
 
-/** Resolves once the datagram has been answered or dropped, whichever is expected. */
+/** Resolves once the datagram has got a reply or been dropped, whichever is expected. */
 async function send(
   from: NamedNetns,
   { to: [address, port], source, message = Buffer.from("hello"), ends }: Datagram,
@@ -99,10 +99,10 @@ async function send(
 ): Promise<void> {
   const socket = await bindUdp(from, source ?? (address.includes(":") ? "::" : "0.0.0.0"), clientPort);
   try {
-    const answered = once(socket, "message", { signal: AbortSignal.timeout(timeoutMs) });
-    answered.catch(() => {}); // not awaited when a drop is expected
+    const replied = once(socket, "message", { signal: AbortSignal.timeout(timeoutMs) });
+    replied.catch(() => {}); // not awaited when a drop is expected
     socket.send(message, port, address);
-    if (ends === "answered") await answered;
+    if (ends === "replied") await replied;
     else await until("the datagram is dropped", () => tracers.some(({ sawDrop }) => sawDrop));
   } finally {
     await closed(socket);

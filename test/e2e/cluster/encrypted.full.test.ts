@@ -30,11 +30,9 @@ async function assertNoLoss(
   const [, sent, received] = /(\d+) packets transmitted, (\d+) packets received/.exec(await printed) ?? [];
   assert.ok(Number(sent) > 5, `${sent} pings`);
   assert.ok(Number(sent) - Number(received) <= 1, `${sent} sent, ${received} received`); // last may be in flight
-  const answered = new Set(
-    Array.from((await printed).matchAll(/seq=(\d+)/g), ([, number]) => Number(number)),
-  );
+  const replied = new Set(Array.from((await printed).matchAll(/seq=(\d+)/g), ([, number]) => Number(number)));
   for (let number = 0; number < Number(sent) - 1; number++)
-    assert.ok(answered.has(number), `ping ${number} of ${sent} was lost`);
+    assert.ok(replied.has(number), `ping ${number} of ${sent} was lost`);
 }
 
 /** Waits until `from` can ping `to`. Early packets may arrive before the peer learns of the sender. */

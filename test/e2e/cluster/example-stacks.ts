@@ -117,12 +117,12 @@ export function runShopScenario(fixture: ClusterFixture): Promise<void> {
       for (const service of ["shop_proxy", "shop_app", "shop_cache"])
         await settled(one, service, (tasks) => tasks.every(({ Node }) => Node !== three.name));
     } finally {
-      const { answers, failures } = await load.stop();
+      const { responses, failures } = await load.stop();
       assert.deepEqual(
-        [failures, Object.keys(answers).filter((page) => !page.startsWith("shop "))],
+        [failures, Object.keys(responses).filter((page) => !page.startsWith("shop "))],
         [[], []],
       );
-      console.log(`${Object.values(answers).reduce((sum, count) => sum + count, 0)} requests, none failed`);
+      console.log(`${Object.values(responses).reduce((sum, count) => sum + count, 0)} requests, none failed`);
     }
     assert.match(
       await weft(["stack", "logs", "shop"]),

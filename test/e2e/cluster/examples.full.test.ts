@@ -197,15 +197,15 @@ clusterTest(
       ['up{job="services",team="shop"}', 1],
       ['orders{job="tasks",team="shop"}', 3],
     ] as const) {
-      let answer = "";
+      let response = "";
       const isFound = async () => {
-        answer = await httpGet(
+        response = await httpGet(
           outside,
           `http://${one.ipv4}:9090/api/v1/query?query=${encodeURIComponent(`count(${query})`)}`,
         );
-        return answer.includes(`,"${count}"]`);
+        return response.includes(`,"${count}"]`);
       };
-      await until(`${query} has ${count} series`, isFound, () => answer);
+      await until(`${query} has ${count} series`, isFound, () => response);
     }
   },
 );

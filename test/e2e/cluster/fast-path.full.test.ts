@@ -167,9 +167,9 @@ clusterTest("a rolling update loses no keep-alive request", async ({ nodes: [one
     await until(`${node.name} has cached its path`, async () => (await hitsOf(node)) > before + 100);
   }
   await one.ok("service", "update", "--env", "LEVEL=debug", "api");
-  for (const { answers, failures } of await Promise.all(loads.map(({ stop }) => stop()))) {
+  for (const { responses, failures } of await Promise.all(loads.map(({ stop }) => stop()))) {
     assert.deepEqual(failures, []);
-    assert.ok(Object.keys(answers).length > 1);
+    assert.ok(Object.keys(responses).length > 1);
   }
 });
 

@@ -276,7 +276,7 @@ async function disabledIpv6(
   const get = (host: string) =>
     outside.exec("timeout", "10", "busybox", "wget", "-qO-", `http://${host}:8090/cgi-bin/who`);
   for (const host of [one.ipv4, `[${one.ipv6}]`])
-    await until(`${host} answers`, () => get(host).then(Boolean, () => false));
+    await until(`${host} responds`, () => get(host).then(Boolean, () => false));
   await run("kill plain peer");
   await run("rm --force plain peer");
 }
@@ -324,7 +324,7 @@ async function options(
   ])
     assert.match(seen, part);
   for (const port of [8081, 8082])
-    await until(`port ${port} answers`, () =>
+    await until(`port ${port} responds`, () =>
       outside.exec("timeout", "10", "busybox", "wget", "-qO-", `http://${one.ipv4}:${port}/cgi-bin/who`).then(
         (page) => page.endsWith(outsideAddresses.ipv4),
         () => false,

@@ -68,14 +68,14 @@ clusterTest(
     assert.equal(await lab.ok("exec", two.name, ...ctr, ...fetch, `http://${IPAddress}/`), "web-1");
 
     // The Service balances across both pods, whether the client is one of the pods or a non-Kubernetes host.
-    const answers = new Set<string>();
+    const responses = new Set<string>();
     const service = {
       "a pod": () => fromPod(`http://${serviceAddress}/`),
       "another host": () => three.exec("busybox", ...fetch, `http://${one.ipv4}:30080/`),
     };
     for (const [client, request] of Object.entries(service)) {
-      answers.clear();
-      await until(`${client} has reached both pods`, async () => answers.add(await request()).size === 2);
+      responses.clear();
+      await until(`${client} has reached both pods`, async () => responses.add(await request()).size === 2);
     }
     assert.equal(await three.exec("busybox", ...fetch, `http://${two.ipv4}:8080/`), "web-2");
 

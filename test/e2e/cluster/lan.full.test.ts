@@ -99,7 +99,7 @@ function canPing(from: LabNetns, address: string): Promise<boolean> {
 }
 
 async function untilReached(from: LabNetns, addresses: readonly string[]): Promise<void> {
-  await Promise.all(addresses.map((address) => until(`${address} answers`, () => canPing(from, address))));
+  await Promise.all(addresses.map((address) => until(`${address} responds`, () => canPing(from, address))));
 }
 
 clusterTest(

@@ -6,7 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 
 const [count, perSecond, keepAlive, ...urls] = process.argv.slice(2);
 const agent = keepAlive === "true" && new Agent({ keepAlive: true, maxSockets: 1 });
-const answers: Record<string, number> = {};
+const responses: Record<string, number> = {};
 const failures: string[] = [];
 const start = performance.now();
 let sent = 0;
@@ -20,7 +20,7 @@ async function request(url: string): Promise<void> {
         reject,
       );
     });
-    answers[body.trim()] = (answers[body.trim()] ?? 0) + 1;
+    responses[body.trim()] = (responses[body.trim()] ?? 0) + 1;
   } catch (error) {
     failures.push(`${new Date().toISOString()} ${url}: ${error}`);
   }
@@ -35,5 +35,5 @@ async function client(): Promise<void> {
 }
 
 await Promise.all(Array.from({ length: 4 }, client)); // busybox httpd has a listen backlog of nine
-console.log(JSON.stringify({ answers, failures }));
+console.log(JSON.stringify({ responses, failures }));
 process.stdin.destroy();

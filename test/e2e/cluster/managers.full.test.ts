@@ -140,7 +140,7 @@ test("etcd accepts peer connections from managers but not workers", async () => 
     return node(from).exec(
       process.execPath,
       "-e",
-      `https.get(${options}, (answer) => answer.pipe(process.stdout)).on("timeout", () => process.exit(1))`,
+      `https.get(${options}, (response) => response.pipe(process.stdout)).on("timeout", () => process.exit(1))`,
     );
   };
   const etcdCert = await signer.authority.certifyEtcd(idOf("manager"), request);

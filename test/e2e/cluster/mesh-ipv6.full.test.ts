@@ -104,8 +104,8 @@ clusterTest("IPv6 clients of a default stack keep their address", async (fixture
   await settled(one, "site_dual");
   const load = startLoad(outside, urlsOf(nodes, 8080), { perSecond: 30 });
   await one.ok("service", "update", "--force", "site_dual");
-  const { answers, failures } = await load.stop();
-  assert.deepEqual([Object.keys(answers), failures], [[client], []]);
+  const { responses, failures } = await load.stop();
+  assert.deepEqual([Object.keys(responses), failures], [[client], []]);
 
   for (const [cidr, seen] of [
     [`${outsideAddresses.ipv4}/32`, ""],

@@ -20,13 +20,16 @@ clusterTest(
     for (const { ipv4, ipv6 } of nodes) {
       const urls = [`http://${ipv4}:8080/`, `http://[${ipv6}]:8080/`];
       await untilReached(outside, urls, tasks);
-      const { answers, failures } = await startLoad(outside, urls, { count: 3000, perSecond: 5000 }).result();
+      const { responses, failures } = await startLoad(outside, urls, {
+        count: 3000,
+        perSecond: 5000,
+      }).result();
       assert.deepEqual(failures, []);
       assert.deepEqual(
-        Object.keys(answers).sort(),
+        Object.keys(responses).sort(),
         tasks.map(({ Name }) => Name),
       );
-      assert.ok(Math.max(...Object.values(answers)) <= 1300, JSON.stringify(answers));
+      assert.ok(Math.max(...Object.values(responses)) <= 1300, JSON.stringify(responses));
     }
     const clients: string[] = [];
     for await (const { Text } of one.client.serviceLogs("frontend"))
@@ -71,9 +74,9 @@ clusterTest(
     const drained = (await reachAll())[0]?.Node ?? "";
     await one.ok("node", "update", "--availability", "drain", drained);
     await settled(one, "frontend", (tasks) => tasks.every(({ Node }) => Node !== drained));
-    for (const { answers, failures } of await Promise.all(loads.map(({ stop }) => stop()))) {
+    for (const { responses, failures } of await Promise.all(loads.map(({ stop }) => stop()))) {
       assert.deepEqual(failures, []);
-      assert.equal(Object.keys(answers).length, 10 + 2 + 1);
+      assert.equal(Object.keys(responses).length, 10 + 2 + 1);
     }
     await one.ok("node", "update", "--availability", "active", drained);
   },

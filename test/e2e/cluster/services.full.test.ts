@@ -48,8 +48,8 @@ clusterTest(
     await one.ok("node", "update", "--label-add", "weft.weight=4", "node3");
     const heavy = tasks.find(({ Node }) => Node === "node3")?.Name ?? "";
     await until("the task on node3 gets most requests", async () => {
-      const { answers } = await startLoad(client, [`http://${vip}/`], { count: 60 }).result();
-      return (answers[heavy] ?? 0) > 35;
+      const { responses } = await startLoad(client, [`http://${vip}/`], { count: 60 }).result();
+      return (responses[heavy] ?? 0) > 35;
     });
     await one.ok("node", "update", "--label-rm", "weft.weight", "node3");
 

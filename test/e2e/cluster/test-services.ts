@@ -36,7 +36,7 @@ export async function settled(
 
 export interface LoadResult {
   /** Response counts, keyed by body. */
-  readonly answers: Readonly<Record<string, number>>;
+  readonly responses: Readonly<Record<string, number>>;
   readonly failures: readonly string[];
 }
 

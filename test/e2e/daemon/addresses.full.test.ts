@@ -41,7 +41,7 @@ suite("addresses", () => {
     const follow = async (daemon: TestDaemon, command: string, reached: readonly string[]) => {
       await daemon.ok(...command.split(" ").slice(1));
       await daemon.ok("run", "-d", "--name", "client", "--network", "lan", "--rootfs", "/", "sleep", "1000");
-      for (const address of reached) await until(`${address} answers`, () => canPing(daemon, address));
+      for (const address of reached) await until(`${address} responds`, () => canPing(daemon, address));
       await daemon.ok("rm", "-f", "client");
       await daemon.ok("network", "rm", "lan");
     };

@@ -46,7 +46,7 @@ class Client {
   state: ClientState = { networks: [], boxes: {} };
   pending: Operation | undefined;
   readonly reported = new Map<string, ReportedState>();
-  answered = 0;
+  completed = 0;
 
   constructor(number: number) {
     this.#number = number;
@@ -81,7 +81,7 @@ class Client {
     this.forget(operation);
     this.state = stateAfter(this.state, operation);
     this.pending = undefined;
-    this.answered++;
+    this.completed++;
   }
 
   /** Discards any recorded container state that `operation` may have changed. */
@@ -233,8 +233,8 @@ suite("daemon crashes under load", () => {
           throw new Error(`after kill ${round} with WEFT_CRASH_SEED=${seed}`, { cause: error });
         }
       }
-      const answered = clients.reduce((sum, client) => sum + client.answered, 0);
-      assert.ok(answered > kills, `only ${answered} operations completed`);
+      const completed = clients.reduce((sum, client) => sum + client.completed, 0);
+      assert.ok(completed > kills, `only ${completed} operations completed`);
       await daemon.kill("SIGTERM");
       await assertStoreClean(daemon);
     }));

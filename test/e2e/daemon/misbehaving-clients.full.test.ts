@@ -81,15 +81,15 @@ suite("misbehaving API clients", () => {
         const send = async () => {
           const socket = await connectTo(daemon.socketPath);
           socket.write(head("Transfer-Encoding: chunked\r\n"));
-          const answer = readToEnd(socket);
+          const response = readToEnd(socket);
           const chunk = Buffer.concat([
             Buffer.from("10000\r\n"),
             Buffer.alloc(65_536, 0x20),
             Buffer.from("\r\n"),
           ]);
-          const taken = await sendUntilRejected(socket, { chunk, bytes: 100 * megabyte, answer });
+          const taken = await sendUntilRejected(socket, { chunk, bytes: 100 * megabyte, response });
           assert.ok(taken < 4 * megabyte, `the kernel accepted ${taken} bytes`);
-          assert.match(await answer, /^HTTP\/1.1 413 .*"code":"BODY_TOO_LARGE"/s);
+          assert.match(await response, /^HTTP\/1.1 413 .*"code":"BODY_TOO_LARGE"/s);
           socket.destroy();
         };
         await Promise.all(Array.from({ length: 20 }, send));
@@ -105,7 +105,7 @@ suite("misbehaving API clients", () => {
         const clients = Array.from({ length: 500 }, () => new WeftClient({ socketPath: daemon.socketPath }));
         for (const _ of ["first", "again"]) {
           const responses = await Promise.all(clients.map((client) => client.networks()));
-          for (const answer of responses) assert.equal(answer.length, 3);
+          for (const response of responses) assert.equal(response.length, 3);
         }
         const names = await Promise.all(
           clients.slice(0, 20).map(async (client, i) => client.createNetwork({ Name: `n${i}` })),

@@ -24,13 +24,13 @@ const commonFaults = (method: string): readonly Case[] => [
 
 const networkFaults: readonly Case[] = [
   ["Plugin.Activate", { text: "%%%" }, /responded to Plugin\.Activate with status 200 and body "%%%"/],
-  ["Plugin.Activate", { answer: { Implements: 7 } }, /plugin \S+ does not implement NetworkDriver/],
-  ["IpamDriver.RequestPool", { answer: { Pool: 7 } }, /returned 7 for IpamDriver\.RequestPool, expected/],
-  ["IpamDriver.RequestPool", { answer: { Pool: "fd00::/64" } }, /expected an IPv4 pool/],
-  ["IpamDriver.RequestPool", { idle: true, answer: {} }, /expected a pool with a PoolID/],
+  ["Plugin.Activate", { response: { Implements: 7 } }, /plugin \S+ does not implement NetworkDriver/],
+  ["IpamDriver.RequestPool", { response: { Pool: 7 } }, /returned 7 for IpamDriver\.RequestPool, expected/],
+  ["IpamDriver.RequestPool", { response: { Pool: "fd00::/64" } }, /expected an IPv4 pool/],
+  ["IpamDriver.RequestPool", { idle: true, response: {} }, /expected a pool with a PoolID/],
   [
     "IpamDriver.RequestAddress",
-    { idle: true, answer: { Address: "10.5.0.1/24" } },
+    { idle: true, response: { Address: "10.5.0.1/24" } },
     /returned address 10\.5\.0\.1\/24, expected/,
   ],
   ...commonFaults("NetworkDriver.CreateNetwork"),
@@ -40,45 +40,45 @@ const src = { SrcName: "nowhere", DstPrefix: "eth" };
 const containerFaults: readonly Case[] = [
   [
     "IpamDriver.RequestAddress",
-    { idle: true, answer: { Address: "10.5.0.9/24" } },
+    { idle: true, response: { Address: "10.5.0.9/24" } },
     /returned address 10\.5\.0\.9\/24, expected an address in pool 10\.77\.0\.0\/24/,
   ],
   [
     "IpamDriver.RequestAddress",
-    { idle: true, answer: { Address: "" } },
+    { idle: true, response: { Address: "" } },
     /expected an address in CIDR notation/,
   ],
   ...commonFaults("NetworkDriver.CreateEndpoint"),
   [
     "NetworkDriver.CreateEndpoint",
-    { answer: { Interface: { Address: "10.77.0.99/24" } } },
+    { response: { Interface: { Address: "10.77.0.99/24" } } },
     /modified interface address from 10\.77\.0\.2\/24 to 10\.77\.0\.99\/24/,
   ],
   [
     "NetworkDriver.CreateEndpoint",
-    { answer: { Interface: { MacAddress: 5 } } },
+    { response: { Interface: { MacAddress: 5 } } },
     /returned 5 from createEndpoint, expected text/,
   ],
   ...commonFaults("NetworkDriver.Join"),
   [
     "NetworkDriver.Join",
-    { answer: { InterfaceName: src } },
+    { response: { InterfaceName: src } },
     /using the NetworkDriver\.Join response from plugin \S+: .*nowhere.*ENODEV/,
   ],
   [
     "NetworkDriver.Join",
-    { answer: { InterfaceName: null } },
+    { response: { InterfaceName: null } },
     /driver \S+ did not return an interface for endpoint/,
   ],
   [
     "NetworkDriver.Join",
-    { answer: { Gateway: "10.5.0.1" } },
+    { response: { Gateway: "10.5.0.1" } },
     /using the NetworkDriver\.Join response from plugin \S+: .*ENETUNREACH/,
   ],
-  ["NetworkDriver.Join", { answer: { Gateway: { a: 1 } } }, /returned {"a":1} from join, expected text/],
+  ["NetworkDriver.Join", { response: { Gateway: { a: 1 } } }, /returned {"a":1} from join, expected text/],
   [
     "NetworkDriver.Join",
-    { answer: { StaticRoutes: "all" } },
+    { response: { StaticRoutes: "all" } },
     /returned all from join, expected a list of static routes/,
   ],
   ...commonFaults("NetworkDriver.ProgramExternalConnectivity"),

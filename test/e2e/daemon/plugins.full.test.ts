@@ -107,7 +107,7 @@ suite("Docker network plugins", () => {
       // Calico's plugin returns a link-local gateway outside the subnet.
       plugin.injectFault({
         method: "NetworkDriver.Join",
-        answer: {
+        response: {
           Gateway: "169.254.1.1",
           StaticRoutes: [{ Destination: "169.254.1.1/32", RouteType: 1, NextHop: "" }],
         },
@@ -116,7 +116,7 @@ suite("Docker network plugins", () => {
       assert.match(routes, /^default via 169\.254\.1\.1 dev plug0 *\n.*169\.254\.1\.1 dev plug0/s);
 
       // Some plugins return no gateway, so another network provides the default route.
-      plugin.injectFault({ method: "NetworkDriver.Join", answer: { Gateway: "" } });
+      plugin.injectFault({ method: "NetworkDriver.Join", response: { Gateway: "" } });
       const both = ["--network", "net", "--network", "bridge"];
       await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", ...both, "--rootfs", "/", ...sleeper);
       assert.match(await daemon.ok("exec", "web", "busybox", "ip", "route"), /^default via 172\.17\.0\.1 /);

@@ -248,7 +248,7 @@ function* attacksOf(
             sctp: (label: string) => sctpInit(ports.secret, label),
             other,
             reset: (label: string) => tcp(1, ports.secret, ["rst"], labeled(label)),
-            answer: (label: string) => udp(ports.marker, ports.secret, labeled(label)),
+            reply: (label: string) => udp(ports.marker, ports.secret, labeled(label)),
           };
           const plain = (how: string) =>
             packet(route, udp(1, ports.secret, `${"x".repeat(16)}${labeled(name(how))}`));

@@ -57,7 +57,7 @@ export async function withFlow<T>(
         if (length === 0) break;
         if (length !== undefined) return reply.toString("utf8", 0, length);
       }
-      throw new Error(`no answer: ${what}`);
+      throw new Error(`no reply: ${what}`);
     });
   } finally {
     sys.close(fd);

@@ -63,7 +63,7 @@ async function cni(
   });
   assert.equal(stderr, "");
   const changes = calls.filter(([name]) => !["containers", "container", "network", "drift"].includes(name));
-  return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
+  return { status, response: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
 /** The expected fields of the attach request and its endpoint. */
@@ -158,7 +158,7 @@ test("formats the result for the configured CNI version and appends it to prevRe
   const own = { name: "eth0", mac: "02:11:22:33:44:66", sandbox: netns };
   const four = { address: "10.55.0.50/24", gateway: "10.55.0.1" };
   const six = { address: "fd00::32/64", gateway: "fd00::1" };
-  assert.deepEqual((await cni("ADD", { config: { cniVersion: "0.3.1" } })).answer, {
+  assert.deepEqual((await cni("ADD", { config: { cniVersion: "0.3.1" } })).response, {
     cniVersion: "0.3.1",
     interfaces: [own],
     ips: [
@@ -168,7 +168,7 @@ test("formats the result for the configured CNI version and appends it to prevRe
     dns: resolver,
   });
   const previous = { interfaces: [{ name: "lo" }], ips: [{ address: "127.0.0.1/8", interface: 0 }] };
-  assert.deepEqual((await cni("ADD", { config: { cniVersion: "1.1.0", prevResult: previous } })).answer, {
+  assert.deepEqual((await cni("ADD", { config: { cniVersion: "1.1.0", prevResult: previous } })).response, {
     cniVersion: "1.1.0",
     interfaces: [{ name: "lo" }, own],
     ips: [...previous.ips, { ...four, interface: 1 }, { ...six, interface: 1 }],
@@ -181,7 +181,7 @@ const detached = ["removeAttachment", { Container: container, Interface: "eth0" 
 test("DEL detaches the container even without a namespace", async () => {
   assert.deepEqual(await cni("DEL", { env: { CNI_NETNS: "" } }), {
     status: 0,
-    answer: undefined,
+    response: undefined,
     changes: [detached],
   });
 });
@@ -199,12 +199,12 @@ test("GC detaches a container only if it is not in valid-attachments and its nam
 });
 
 test("CHECK compares the container's addresses with the ADD result", async () => {
-  const { answer: prevResult } = await cni("ADD");
+  const { response: prevResult } = await cni("ADD");
   const checked = (service: Partial<AllOperations>, ips = prevResult.ips) =>
     cni("CHECK", { service, config: { prevResult: { ...prevResult, ips } } });
   assert.equal((await checked(existing(sandbox))).status, 0);
-  assert.equal((await checked(none)).answer.code, 3);
-  assert.match((await checked(existing(sandbox), [])).answer.msg, /eth0 has the address 10\.55\.0\.50\/24/);
+  assert.equal((await checked(none)).response.code, 3);
+  assert.match((await checked(existing(sandbox), [])).response.msg, /eth0 has the address 10\.55\.0\.50\/24/);
 });
 
 test("returns the error codes defined by the CNI spec", async () => {
@@ -227,10 +227,10 @@ test("returns the error codes defined by the CNI spec", async () => {
     [100, /network app not found/, "ADD", { service: missing }],
   ] as const;
   for (const [code, message, command, use] of cases) {
-    const { status, answer, changes } = await cni(command, use);
+    const { status, response, changes } = await cni(command, use);
     assert.equal(status, 1);
-    assert.match(answer.msg, message);
-    assert.equal(answer.code, code, answer.msg);
+    assert.match(response.msg, message);
+    assert.equal(response.code, code, response.msg);
     assert.ok(changes.every(([name]) => name === "createAttachment"));
   }
 });
@@ -252,7 +252,7 @@ test("weft-cni VERSION lists the supported spec versions", async () => {
 });
 
 test("CHECK fails for a missing interface only if it belongs to the checked container", async () => {
-  const { answer: prevResult } = await cni("ADD");
+  const { response: prevResult } = await cni("ADD");
   for (const id of [endpoint.EndpointID, "other"]) {
     const drift = async () => [{ Drift: "missing" as const, Object: "link", UsedBy: [], EndpointIDs: [id] }];
     const { status } = await cni("CHECK", {

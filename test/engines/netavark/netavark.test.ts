@@ -69,16 +69,16 @@ async function netavark(args: readonly string[], message: object, service: Parti
   });
   assert.equal(stderr, "");
   const changes = calls.filter(([name]) => !["containers", "container", "network"].includes(name));
-  return { status, answer: stdout === "" ? undefined : JSON.parse(stdout), changes };
+  return { status, response: stdout === "" ? undefined : JSON.parse(stdout), changes };
 }
 
 test("setup attaches the container, and teardown detaches it", async () => {
   const service = {
     createAttachment: async () => ({ ...endpoint, DnsSearch: ["weft-search.internal", "corp.test"] }),
   };
-  const { status, answer, changes } = await netavark(["setup", netns], setup, service);
+  const { status, response, changes } = await netavark(["setup", netns], setup, service);
   assert.equal(status, 0);
-  assert.deepEqual(answer, {
+  assert.deepEqual(response, {
     dns_server_ips: ["127.0.0.11"],
     dns_search_domains: ["weft-search.internal", "corp.test"],
     interfaces: {
@@ -108,7 +108,7 @@ test("setup attaches the container, and teardown detaches it", async () => {
   ]);
   assert.deepEqual(await netavark(["teardown", netns], setup, {}), {
     status: 0,
-    answer: undefined,
+    response: undefined,
     changes: [["removeAttachment", { Container: container, Interface: "eth0" }]],
   });
 });
@@ -131,8 +131,8 @@ const network = {
 const recorded = { ...network, dns_enabled: false, ipam_options: { driver: "none" } };
 
 test("create adds the network to weft and disables Podman's IPAM and DNS", async () => {
-  const { answer, changes } = await netavark(["create"], network, {});
-  assert.deepEqual(answer, recorded);
+  const { response, changes } = await netavark(["create"], network, {});
+  assert.deepEqual(response, recorded);
   const request = NetworkCreate.parse({
     Name: "two",
     Internal: true,
@@ -153,10 +153,10 @@ test("create reuses an existing weft network unless its settings differ", async 
       IPAM: { ...sampleNetwork.IPAM, Config: [{ Subnet }] },
     }),
   });
-  assert.deepEqual((await netavark(["create"], network, existing("10.9.0.0/24"))).answer, recorded);
+  assert.deepEqual((await netavark(["create"], network, existing("10.9.0.0/24"))).response, recorded);
   for (const other of [existing("10.8.0.0/24"), existing("10.9.0.0/24", false)]) {
-    const { status, answer } = await netavark(["create"], network, other);
-    assert.deepEqual([status, answer], [1, { error: "network with name two already exists" }]);
+    const { status, response } = await netavark(["create"], network, other);
+    assert.deepEqual([status, response], [1, { error: "network with name two already exists" }]);
   }
 });
 
@@ -168,20 +168,20 @@ test("create rejects settings that would have no effect", async () => {
     ["dns_enabled", { ...network, dns_enabled: false }],
     ["network_interface", { ...network, network_interface: "br0" }],
   ] as const) {
-    const { status, answer, changes } = await netavark(["create"], message, {});
+    const { status, response, changes } = await netavark(["create"], message, {});
     assert.deepEqual([status, changes], [1, []]);
-    assert.ok(answer.error.includes(setting));
+    assert.ok(response.error.includes(setting));
   }
 });
 
 test("returns a JSON error for an unknown command", async () => {
-  const { status, answer } = await netavark(["move"], {}, {});
+  const { status, response } = await netavark(["move"], {}, {});
   assert.equal(status, 1);
-  assert.match(answer.error, /unknown command "move"/);
+  assert.match(response.error, /unknown command "move"/);
 });
 
 test("weft-netavark info reports the version", () => {
   const program = path.join(repositoryDir(), "packaging/plugins/weft-netavark");
-  const answer = JSON.parse(execFileSync(program, ["info"], { encoding: "utf8" }));
-  assert.deepEqual(answer, { version: "1.0.0", api_version: "1.0.0" });
+  const response = JSON.parse(execFileSync(program, ["info"], { encoding: "utf8" }));
+  assert.deepEqual(response, { version: "1.0.0", api_version: "1.0.0" });
 });

@@ -137,12 +137,12 @@ test("counts a reply that the kernel rejects and still sends the others", async 
     good.send("1");
     bad.send("2");
     good.send("3");
-    let [answered, rejected] = [0, 0];
+    let [replied, rejected] = [0, 0];
     // Delivery may be delayed briefly while the kernel applies the new rules.
     await until("all three datagrams are answered", () => {
-      answered += replyToAll(batch, fd, (message) => message);
+      replied += replyToAll(batch, fd, (message) => message);
       rejected += batch.flush(fd);
-      return answered === 3;
+      return replied === 3;
     });
     assert.equal(rejected, 1);
     assert.deepEqual(await good.take(2), ["1", "3"]);

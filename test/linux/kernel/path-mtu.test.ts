@@ -54,7 +54,7 @@ test("does not mistake heavy packet loss for a low MTU", async () => {
   for (let seed = 1; seed <= 200; seed++) assert.equal(await discoverMtu(1500, 1500, 0.9, seed), 1500);
 });
 
-test("reports no path MTU if the peer answers no pings of 1280 bytes or more", async () => {
+test("reports no path MTU if the peer replies to no pings of 1280 bytes or more", async () => {
   for (const mtu of [0, 1279]) assert.equal(await discoverMtu(mtu, 1500, 0, 1), undefined);
 });
 

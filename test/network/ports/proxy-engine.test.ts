@@ -206,11 +206,11 @@ test("expires an idle UDP session after 30 s, or 120 s if the target has replied
   await withEngine({}, async (fixture) => {
     const server = await serveUdp(fixture);
     fixture.engine.serve(fixture.publish("5353:53/udp"));
-    const [quiet, active, answered] = await Promise.all([1, 2, 3].map(() => bindUdp(fixture.host, "::1")));
-    assert.ok(quiet !== undefined && active !== undefined && answered !== undefined);
+    const [quiet, active, replied] = await Promise.all([1, 2, 3].map(() => bindUdp(fixture.host, "::1")));
+    assert.ok(quiet !== undefined && active !== undefined && replied !== undefined);
     const sessions = () => fixture.engine.stats().openSessions;
     await send(fixture, [quiet, active], "unanswered");
-    await send(fixture, [answered], "Answered");
+    await send(fixture, [replied], "Answered");
     await fixture.until("the reply is forwarded", () => fixture.engine.stats().counters.bytesOut === 8);
     fixture.pass(29_000);
     assert.equal(sessions(), 3);
@@ -227,7 +227,7 @@ test("expires an idle UDP session after 30 s, or 120 s if the target has replied
     assert.equal(sessions(), 0);
     await send(fixture, [quiet], "anew");
     assert.equal(fixture.engine.stats().counters.sessions, 4);
-    await Promise.all([quiet, active, answered, server].map(closed));
+    await Promise.all([quiet, active, replied, server].map(closed));
   });
 });
 

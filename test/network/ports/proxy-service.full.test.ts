@@ -55,9 +55,9 @@ async function endOf(socket: Socket): Promise<string> {
 
 /** Sends a datagram and returns the reply with its source address. */
 async function ask(socket: UdpSocket, text: string, port: number, address: string): Promise<string> {
-  const answered = once(socket, "message");
+  const replied = once(socket, "message");
   socket.send(text, port, address);
-  const [message, from] = await answered;
+  const [message, from] = await replied;
   return `${message} from ${from.address}:${from.port}`;
 }
 
@@ -103,7 +103,7 @@ test("a dual-stack socket can route IPv4 and IPv6 clients to different targets",
     ]);
     udpServers[0]?.removeAllListeners("message");
     udpServers[0]?.on("message", (_message, from) => udpServers[0]?.send("other", from.port, from.address));
-    for (const [address, port, answer] of [
+    for (const [address, port, response] of [
       ["127.0.0.1", 80, "other"],
       ["::1", 81, "HELLO"],
       ["192.0.2.1", 80, "other"],
@@ -113,7 +113,7 @@ test("a dual-stack socket can route IPv4 and IPv6 clients to different targets",
       assert.equal((await read(client)).toString(), `from ${port}`);
       client.destroy();
       const udpClient = await bindUdp(fixture.host, address);
-      assert.equal(await ask(udpClient, "hello", 5353, address), `${answer} from ${address}:5353`);
+      assert.equal(await ask(udpClient, "hello", 5353, address), `${response} from ${address}:5353`);
       await closed(udpClient);
     }
     await Promise.all([...servers, ...udpServers].map(closed));
@@ -194,10 +194,10 @@ test("supports TCP half-close from either side", async () => {
       const received = read(late);
       early.end("that is all");
       assert.equal((await received).toString(), "that is all");
-      const answer = read(early);
+      const response = read(early);
       late.write("but ");
       late.end("not here");
-      assert.equal((await answer).toString(), "but not here");
+      assert.equal((await response).toString(), "but not here");
     }
     await closed(server);
   });
@@ -258,8 +258,8 @@ test("sends UDP replies from the address that the client sent to", async () => {
       ["0.0.0.0", "10.9.0.1"],
     ] as const) {
       const [one, other] = await Promise.all([bindUdp(fixture.host, from), bindUdp(fixture.host, from)]);
-      const answers = await Promise.all([ask(one, "one", 5353, to), ask(other, "other", 5353, to)]);
-      assert.deepEqual(answers, [`ONE from ${to}:5353`, `OTHER from ${to}:5353`]);
+      const responses = await Promise.all([ask(one, "one", 5353, to), ask(other, "other", 5353, to)]);
+      assert.deepEqual(responses, [`ONE from ${to}:5353`, `OTHER from ${to}:5353`]);
       assert.equal(await ask(one, "again", 5353, to), `AGAIN from ${to}:5353`);
       await Promise.all([closed(one), closed(other)]);
     }
@@ -307,9 +307,9 @@ test("forwards datagrams of all sizes, including empty ones", async () => {
     const client = await bindUdp(fixture.host, "::1");
     for (const length of [0, 1, 1500, 9000, 65_000]) {
       const sent = randomBytes(length);
-      const answered = once(client, "message");
+      const replied = once(client, "message");
       client.send(sent, 5353, "::1");
-      const [message] = await answered;
+      const [message] = await replied;
       assert.deepEqual(message, sent);
     }
     await Promise.all([closed(client), closed(server)]);

@@ -9,7 +9,7 @@ import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
 import { AgentFixture, ids, type TaskFields, taskRecord } from "./agent-fixture.ts";
 
-const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
+const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager responds");
 const Health = { Args: ["check"], Interval: 2, Retries: 2 };
 
 async function started(task = taskRecord(), prepare = (_fixture: AgentFixture) => {}, service = {}) {

@@ -83,7 +83,7 @@ test("follow mode resumes after every line without losing or repeating any", asy
 test("tells the client why logs are missing", async () => {
   const { fixture, ask, texts } = await withOutput(["one"]);
   await fixture.after(0);
-  fixture.faults.find = new Error("Docker does not answer");
+  fixture.faults.find = new Error("Docker does not respond");
   await ask();
-  assert.deepEqual(texts, ["weft: cannot read logs: Docker does not answer", "(end)"]);
+  assert.deepEqual(texts, ["weft: cannot read logs: Docker does not respond", "(end)"]);
 });

@@ -160,8 +160,8 @@ test("forwards TCP data in both directions and supports half-close", async (t) =
   });
   const { channel } = open(t, { connect });
   const sent = [Buffer.from(systemRandom.bytes(3_000_000)), Buffer.from("small"), Buffer.alloc(0)];
-  const answers = await Promise.all(sent.map(async (bytes) => buffer((await channel.connect(7)).end(bytes))));
-  assert.ok(answers.every((answer, at) => sent[at]?.equals(answer)));
+  const echoes = await Promise.all(sent.map(async (bytes) => buffer((await channel.connect(7)).end(bytes))));
+  assert.ok(echoes.every((echo, at) => sent[at]?.equals(echo)));
 });
 
 test("propagates a reset in either direction as an error rather than EOF", async (t) => {
@@ -220,7 +220,7 @@ test("pings an idle connection every 15 seconds until it closes", async () => {
   assert.deepEqual([pause?.ms, pause?.signal?.aborted], [15_000, true]);
 });
 
-for (const [what, answer, expected] of [
+for (const [what, respond, expected] of [
   [
     "an oversized response",
     (stream: ServerHttp2Stream) => stream.write(Buffer.alloc(70_000)),
@@ -237,7 +237,7 @@ for (const [what, answer, expected] of [
     const [conn, nodeSide] = streamPair();
     performServerHandshake(nodeSide).on("stream", (stream, headers) => {
       stream.on("error", () => {}).respond();
-      if (headers[":path"] === "/exec") answer(stream);
+      if (headers[":path"] === "/exec") respond(stream);
     });
     const channel = new Channel(conn, "the task");
     await assert.rejects(channel.exec(shell).exitStatus(), expected);

@@ -130,7 +130,7 @@ export class ServiceWorld {
       await this.store.transact((transaction) => {
         for (const { id } of this.nodes) {
           const status: NodeStatus | undefined = this.silent.has(id)
-            ? { state: "down", code: "host-unreachable", reason: "its host does not answer" }
+            ? { state: "down", code: "host-unreachable", reason: "its host does not respond" }
             : this.statuses.get(id);
           if (status === undefined) livenessTable.delete(transaction, id);
           else if (!deepEqual(status, livenessTable.get(transaction, id)))

@@ -109,7 +109,7 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     compose("postgres", "serve"),
     (world) => world.restart("app_db"),
   ],
-  "restarting while the node doesn't answer": [
+  "restarting while the node doesn't respond": [
     accepted,
     deploy(),
     (world) => world.silent.add(world.nodes[0]?.id ?? assert.fail()),

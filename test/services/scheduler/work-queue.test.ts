@@ -365,9 +365,9 @@ test("keeps scheduling pending tasks after a successful database write is report
   await world.run(1000);
   await world.changeNode(node, { labels: { zone: "a" } });
   const transact = world.store.transact.bind(world.store);
-  const lose: typeof transact = (work) => transact(work).then(() => assert.fail("the answer is lost"));
+  const lose: typeof transact = (work) => transact(work).then(() => assert.fail("the response is lost"));
   t.mock.method(world.store, "transact", lose, { times: 1 });
-  await assert.rejects(world.decide(), /the answer is lost/);
+  await assert.rejects(world.decide(), /the response is lost/);
   await world.decide();
   assert.deepEqual(
     world.services.tasks().map(({ status }) => /disconnected/.test(status.message)),

@@ -157,6 +157,6 @@ createServer(async (request, response) => {
   save();
   if (fault?.how === "dies") process.exit(1);
   if (fault?.how === "hangs") return;
-  const text = fault?.text ?? JSON.stringify({ ...reply, ...fault?.answer });
+  const text = fault?.text ?? JSON.stringify({ ...reply, ...fault?.response });
   response.writeHead(methods[method] === undefined ? 404 : 200).end(text);
 }).listen(socket, () => console.log("ready"));

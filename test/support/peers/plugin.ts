@@ -29,7 +29,7 @@ export interface PluginFault {
   /** A raw body to send instead of the real response. */
   readonly text?: string;
   /** Fields to override in the real response. */
-  readonly answer?: Readonly<Record<string, unknown>>;
+  readonly response?: Readonly<Record<string, unknown>>;
 }
 
 /** The resources that the plugin is tracking. */

@@ -47,10 +47,10 @@ export function TracePanel({ tracer }: { readonly tracer: Tracer }) {
   );
 }
 
-function Progress({ tracer: { form, answer, result } }: { readonly tracer: Tracer }) {
+function Progress({ tracer: { form, response, result } }: { readonly tracer: Tracer }) {
   if (result !== undefined) return <Verdict trace={result} />;
-  if (answer?.state === "failed") return <p class="finding warning">{answer.reason}</p>;
-  if (answer !== undefined) return <p>Tracing…</p>;
+  if (response?.state === "failed") return <p class="finding warning">{response.reason}</p>;
+  if (response !== undefined) return <p>Tracing…</p>;
   if (form.from === "") return <p>Select a source on the map.</p>;
   return (
     <p>

@@ -11,7 +11,7 @@ interface TraceState {
   readonly isPortTyped: boolean;
   /** IDs of the items selected as source and target. */
   readonly chosen: readonly string[];
-  readonly answer: RequestState<Trace> | undefined;
+  readonly response: RequestState<Trace> | undefined;
 }
 
 /** State and actions for the trace panel. */
@@ -33,23 +33,23 @@ const closed: TraceState = {
   form: { from: "", to: "", port: "" },
   isPortTyped: false,
   chosen: [],
-  answer: undefined,
+  response: undefined,
 };
 
 export function useTracer(snapshot: Snapshot): Tracer {
   const [state, setState] = useState(closed);
-  const { form, isPortTyped, chosen, answer } = state;
-  const trace = answer?.state === "done" ? answer.value : undefined;
+  const { form, isPortTyped, chosen, response } = state;
+  const trace = response?.state === "done" ? response.value : undefined;
   const hops = useHopByHop(trace);
-  const fail = (reason: string) => setState({ ...state, answer: { state: "failed", reason } });
+  const fail = (reason: string) => setState({ ...state, response: { state: "failed", reason } });
 
   const send = async (next: TraceState) => {
     const body = traceRequestOf(next.form);
-    if (typeof body === "string") return setState({ ...next, answer: { state: "failed", reason: body } });
+    if (typeof body === "string") return setState({ ...next, response: { state: "failed", reason: body } });
     const waiting = { state: "waiting" } as const;
-    setState({ ...next, answer: waiting });
-    const answer = await request<Trace>("trace", body);
-    setState((now) => (now.answer === waiting ? { ...now, answer } : now)); // ignore stale responses
+    setState({ ...next, response: waiting });
+    const response = await request<Trace>("trace", body);
+    setState((now) => (now.response === waiting ? { ...now, response } : now)); // ignore stale responses
   };
   const chooseStart = ({ id, name, traceFrom: from }: Item) => {
     if (from === undefined) return fail(`Cannot trace from ${name}. Select a container, service or node.`);
@@ -58,7 +58,7 @@ export function useTracer(snapshot: Snapshot): Tracer {
       isPortTyped,
       form: { from, to: "", port: isPortTyped ? form.port : "" },
       chosen: [id],
-      answer: undefined,
+      response: undefined,
     });
   };
   const chooseTarget = (item: Item) => {
@@ -80,7 +80,7 @@ export function useTracer(snapshot: Snapshot): Tracer {
       setState({
         ...state,
         form: { ...form, ...fields },
-        answer: undefined,
+        response: undefined,
         ...("port" in fields ? { isPortTyped: true } : { chosen: [] }),
       }),
     send: () => void send(state),

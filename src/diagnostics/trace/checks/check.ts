@@ -29,7 +29,7 @@ export interface CheckResult {
 /** Turns a probe into a ping. */
 export const ping = { protocol: "icmp", port: undefined } as const;
 
-/** Returns the backends that answer a ping promptly. After a failure, tries only the failed one. */
+/** Returns the backends that reply to a ping promptly. After a failure, tries only the failed one. */
 export async function pingable({ prober, probes, shown }: CheckContext): Promise<readonly IpAddress[]> {
   const { protocol, nodes } = shown.evidence;
   // A denied ping would show up in `weft flows` as if the container had sent it.
@@ -41,6 +41,6 @@ export async function pingable({ prober, probes, shown }: CheckContext): Promise
   const packets = addresses.flatMap((address) => Array.from({ length: 5 }, () => ({ address })));
   const outcomes = await prober.send({ ...ping, kind: "sample", timeoutMs }, packets);
   return [
-    ...new Set(packets.flatMap(({ address }, at) => (outcomes[at]?.result === "answered" ? address : []))),
+    ...new Set(packets.flatMap(({ address }, at) => (outcomes[at]?.result === "replied" ? address : []))),
   ];
 }

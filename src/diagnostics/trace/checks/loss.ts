@@ -44,7 +44,7 @@ async function measureLoss(ctx: CheckContext, usesPings: boolean): Promise<Check
   const packets = (length: number) =>
     Array.from({ length }, (_, at) => ({ address: addresses[at % addresses.length] ?? address }));
   const sendBatch = async () =>
-    (await prober.send(method, packets(batchSize))).map(({ result }) => result === "answered");
+    (await prober.send(method, packets(batchSize))).map(({ result }) => result === "replied");
   const results = await sendBatch();
   const noun = usesPings ? "pings" : "probes";
   if (!results.includes(false))
@@ -68,7 +68,7 @@ async function measureLoss(ctx: CheckContext, usesPings: boolean): Promise<Check
   if (lost < minLost) return { findings: [rate] };
   const traced = await prober.trace(method, packets(2 * batchSize));
   const located = worstOf(traced) ?? worstOf(probes);
-  // A UDP server may receive every datagram and answer only some.
+  // A UDP server may receive every datagram and reply to only some.
   if (located === undefined && protocol === "udp")
     return { findings: [`${lost} of ${results.length} ${noun} got no reply.`] };
   if (

@@ -20,7 +20,7 @@ export async function checkServers({
       probes.map(({ evidence }) => ({ address: evidence.address })),
     );
     const { Verdict, Advice: advice } = shown.trace;
-    if (idle.some(({ result }) => result === "answered"))
+    if (idle.some(({ result }) => result === "replied"))
       return {
         failure: withFailure(shown, {
           cause: "reset",

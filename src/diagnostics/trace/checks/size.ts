@@ -15,7 +15,7 @@ const minMtu = { anywhere: 576, externalPing: 1100 } as const;
 export const mtuAdvice =
   'Lower the MTU of the host\'s uplink, or recreate the network with -o com.docker.network.driver.mtu=BYTES. Alternatively, stop the path from dropping ICMP "packet too big" errors.';
 
-const isAnswered = (outcome: ProbeOutcome | undefined) => outcome?.result === "answered";
+const hasReply = (outcome: ProbeOutcome | undefined) => outcome?.result === "replied";
 
 /** Checks that full-size packets reach every backend and return from it. */
 export async function checkSize(ctx: CheckContext): Promise<CheckResult> {
@@ -41,12 +41,12 @@ export async function checkSize(ctx: CheckContext): Promise<CheckResult> {
     const failure = await findBlackHole(
       ctx,
       {},
-      paths.filter((_, at) => !isAnswered(outcomes[at])),
+      paths.filter((_, at) => !hasReply(outcomes[at])),
     );
     if (failure) return { failure };
     if (outcomes.some(({ errno }) => errno === "EMSGSIZE"))
       verified = ["Path MTU discovery works toward the server."];
-    else if (outcomes.every(isAnswered)) verified = [`${packets} reach the server.`];
+    else if (outcomes.every(hasReply)) verified = [`${packets} reach the server.`];
   } else if (protocol === "udp" && request.Size !== undefined) {
     const failure = worstOf(await prober.trace({ kind: "packet" }, paths));
     if (failure) return { failure };
@@ -59,13 +59,13 @@ export async function checkSize(ctx: CheckContext): Promise<CheckResult> {
     ],
   });
 
-  const answering = await pingable(ctx);
-  const pinged = paths.filter(({ address }) => answering.includes(address));
+  const responsive = await pingable(ctx);
+  const pinged = paths.filter(({ address }) => responsive.includes(address));
   const echoes = await prober.send({ ...ping, kind: "packet" }, pinged);
   const failure = await findBlackHole(
     ctx,
     ping,
-    pinged.filter((_, at) => !isAnswered(echoes[at])),
+    pinged.filter((_, at) => !hasReply(echoes[at])),
   );
   if (failure !== undefined) {
     const { Cause, Hops, Verdict } = failure.trace;
@@ -84,13 +84,13 @@ export async function checkSize(ctx: CheckContext): Promise<CheckResult> {
     const text = `The return path has a lower MTU: ${packets} come back only as fragments. TCP doesn't fragment, so large responses hang unless path MTU discovery works for the server. To test that, trace to the URL of a large file.`;
     return { verified, unverified: [text], hasFragments: true };
   }
-  if (echoes.filter((echo) => isAnswered(echo) && echo.reply !== "truncated").length < paths.length)
+  if (echoes.filter((echo) => hasReply(echo) && echo.reply !== "truncated").length < paths.length)
     return untested("that takes a large ping, which the server or a network policy doesn't allow");
   if (!paths.every(({ isDirect }) => isDirect)) return untested("a ping can't follow a published port");
   return { verified: [...verified, `${size}-byte pings get through in both directions.`] };
 }
 
-/** Traces large packets that went unanswered, and blames their size only if smaller ones get through. */
+/** Traces large packets that got no reply, and blames their size only if smaller ones get through. */
 async function findBlackHole(
   { prober, shown }: CheckContext,
   sender: Partial<Sender>,
@@ -111,10 +111,10 @@ async function findBlackHole(
     method,
     [...sizes, lost.size, minMtu.anywhere].map((size) => ({ address: lost.address, size })),
   );
-  const firstLost = outcomes.findIndex((outcome) => !isAnswered(outcome));
+  const firstLost = outcomes.findIndex((outcome) => !hasReply(outcome));
   const limit = sizes[firstLost - 1];
   // A rate limit also cuts off a burst, but wouldn't let another small packet through.
-  if (limit === undefined || !isAnswered(outcomes.at(-1))) return undefined;
+  if (limit === undefined || !hasReply(outcomes.at(-1))) return undefined;
 
   const { trace } = failure;
   const passing = `The largest size that got a reply was ${limit} bytes.`;

@@ -1,5 +1,5 @@
 // After a probe fails, each namespace asks the kernel what it does with the packets that it saw last or should
-// have sent next. The verdict decides later which of these answers matter.
+// have sent next. The verdict decides later which of these results matter.
 
 import { compact, familyOf, type IpAddress, protocolNumbers } from "../../../core/index.ts";
 import { ipsecReqid, unlessErrno } from "../../../linux/kernel/index.ts";

@@ -1,7 +1,7 @@
 // Probes use sockets in the source's namespace, so they hit the same routes and rules as real traffic.
 //
 // Measuring loss and the MTU takes many packets, and large ones. For TCP, those are SYN segments from a raw
-// socket. The server's kernel answers and discards any padding, and the source's kernel resets the half-open
+// socket. The server's kernel replies and discards any padding, and the source's kernel resets the half-open
 // connection, so the application sees nothing.
 
 import { Socket } from "node:net";
@@ -60,7 +60,7 @@ const maxRecentPorts = 1024;
 /**
  * Picks each probe's source port or ICMP echo ID. Ports are ephemeral, to look like real traffic.
  *
- * Skips `recentPorts` and adds the new ones to it. An unanswered probe stays in conntrack for two minutes, and
+ * Skips `recentPorts` and adds the new ones to it. An unreplied probe stays in conntrack for two minutes, and
  * a probe from the same port would inherit its NAT mapping and TCP window.
  */
 export function assignTags(
@@ -133,7 +133,7 @@ export async function sendProbe(
     stream = new Socket({ fd });
     const http = await timeRequest(stream, request, { port, timeoutMs, trust: spec.trust }, clock);
     return {
-      result: http.failure ? "stalled" : "answered",
+      result: http.failure ? "stalled" : "replied",
       http: { ...http, timings: { Connect, ...http.timings } },
     };
   } catch (error) {
@@ -162,7 +162,7 @@ async function closeConnection(
     return { result: "closed", ...path };
   sys.shutdown(fd, sys.SHUT_WR);
   const isAcknowledged = await until(replyTimeoutMs, () => tcpInfoOf(fd).unacknowledged === 0);
-  return { result: isAcknowledged ? "answered" : "stalled", ...path };
+  return { result: isAcknowledged ? "replied" : "stalled", ...path };
 }
 
 /** A reset that follows a greeting is just an abrupt way to close. */
@@ -202,7 +202,7 @@ async function exchangePacket(
     } catch (error) {
       if (!isKernelError(error, "EMSGSIZE")) throw error;
       // Path MTU discovery works. TCP would send smaller segments, and the next datagram is fragmented.
-      if (protocol === "tcp") return { result: "answered", errno: "EMSGSIZE" };
+      if (protocol === "tcp") return { result: "replied", errno: "EMSGSIZE" };
     }
     if (outcome !== undefined) return { ...outcome, maxBytes, rttMs: clock.monotonic() - sentAt };
   }
@@ -243,12 +243,12 @@ function replyReader(
     const length = sys.recvNow(fd, packet, "probe") ?? 0;
     if (protocol === "tcp" && packet.readUInt8(start + tcpFlags.at) & tcpFlags.reset)
       return { result: "error", errno: "ECONNREFUSED" };
-    if (protocol !== "icmp") return { result: "answered" };
+    if (protocol !== "icmp") return { result: "replied" };
     if (packet[start] !== family.reply) return undefined;
     // The only ancillary data requested is the fragment size of a reassembled packet.
     if (header.readUInt32LE(msghdr.flagsAt) & msghdr.MSG_CTRUNC)
-      return { result: "answered", reply: "fragmented" };
-    return { result: "answered", reply: length < start + sentBytes ? "truncated" : undefined };
+      return { result: "replied", reply: "fragmented" };
+    return { result: "replied", reply: length < start + sentBytes ? "truncated" : undefined };
   };
 }
 

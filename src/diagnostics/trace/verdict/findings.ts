@@ -1,4 +1,4 @@
-// Turns the kernel's answers about a lost packet into a verdict. A finding is blamed only if it accounts for
+// Turns the kernel's reports about a lost packet into a verdict. A finding is blamed only if it accounts for
 // the loss. Anything else that touches the packet is reported as a fact, without a conclusion.
 
 import type { PacketLookup, PacketRoute, TraceLink } from "../evidence.ts";

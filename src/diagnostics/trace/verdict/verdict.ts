@@ -38,7 +38,7 @@ export function evaluateTrace(evidence: Evidence, isVerbose: boolean): Trace {
   const Hops = [...hopsOf(ctx, shown, isVerbose), ...listenerHop(shown.at(-1))];
   if (stop === undefined || stop.last?.direction === "back") Hops.push(...hopsOf(ctx, back, isVerbose));
   if (stop === undefined) {
-    const redirect = change ? [`The answer came from a different server. ${change.failure.verdict}`] : [];
+    const redirect = change ? [`The reply came from a different server. ${change.failure.verdict}`] : [];
     return {
       Reachable: true,
       ...success(ctx, forward.at(-1)),
@@ -55,7 +55,7 @@ export function evaluateTrace(evidence: Evidence, isVerbose: boolean): Trace {
     Hops: [...Hops, lastHop(ctx, stop, isVerbose)],
     OtherFindings: [
       ...(deviation
-        ? [`After that: ${end?.failure.verdict ?? "the new destination answered."}`]
+        ? [`After that: ${end?.failure.verdict ?? "the new destination replied."}`]
         : laterProblems(ctx, forward)),
       ...otherChanges([...forward, ...back]),
       ...driftOf(ctx, stop.failure),
@@ -91,7 +91,7 @@ interface Stop {
 /** Finds what is wrong with a probe that did get a reply. */
 function afterReply(ctx: TraceContext, forward: readonly PathStep[]): Stop | undefined {
   const last = forward.at(-1);
-  // Another machine with the same address may have answered.
+  // Another machine with the same address may have replied.
   const astray = last && !hasArrived(last) ? explainStop(ctx, forward, forward, last) : undefined;
   if (astray?.cause === "stale-mac") return { last, failure: astray };
   const { result } = ctx.outcome;
@@ -146,7 +146,7 @@ function stopOf(
     return { last: reply, failure: spoofedSource(ctx, forward) ?? explainStop(ctx, forward, back, reply) };
   if (reply !== undefined && ctx.outcome.result === "silent")
     return { last: reply, failure: replyIgnored(ctx, forward, reply) };
-  const failure = notAnswered(ctx, arrival);
+  const failure = noReply(ctx, arrival);
   return failure && { last: arrival, failure };
 }
 
@@ -207,7 +207,7 @@ function notListening({ protocol }: TraceContext, arrival: PathStep): TraceFailu
   };
 }
 
-function notAnswered(ctx: TraceContext, arrival: PathStep): TraceFailure | undefined {
+function noReply(ctx: TraceContext, arrival: PathStep): TraceFailure | undefined {
   const { ns, source } = arrival;
   const { result, errno } = ctx.outcome;
   if (

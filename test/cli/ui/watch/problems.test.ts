@@ -13,7 +13,7 @@ const failed = (from: number, to: number, ...Problems: NodePing["Problems"]): No
   To: `node${to}`,
   Problems,
 });
-const answered = (from: number, to: number): NodePing => ({ ...failed(from, to), RoundTripMs: 1 });
+const replied = (from: number, to: number): NodePing => ({ ...failed(from, to), RoundTripMs: 1 });
 
 test("reports node and service failures without waiting for weft doctor results", () => {
   assert.deepEqual(problemsOf(healthy, [], []), []);
@@ -35,14 +35,14 @@ for (const [what, pings, lost] of [
   ],
   [
     "a ready but unresponsive node",
-    [failed(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
-    ["node:node1,node:node2 node2 does not answer"],
+    [failed(1, 2, { Code: "no-response", Message: "node2 does not respond" })],
+    ["node:node1,node:node2 node2 does not respond"],
   ],
-  ["a single failed probe", [failed(1, 2), answered(3, 2)], []],
+  ["a single failed probe", [failed(1, 2), replied(3, 2)], []],
   [
     "a dead node",
     [
-      failed(1, 3, { Code: "no-response", Message: "node3 does not answer" }),
+      failed(1, 3, { Code: "no-response", Message: "node3 does not respond" }),
       failed(2, 3),
       failed(3, 1, { Code: "not-probed", Message: "node3 was not asked: it is down" }),
     ],
@@ -50,7 +50,7 @@ for (const [what, pings, lost] of [
   ],
   [
     "a node that only the manager cannot reach",
-    [failed(1, 3), answered(2, 3)],
+    [failed(1, 3), replied(2, 3)],
     ["node:node1,node:node3 node3 is unreachable from node1 but reachable from other nodes"],
   ],
   [

@@ -89,9 +89,9 @@ async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Fixture> {
 
 /** Logs every task update that a node receives, which helps diagnose most failures. */
 function logTasks(fixture: Fixture): void {
-  fixture.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+  fixture.cluster.exchanges.subscribe(({ caller, operation, response }) => {
     if (operation !== "records") return;
-    const { Records } = RecordChanges.parse(answer);
+    const { Records } = RecordChanges.parse(response);
     for (const [key, value] of Object.entries(Records)) {
       if (value === null || !key.startsWith(taskTable.keyPrefix)) continue;
       const {

@@ -19,8 +19,9 @@ export class Secrets {
 
   constructor(fixture: Fixture) {
     this.#fixture = fixture;
-    fixture.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
-      const values = operation === "records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
+    fixture.cluster.exchanges.subscribe(({ caller, operation, response }) => {
+      const values =
+        operation === "records" ? Object.values(RecordChanges.parse(response).Records) : [response];
       for (const value of values) this.#noteTask(caller, value);
       for (const value of values) this.#inspect(caller, value, "a manager response");
     });

@@ -38,21 +38,21 @@ async function serve(port: number): Promise<void> {
 
 async function isEchoed({ token, address, protocol, port, ms }: Probe): Promise<boolean> {
   const signal = AbortSignal.timeout(ms);
-  const answer = (emitter: NodeJS.EventEmitter, event: string) =>
+  const replyOn = (emitter: NodeJS.EventEmitter, event: string) =>
     once(emitter, event, { signal }).then(
       ([data]) => String(data) === token,
       () => false,
     );
   if (protocol === "tcp") {
-    const socket = connect({ host: address, port }).on("error", () => {}); // seen by answer()
+    const socket = connect({ host: address, port }).on("error", () => {}); // seen by replyOn()
     socket.write(token);
-    return answer(socket, "data").finally(() => socket.destroy());
+    return replyOn(socket, "data").finally(() => socket.destroy());
   }
   const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
   const send = () => socket.send(token, port, address, () => {}); // retried below
   const retry = setInterval(send, 500);
   send();
-  return answer(socket, "message").finally(() => {
+  return replyOn(socket, "message").finally(() => {
     clearInterval(retry);
     socket.close();
   });

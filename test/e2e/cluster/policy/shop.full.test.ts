@@ -68,8 +68,8 @@ clusterTest(
         );
         await weft(["service", "update", "-q", "--force", "--update-monitor", "0s", "shop_app"]);
       } finally {
-        const { answers, failures } = await load.stop();
-        const problems = [...failures, ...Object.keys(answers).filter((page) => !fullPage.test(page))];
+        const { responses, failures } = await load.stop();
+        const problems = [...failures, ...Object.keys(responses).filter((page) => !fullPage.test(page))];
         if (problems.length > 0)
           assert.fail(`${JSON.stringify(problems)}\n${await weft(["service", "logs", "-t", "shop_app"])}`);
       }

@@ -261,7 +261,7 @@ test("falls back to a fixed-size socket filter for more than 60 addresses", () =
   }
 });
 
-test("defends a reserved IP address by answering other hosts' ARP and NDP probes", async () => {
+test("defends a reserved IP address by replying to other hosts' ARP and NDP probes", async () => {
   await withLink(async ({ host, machine }) => {
     const lower = new AddressProber(host.fd, systemClock); // hostMac is lower than machineMac
     const link = linkOf(host.path, "w0");

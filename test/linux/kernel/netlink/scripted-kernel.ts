@@ -15,7 +15,7 @@ export interface ScriptedMessage {
 export interface ScriptedKernel {
   readonly socket: NetlinkSocket;
   /** Queues one reply datagram. */
-  answer(messages: readonly ScriptedMessage[]): void;
+  respond(messages: readonly ScriptedMessage[]): void;
 }
 
 const replyTimeoutMs = 50;
@@ -30,7 +30,7 @@ export async function withScriptedKernel(work: (kernel: ScriptedKernel) => void)
   sys.connect(far, abstractAddress(`${name}-near`), name);
   const socket = NetlinkSocket.adopt(near, replyTimeoutMs);
   try {
-    work({ socket, answer: (messages) => void sys.send(far, datagram(messages), "answer", name) });
+    work({ socket, respond: (messages) => void sys.send(far, datagram(messages), "answer", name) });
   } finally {
     socket.close();
     sys.close(far);

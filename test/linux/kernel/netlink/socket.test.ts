@@ -174,12 +174,12 @@ const dumpRequest: NetlinkRequest = {
 const typeOf = (message: NetlinkMessage) => message.type;
 
 test("retries an interrupted dump (NLM_F_DUMP_INTR)", async () => {
-  await withScriptedKernel(({ socket, answer }) => {
-    answer([
+  await withScriptedKernel(({ socket, respond }) => {
+    respond([
       { sequence: 1, type: 16, flags: 0x12 },
       { sequence: 1, type: 3 },
     ]);
-    answer([
+    respond([
       { sequence: 1, type: 99 }, // late
       { sequence: 2, type: 17 },
       { sequence: 2, type: 3 },
@@ -189,8 +189,8 @@ test("retries an interrupted dump (NLM_F_DUMP_INTR)", async () => {
 });
 
 test("throws the kernel's errno when a netlink dump fails partway", async () => {
-  await withScriptedKernel(({ socket, answer }) => {
-    answer([
+  await withScriptedKernel(({ socket, respond }) => {
+    respond([
       { sequence: 1, type: 16 },
       { sequence: 1, type: 3, errno: 19 },
     ]);
@@ -214,12 +214,12 @@ test("the socket stays usable after a message in a dump fails to decode", async 
 });
 
 test("ignores a late reply to a request that has timed out", async () => {
-  await withScriptedKernel(({ socket, answer }) => {
+  await withScriptedKernel(({ socket, respond }) => {
     assert.throws(
       () => socket.request([bridge("a")]),
       (error) => isKernelError(error, "ETIMEDOUT"),
     );
-    answer([
+    respond([
       { sequence: 1, type: 2, errno: 17 },
       { sequence: 2, type: 2, errno: 0 },
     ]);

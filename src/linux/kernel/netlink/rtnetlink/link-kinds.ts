@@ -193,7 +193,7 @@ export const bridgePortOptions = attributes({
   unicastFlood: attribute(9, bool8),
   multicastFlood: attribute(27, bool8),
   broadcastFlood: attribute(30, bool8),
-  /** The bridge answers ARP and NDP requests from its neighbor table instead of flooding them. */
+  /** The bridge replies to ARP and NDP requests from its neighbor table instead of flooding them. */
   neighborSuppress: attribute(32, bool8),
   /** An isolated port exchanges frames only with ports that are not isolated. */
   isolated: attribute(33, bool8),
