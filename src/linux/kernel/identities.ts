@@ -141,7 +141,7 @@ function identityOfElement(object: NftElementObject): Identity {
 }
 
 /** Returns the objects that the kernel implicitly creates with `object`, namely a veth's peer. */
-export function alsoProvides(object: KernelObject): readonly Identity[] {
+export function peerIdentitiesOf(object: KernelObject): readonly Identity[] {
   if (object.kind !== "link" || object.spec.type !== "veth") return [];
   return [linkIdentity(object.spec.peer.netns, object.spec.peer.name)];
 }

@@ -14,7 +14,7 @@ import {
   handlerOf,
   identityOfPlanned,
   parentsOfPlanned,
-  providesOf,
+  peerIdentitiesOfPlanned,
   type ResourceHandlers,
   type ResourceObject,
 } from "./object.ts";
@@ -229,7 +229,7 @@ export class Executor {
   ): readonly ReconcileStep[] {
     const markMissing = (step: ReconcileStep) => {
       if (step.step === "create")
-        for (const one of [step.identity, ...providesOf(step.object)]) missing.add(one);
+        for (const one of [step.identity, ...peerIdentitiesOfPlanned(step.object)]) missing.add(one);
     };
     for (const { step } of failed) markMissing(step);
     return rest.filter((step) => {

@@ -1,6 +1,5 @@
 import { deepEqual, WeftError } from "../../core/index.ts";
 import {
-  alsoProvides,
   compare,
   type Difference,
   type Effect,
@@ -8,6 +7,7 @@ import {
   identityOf,
   type KernelObject,
   parentsOf,
+  peerIdentitiesOf,
 } from "../kernel/index.ts";
 
 /**
@@ -47,13 +47,13 @@ export function identityOfPlanned(object: PlannedObject): Identity {
 }
 
 /** Returns the identities of objects created along with `object`, i.e. a veth peer. */
-export function providesOf(object: PlannedObject): readonly Identity[] {
-  return object.kind === "resource" ? [] : alsoProvides(object);
+export function peerIdentitiesOfPlanned(object: PlannedObject): readonly Identity[] {
+  return object.kind === "resource" ? [] : peerIdentitiesOf(object);
 }
 
 /** Returns the identity of `object` followed by those of any objects created along with it. */
 export function allIdentitiesOf(object: PlannedObject): readonly Identity[] {
-  return [identityOfPlanned(object), ...providesOf(object)];
+  return [identityOfPlanned(object), ...peerIdentitiesOfPlanned(object)];
 }
 
 /** Returns the identities of the parents that must exist before `object`, such as its namespace. */

@@ -29,7 +29,7 @@ import {
   identityOfPlanned,
   type OwnerId,
   parentsOfPlanned,
-  providesOf,
+  peerIdentitiesOfPlanned,
   type ResourceHandler,
   type ResourceHandlers,
 } from "./object.ts";
@@ -421,7 +421,7 @@ function releasedBy({ entries }: Proposal): readonly Identity[] {
 function* identitiesNeeded(creations: readonly ReconcileStep[]): Iterable<Identity> {
   for (const { identity, object } of creations) {
     yield identity;
-    yield* providesOf(object);
+    yield* peerIdentitiesOfPlanned(object);
     yield* parentsOfPlanned(object);
   }
 }

@@ -1,5 +1,10 @@
 import { type Identity, removesContents } from "../kernel/index.ts";
-import { identityOfPlanned, type PlannedObject, parentsOfPlanned, providesOf } from "./object.ts";
+import {
+  identityOfPlanned,
+  type PlannedObject,
+  parentsOfPlanned,
+  peerIdentitiesOfPlanned,
+} from "./object.ts";
 
 const nothing: ReadonlySet<Identity> = new Set();
 
@@ -32,7 +37,7 @@ export class StateCache {
     // The previous value may have had different parents, e.g. a route on another link.
     this.#removeOne(identity);
     this.#objects.set(identity, object);
-    for (const provided of providesOf(object)) this.#providers.set(provided, identity);
+    for (const provided of peerIdentitiesOfPlanned(object)) this.#providers.set(provided, identity);
     for (const parent of parentsOfPlanned(object)) {
       const children = this.#children.get(parent);
       if (children === undefined) this.#children.set(parent, new Set([identity]));
@@ -67,7 +72,7 @@ export class StateCache {
     const object = this.#objects.get(identity);
     if (object === undefined) return;
     this.#objects.delete(identity);
-    for (const provided of providesOf(object))
+    for (const provided of peerIdentitiesOfPlanned(object))
       if (this.#providers.get(provided) === identity) this.#providers.delete(provided);
     for (const parent of parentsOfPlanned(object)) {
       const children = this.#children.get(parent);
@@ -82,7 +87,7 @@ export class StateCache {
     const found = new Set<Identity>();
     const visit = (one: Identity) => {
       const object = this.#objects.get(one);
-      const names = object === undefined ? [one] : [one, ...providesOf(object)];
+      const names = object === undefined ? [one] : [one, ...peerIdentitiesOfPlanned(object)];
       for (const name of names) {
         for (const child of this.#children.get(name) ?? []) {
           if (found.has(child)) continue;

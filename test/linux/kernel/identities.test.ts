@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  alsoProvides,
   hostNetns,
   identityOf,
   linkIdentity,
   type NftElementObject,
   netnsIdentityOf,
   parentsOf,
+  peerIdentitiesOf,
   removedWith,
   removesContents,
   tableIdentity,
@@ -125,8 +125,8 @@ test("lists a kernel resource's dependencies, such as a VLAN's parent interface"
   ] as const;
   for (const [object, containers] of rows)
     assert.deepEqual(parentsOf(object), containers, identityOf(object));
-  assert.deepEqual(alsoProvides(veth()), [link("eth0", sandbox)]);
-  assert.deepEqual(alsoProvides(bridge()), []);
+  assert.deepEqual(peerIdentitiesOf(veth()), [link("eth0", sandbox)]);
+  assert.deepEqual(peerIdentitiesOf(bridge()), []);
 });
 
 test("knows which kernel resources disappear immediately when their interface or namespace is deleted", () => {

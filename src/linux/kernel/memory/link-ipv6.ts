@@ -1,5 +1,5 @@
 import { addressPart, familyOf, minMtu } from "../../../core/index.ts";
-import { alsoProvides, type Identity, identityOf, linkIdentity } from "../identities.ts";
+import { type Identity, identityOf, linkIdentity, peerIdentitiesOf } from "../identities.ts";
 import type { KernelObject } from "../objects.ts";
 
 /** Linux's default link MTU, in bytes. */
@@ -47,5 +47,5 @@ export function ipv6LinkOf(object: KernelObject): Identity | undefined {
  */
 export function linksWithoutIpv6(object: KernelObject): readonly Identity[] {
   if (object.kind !== "link" || (object.mtu ?? defaultMtu) >= minMtu.ipv6) return [];
-  return [identityOf(object), ...alsoProvides(object)];
+  return [identityOf(object), ...peerIdentitiesOf(object)];
 }

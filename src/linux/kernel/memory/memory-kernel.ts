@@ -1,12 +1,12 @@
 import { keepsValue } from "../compare.ts";
 import {
-  alsoProvides,
   type Identity,
   identityOf,
   isHostRule,
   linkIdentity,
   nftablesKinds,
   parentsOf,
+  peerIdentitiesOf,
   tableOfSet,
 } from "../identities.ts";
 import type {
@@ -297,7 +297,7 @@ export class MemoryKernel implements Kernel {
   /** Whether the object exists, either directly or implicitly (as a veth peer). */
   #provides(identity: Identity): boolean {
     if (this.#found.has(identity)) return true;
-    return this.all().some(({ object }) => alsoProvides(object).includes(identity));
+    return this.all().some(({ object }) => peerIdentitiesOf(object).includes(identity));
   }
 
   /**
@@ -321,7 +321,7 @@ export class MemoryKernel implements Kernel {
     const object = this.#found.get(identity)?.object;
     if (object === undefined) return;
     this.#found.delete(identity);
-    const gone = new Set([identity, ...alsoProvides(object)]);
+    const gone = new Set([identity, ...peerIdentitiesOf(object)]);
     for (const { object: other } of this.all()) {
       if (parentsOf(other).some((container) => gone.has(container))) this.#remove(identityOf(other));
     }

@@ -1,12 +1,12 @@
 import { constants } from "node:os";
 import { addressPart, contains, deepEqual, familyOf, isLinkLocal, networkOf } from "../../../core/index.ts";
 import {
-  alsoProvides,
   type Identity,
   identityOf,
   linkIdentity,
   netnsIdentityOf,
   parentsOf,
+  peerIdentitiesOf,
   tableOfSet,
 } from "../identities.ts";
 import type { FoundObject, Operation } from "../kernel.ts";
@@ -122,7 +122,7 @@ function checkLink(
   if (spec.type === "moved" && !inventory.provides(linkIdentity(hostNetns, spec.from))) return "ENODEV";
   const names = spec.type === "veth" ? [name, spec.peer.name] : [name];
   if (names.some((one) => Buffer.byteLength(one) > 15)) return "ERANGE";
-  const identities = [identityOf(object), ...alsoProvides(object)];
+  const identities = [identityOf(object), ...peerIdentitiesOf(object)];
   if (identities.some((one) => inventory.provides(one))) return "EEXIST";
   return checkParent(inventory, spec);
 }

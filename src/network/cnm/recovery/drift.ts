@@ -1,10 +1,10 @@
 import { basename } from "node:path";
 import {
-  alsoProvides,
   hostNetns,
   type Identity,
   type LinkObject,
   parentsOf,
+  peerIdentitiesOf,
 } from "../../../linux/kernel/index.ts";
 import type { Drift, PlannedObject, Reconciler, SyncResult } from "../../../linux/reconciler/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
@@ -79,7 +79,7 @@ function usersOf(context: CnmContext, identity: Identity): readonly string[] {
  */
 export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): readonly string[] {
   const missing = new Set(
-    drifts.flatMap((one) => (one.drift === "missing" ? [one.identity, ...alsoProvides(one.wanted)] : [])),
+    drifts.flatMap((one) => (one.drift === "missing" ? [one.identity, ...peerIdentitiesOf(one.wanted)] : [])),
   );
   const descriptions = drifts.flatMap((one) => {
     const object = one.drift === "left-over" ? one.found : one.wanted;
