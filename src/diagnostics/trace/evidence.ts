@@ -39,7 +39,7 @@ export type RuleMatch = z.infer<typeof RuleMatch>;
 const TraceEvent = z.object({
   /** Index of the probe this packet belongs to. Unset for ESP, ARP and neighbor discovery packets. */
   probe: Count.optional(),
-  direction: z.enum(["there", "back"]),
+  direction: z.enum(["forward", "return"]),
   /**
    * `inner` is the probe packet itself, and `tunnel` is the VXLAN packet that carries it. `esp` and
    * `neighbor` (ARP or NDP) packets can't be matched to a probe, so they are sampled from all traffic.
@@ -69,7 +69,7 @@ export type TraceEvent = z.infer<typeof TraceEvent>;
 /** Whether the event is at a hook where network policies evaluate the probe. */
 export function isPolicyHook({ direction, layer, level, hook }: TraceEvent): boolean {
   return (
-    direction === "there" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input")
+    direction === "forward" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input")
   );
 }
 

@@ -38,7 +38,7 @@ function deviationOf(evidence: Evidence, { effect, container = "", before, after
     { to: local, isLocal: true },
     { to: evidence.address, isLocal: false },
   ];
-  const [sent] = pathOf(contextOf({ ...evidence, container: "c" }), "there");
+  const [sent] = pathOf(contextOf({ ...evidence, container: "c" }), "forward");
   assert.ok(sent);
   const start = { ...sent, ...before, ns: { ...found, routes }, rules: effect ? [ruleWith(effect)] : [] };
   const end = { ...start, ...after, rules: [] };
@@ -112,7 +112,7 @@ describe("a redirect that gets a reply", () => {
     const evidence = recordingOf(toExternal);
     const events = evidence.nodes[0]?.report?.namespaces[0]?.traceEvents ?? [];
     const outbound = events.filter(
-      ({ direction, probe }) => direction === "there" && probe === evidence.probe,
+      ({ direction, probe }) => direction === "forward" && probe === evidence.probe,
     );
     const at = outbound.findIndex(({ level, hook }) => level === "ip" && hook === "prerouting");
     (outbound[at] ?? assert.fail()).rules = [ruleWith("nat")];

@@ -16,7 +16,7 @@ test("a packet trace reports which network policy allowed or denied the packet",
   const decisions = (host: number, from: string, to: string) => {
     const seen: TraceEvent = {
       probe: 0,
-      direction: "there",
+      direction: "forward",
       layer: "inner",
       level: "ip",
       hook: "forward",

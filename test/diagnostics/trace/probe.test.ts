@@ -48,7 +48,7 @@ const send = (netns: TestNetns, spec: Partial<Parameters<typeof sendProbe>[1]>, 
   );
 
 const arrival: TraceEvent = {
-  ...{ probe: 0, direction: "there", layer: "inner", level: "ip", hook: "input", edge: "end" },
+  ...{ probe: 0, direction: "forward", layer: "inner", level: "ip", hook: "input", edge: "end" },
   ...{
     source: loopback,
     sourcePort: 20_000,

@@ -15,7 +15,7 @@ const [one, two, three] = [
 ];
 const drop = { table: "inet own", chain: "c", handle: 1, verdict: "drop", text: "esp drop" } as const;
 const esp = (fields: Partial<TraceEvent>): TraceEvent => ({
-  ...{ direction: "there", layer: "esp", level: "ip", hook: "input", edge: "start" },
+  ...{ direction: "forward", layer: "esp", level: "ip", hook: "input", edge: "start" },
   ...{ source: one, destination: two, length: 100, rules: [], ...fields },
 });
 

@@ -23,7 +23,10 @@ const hooks = ["prerouting", "input", "forward", "output", "postrouting"] as con
 
 /** TCP flags (RFC 9293 §3.1), and ICMP protocol numbers and echo types (RFC 792, RFC 4443 §4). */
 const flags = { syn: 0x02, reset: 0x04 } as const;
-const icmp = { 4: { protocol: 1, there: 8, back: 0 }, 6: { protocol: 58, there: 128, back: 129 } } as const;
+const icmp = {
+  4: { protocol: 1, forward: 8, return: 0 },
+  6: { protocol: 58, forward: 128, return: 129 },
+} as const;
 /** Combined size of the UDP, VXLAN and Ethernet headers, and the layout of the inner IP header. */
 const innerIpOffset = 8 + 8 + 14;
 const innerIp = {
@@ -41,7 +44,7 @@ export function marksFor(
   tunnels?: TunnelPorts,
 ): readonly Mark[] {
   const probeMarks = round.probes.flatMap(({ address, tag }, probe) =>
-    (["there", "back"] as const).flatMap((direction): Mark[] => {
+    (["forward", "return"] as const).flatMap((direction): Mark[] => {
       const ip = innerIp[familyOf(address)];
       const protocol =
         round.protocol === "icmp" ? icmp[familyOf(address)].protocol : protocolNumbers[round.protocol];
@@ -63,7 +66,7 @@ export function marksFor(
     }),
   );
   const sample = (layer: Mark["layer"], clause: nftables.Clause): Mark => ({
-    direction: "there",
+    direction: "forward",
     layer,
     // Scale the limit, because each packet is counted in several chains.
     clauses: [clause, limit(samplesPerSecond * hooks.length, 1, samplesPerSecond * hooks.length)],
@@ -88,11 +91,11 @@ function transportMatches(
       match(bytesAt(offset, 1), "==", icmp[familyOf(address)][direction]),
       match(bytesAt(offset + 4, 2), "==", tag),
     ];
-  const hasPort = match(bytesAt(offset + (direction === "there" ? 0 : 2), 2), "==", tag);
+  const hasPort = match(bytesAt(offset + (direction === "forward" ? 0 : 2), 2), "==", tag);
   if (protocol === "udp") return [hasPort];
   const tcpFlags = bytesAt(offset + 13, 1);
   if (kind === "established") return [hasPort, match(tcpFlags, "lacks", flags.syn)];
-  return [hasPort, match(tcpFlags, "has", direction === "there" ? flags.syn : flags.syn | flags.reset)];
+  return [hasPort, match(tcpFlags, "has", direction === "forward" ? flags.syn : flags.syn | flags.reset)];
 }
 
 function bytesAt(offset: number, length: number): nftables.Term {

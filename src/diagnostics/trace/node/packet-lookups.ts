@@ -68,16 +68,16 @@ function packetsOf(
   const packets = new Map<string, Packet>();
   const put = (packet: Packet) => packets.set(`${packet.direction} ${packet.layer}`, packet);
   put({
-    direction: "there",
+    direction: "forward",
     layer: "inner",
     destination: sent.address,
     sourcePort: sent.tag,
     destinationPort: round.port,
   });
   for (const { direction, layer, hook, out, mac, mark, ...event } of events) {
-    if (direction === "there" && layer === "inner" && hook === "input")
+    if (direction === "forward" && layer === "inner" && hook === "input")
       put({
-        ...{ direction: "back", layer, source: event.destination, destination: event.source },
+        ...{ direction: "return", layer, source: event.destination, destination: event.source },
         ...{ sourcePort: event.destinationPort, destinationPort: event.sourcePort },
       });
     const tunnel = links.find(({ name }) => name === out)?.kind;

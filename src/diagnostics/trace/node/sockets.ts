@@ -19,7 +19,7 @@ export async function inspectSockets(
   traceEvents: readonly TraceEvent[],
   clock: Clock,
 ): Promise<Pick<NetnsReport, "unaccepted" | "symptoms">> {
-  const forward = traceEvents.filter(({ direction }) => direction === "there");
+  const forward = traceEvents.filter(({ direction }) => direction === "forward");
   const [sent, arrived] = [forward.filter(isStart), forward.filter(hasArrived)];
   const [peerPort, port] = [sent[0]?.destinationPort, arrived[0]?.destinationPort];
   const probesOf = (events: readonly TraceEvent[]) => [

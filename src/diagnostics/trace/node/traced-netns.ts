@@ -282,7 +282,7 @@ export class TracedNetns {
     const ports = new Set([
       port ?? 0,
       ...traceEvents.flatMap(({ direction, layer, destinationPort }) =>
-        direction === "there" && layer === "inner" ? (destinationPort ?? []) : [],
+        direction === "forward" && layer === "inner" ? (destinationPort ?? []) : [],
       ),
     ]);
     try {

@@ -32,7 +32,7 @@ export function firstDeviation(
   for (const [at, step] of steps.entries()) {
     const { ns, rules } = step;
     const next = steps[at + 1];
-    const after = next?.ns === ns && next.layer === step.layer && next.direction === "there" ? next : step;
+    const after = next?.ns === ns && next.layer === step.layer && next.direction === "forward" ? next : step;
     const [nat, untrack] = (["nat", "conntrack"] as const).map((wanted) =>
       rules.find(({ effect }) => effect === wanted),
     );

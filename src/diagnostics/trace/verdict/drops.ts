@@ -272,13 +272,13 @@ function notForwarded(
       one.layer === "inner" &&
       one.edge === "end",
   )?.ns;
-  if (direction === "back" && entry?.node.meshService !== undefined && entry !== ns)
+  if (direction === "return" && entry?.node.meshService !== undefined && entry !== ns)
     return {
       cause: "missing-mesh-rules",
       verdict: `The probe entered the routing mesh on ${entry.name}, but the reply leaves via ${ns.name} because the task's routing mesh rules are missing.`,
       ...repairAdvice(ns),
     };
-  if (direction === "back") return asymmetricReply(forward, step);
+  if (direction === "return") return asymmetricReply(forward, step);
   const target = nameAt(ctx, ns, destination);
   const { route, overridden } = lookupOf(ctx, step);
   // No container has the address, so the network's subnet captured traffic that would have left the host.

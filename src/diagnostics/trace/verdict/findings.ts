@@ -103,7 +103,7 @@ function isDetour(
   if (isWeftSubnet(ns, overridden)) return isKnown && !isWeftSubnet(ns, route);
   if (route.link === overridden.link) return false;
   const entry = forward.find((one) => one.ns === ns && one.level === "ip" && one.layer === layer);
-  if (direction === "back" && entry?.in === overridden.link) return true;
+  if (direction === "return" && entry?.in === overridden.link) return true;
   const link = linkOf(ns, route.link);
   if (route.kind === "subnet") return isEmptyBridge(link);
   // A multihomed host normally sends each packet from the link that has its source address.

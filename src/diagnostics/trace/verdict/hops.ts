@@ -39,7 +39,7 @@ export function hopsOf(
 }
 
 export function locationOf({ ns, direction }: PathStep): Pick<TraceHop, "Node" | "Namespace" | "Direction"> {
-  return { Node: ns.node.name, Namespace: ns.name, Direction: direction === "there" ? "forward" : "return" };
+  return { Node: ns.node.name, Namespace: ns.name, Direction: direction };
 }
 
 /** Formats a rule with its location: `ip filter INPUT, handle 12: udp dport 4789 drop`. */
@@ -127,15 +127,15 @@ function translationsOf(ctx: TraceContext, from: PathStep, to: PathStep): readon
   const balancer = isVip ? "VIP" : isMesh ? "mesh" : "NAT";
   const texts: HopText[] = [];
   if (destinationText(from) !== destinationText(to)) {
-    const owner = direction === "there" ? ownerText(ctx, ns, to) : "";
+    const owner = direction === "forward" ? ownerText(ctx, ns, to) : "";
     texts.push([
-      direction === "there" ? balancer : "NAT",
+      direction === "forward" ? balancer : "NAT",
       `${destinationText(from)} -> ${destinationText(to)}${owner}${by}`,
     ]);
   }
   if (sourceText(from) !== sourceText(to))
     texts.push([
-      direction === "there" ? "NAT" : balancer,
+      direction === "forward" ? "NAT" : balancer,
       `source ${sourceText(from)} -> ${sourceText(to)}${by}`,
     ]);
   return texts;

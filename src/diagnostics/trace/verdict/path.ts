@@ -48,7 +48,7 @@ function firstOf(
   unused: Unused,
 ): Found {
   if (source === undefined) return undefined;
-  if (direction === "there")
+  if (direction === "forward")
     return find([source], unused, (one) => isStart(one) && one.destination === address);
   // A reply from an untraced namespace first appears where it enters a host.
   const hosts = namespaces.filter(({ container }) => container === "").reverse();

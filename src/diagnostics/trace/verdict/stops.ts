@@ -108,11 +108,11 @@ function withinHook(ctx: TraceContext, last: PathStep): TraceFailure | undefined
 function notRouted(ctx: TraceContext, last: PathStep): TraceFailure | undefined {
   const { ns, source, destination, length } = last;
   const link = linkOf(ns, last.level === "bridge" ? linkOf(ns, last.in)?.bridge : last.in);
-  const [onward, back] = [routeOf(ns, destination), routeOf(ns, source)];
-  if (ns.counters.includes("reverse path") && back?.link !== link?.name)
+  const [onward, reverse] = [routeOf(ns, destination), routeOf(ns, source)];
+  if (ns.counters.includes("reverse path") && reverse?.link !== link?.name)
     return {
       cause: "reverse-path",
-      verdict: `Reverse path filtering (rp_filter) on ${ns.name} drops ${packetText(last)}: it arrived on ${link?.name}, but ${back ? `the route to ${source} is via ${back.link}` : `there is no route to ${source}`}.`,
+      verdict: `Reverse path filtering (rp_filter) on ${ns.name} drops ${packetText(last)}: it arrived on ${link?.name}, but ${reverse ? `the route to ${source} is via ${reverse.link}` : `there is no route to ${source}`}.`,
       advice: `On ${ns.name}, add a route to ${source} via ${link?.name}, or set the rp_filter sysctl to 2.`,
     };
   const consumed = last.level === "bridge" && link ? filtered(last, [{ ns, link }]) : undefined;
@@ -233,7 +233,7 @@ function wrongVtep(ctx: TraceContext, steps: readonly PathStep[]): TraceFailure 
 /** Probes are matched by source port, so the trace loses a probe once NAT rewrites that port. */
 function lostTag(steps: readonly PathStep[]): TraceFailure | undefined {
   const [first, last] = [steps.at(0), steps.findLast(({ layer }) => layer === "inner")];
-  if (last?.direction !== "there" || last.sourcePort === first?.sourcePort) return undefined;
+  if (last?.direction !== "forward" || last.sourcePort === first?.sourcePort) return undefined;
   return {
     cause: "not-seen",
     verdict: `NAT on ${last.ns.name} changed the probe's source port, so it could not be traced further.`,

@@ -157,7 +157,7 @@ export function destinationText({ destination, destinationPort }: TraceEvent): s
 
 /** Names a packet for use in messages, such as "the probe" or "the reply". */
 export function packetText({ direction: path, layer }: Pick<TraceEvent, "direction" | "layer">): string {
-  const packet = path === "there" ? "the probe" : "the reply";
+  const packet = path === "forward" ? "the probe" : "the reply";
   return layer === "inner" ? packet : `the tunnel packet carrying ${packet}`;
 }
 

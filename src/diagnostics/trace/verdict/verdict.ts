@@ -27,16 +27,18 @@ const maxDrift = 3;
 /** Turns a probe's evidence into a list of hops and a verdict. This is a pure function. */
 export function evaluateTrace(evidence: Evidence, isVerbose: boolean): Trace {
   const ctx = contextOf(evidence);
-  const [forward, back] = [pathOf(ctx, "there"), pathOf(ctx, "back")];
+  const [forward, returnPath] = [pathOf(ctx, "forward"), pathOf(ctx, "return")];
   const hasConnected = ctx.outcome.result !== "silent" && ctx.outcome.result !== "error";
-  const end = (hasConnected ? afterReply : stopOf)(ctx, forward, back) ?? notAccepted(ctx, forward.at(-1));
-  const change = firstDeviation(ctx, [...forward, ...back], end?.failure);
+  const end =
+    (hasConnected ? afterReply : stopOf)(ctx, forward, returnPath) ?? notAccepted(ctx, forward.at(-1));
+  const change = firstDeviation(ctx, [...forward, ...returnPath], end?.failure);
   const deviation = change?.mayBeIntended ? undefined : change;
   const stop = deviation ? { last: deviation.step, failure: deviation.failure } : end;
   const shown =
-    deviation?.step.direction === "there" ? forward.slice(0, forward.indexOf(deviation.step)) : forward;
+    deviation?.step.direction === "forward" ? forward.slice(0, forward.indexOf(deviation.step)) : forward;
   const Hops = [...hopsOf(ctx, shown, isVerbose), ...listenerHop(shown.at(-1))];
-  if (stop === undefined || stop.last?.direction === "back") Hops.push(...hopsOf(ctx, back, isVerbose));
+  if (stop === undefined || stop.last?.direction === "return")
+    Hops.push(...hopsOf(ctx, returnPath, isVerbose));
   if (stop === undefined) {
     const redirect = change ? [`The reply came from a different server. ${change.failure.verdict}`] : [];
     return {
@@ -57,7 +59,7 @@ export function evaluateTrace(evidence: Evidence, isVerbose: boolean): Trace {
       ...(deviation
         ? [`After that: ${end?.failure.verdict ?? "the new destination replied."}`]
         : laterProblems(ctx, forward)),
-      ...otherChanges([...forward, ...back]),
+      ...otherChanges([...forward, ...returnPath]),
       ...driftOf(ctx, stop.failure),
       ...untracedNodes(ctx, stop.failure.quotedError),
     ],
@@ -66,7 +68,7 @@ export function evaluateTrace(evidence: Evidence, isVerbose: boolean): Trace {
 
 /** If the probe ended at a weft proxy, returns that node and the proxy's backend. */
 export function proxyReached(evidence: Evidence) {
-  const last = pathOf(contextOf(evidence), "there").at(-1);
+  const last = pathOf(contextOf(evidence), "forward").at(-1);
   const target = last && hasArrived(last) && last.ns.container === "" ? last.ns.node.proxyTarget : undefined;
   return last && target && listenerOf(last) && { node: last.ns.node, ...target };
 }
@@ -74,7 +76,7 @@ export function proxyReached(evidence: Evidence) {
 /** Returns where a probe was headed when it left its source and at its last step, and where it arrived. */
 export function destinationsOf(evidence: Evidence) {
   const ctx = contextOf(evidence);
-  const steps = pathOf(ctx, "there").filter(({ layer }) => layer === "inner");
+  const steps = pathOf(ctx, "forward").filter(({ layer }) => layer === "inner");
   return {
     first: steps.find(isExit)?.destination ?? evidence.address,
     final: steps.at(-1)?.destination ?? evidence.address,
@@ -131,9 +133,9 @@ function notAccepted({ probe, protocol }: TraceContext, last: PathStep | undefin
 function stopOf(
   ctx: TraceContext,
   forward: readonly PathStep[],
-  back: readonly PathStep[],
+  returnPath: readonly PathStep[],
 ): Stop | undefined {
-  const [arrival, reply] = [forward.at(-1), back.at(-1)];
+  const [arrival, reply] = [forward.at(-1), returnPath.at(-1)];
   if (arrival === undefined) return { last: undefined, failure: neverSent(ctx) };
   const isReplyLost = reply !== undefined && !hasArrived(reply);
   // A reply proves that the probe made it through any untraced namespaces.
@@ -143,7 +145,10 @@ function stopOf(
   const noListener = hasArrived(arrival) ? notListening(ctx, arrival) : undefined;
   if (noListener !== undefined) return { last: arrival, failure: noListener };
   if (isReplyLost)
-    return { last: reply, failure: spoofedSource(ctx, forward) ?? explainStop(ctx, forward, back, reply) };
+    return {
+      last: reply,
+      failure: spoofedSource(ctx, forward) ?? explainStop(ctx, forward, returnPath, reply),
+    };
   if (reply !== undefined && ctx.outcome.result === "silent")
     return { last: reply, failure: replyIgnored(ctx, forward, reply) };
   const failure = noReply(ctx, arrival);
@@ -169,7 +174,7 @@ function neverSent(ctx: TraceContext): TraceFailure {
     );
   const failure = noRoute(ctx, { ns: source }, address);
   if (lost !== undefined && failure.cause !== "link-down") return missingAddress(source, lost);
-  const probe = { ns: source, direction: "there", layer: "inner", destination: address } as const;
+  const probe = { ns: source, direction: "forward", layer: "inner", destination: address } as const;
   const stopped = rejected(ctx, probe);
   if (stopped !== undefined) return stopped;
   if (routeOf(source, address) === undefined || outcome.errno === "EADDRNOTAVAIL") return failure;
@@ -220,7 +225,7 @@ function noReply(ctx: TraceContext, arrival: PathStep): TraceFailure | undefined
       advice: "The server is hung or overloaded. Check its logs.",
       detail: "the listener's queue is full",
     };
-  const reply = { ...arrival, direction: "back", destination: source } as const;
+  const reply = { ...arrival, direction: "return", destination: source } as const;
   const stopped = rejected(ctx, arrival) ?? rejected(ctx, reply);
   if (stopped !== undefined) return stopped;
   if ((lookupOf(ctx, reply).route ?? routeOf(ns, source)) === undefined) {

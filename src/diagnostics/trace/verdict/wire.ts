@@ -167,8 +167,8 @@ function outside(ctx: TraceContext, last: PathStep): TraceFailure {
   const { errno } = ctx.outcome;
   const sender = netnsWith(ctx, ns, source);
   const isUntranslated =
-    ns.container === "" && sender !== undefined && sender !== ns && last.direction === "there";
-  if (last.direction === "back")
+    ns.container === "" && sender !== undefined && sender !== ns && last.direction === "forward";
+  if (last.direction === "return")
     return {
       cause: "no-route",
       verdict: `${ns.name} routes the reply to ${last.destination} via ${out} instead of back along the probe's path.${handlingText(ctx, last)}`,
