@@ -72,9 +72,9 @@ import type {
   Version,
   Volume,
   VolumeCreate,
-  VolumeMove,
   VolumeMoveProgress,
   VolumeRelease,
+  VolumeReleaseRequest,
   VolumeRemoval,
   VolumeRemove,
   WaitResult,
@@ -314,7 +314,7 @@ export interface ServiceOperations {
   /** Lists volumes on all nodes. Filters: `name`, `label`, `dangling`. */
   clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]>;
   /** Unbinds a volume from a node. Throws VOLUME_NOT_FOUND, VOLUME_IN_USE or VOLUME_CONFLICT. */
-  releaseVolume(name: string, move: VolumeMove): Promise<VolumeRelease>;
+  releaseVolume(name: string, request: VolumeReleaseRequest): Promise<VolumeRelease>;
 }
 
 /** Handler that takes over a connection after an HTTP upgrade. */

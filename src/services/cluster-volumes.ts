@@ -6,8 +6,8 @@ import {
   isGlobal,
   type NodeVolumes,
   type ServiceSpec,
-  type VolumeMove,
   type VolumeRelease,
+  type VolumeReleaseRequest,
 } from "../api/index.ts";
 import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { checkVolume, volumeFilter } from "../containers/volumes/index.ts";
@@ -28,9 +28,6 @@ import {
   taskTable,
 } from "./model/records.ts";
 import {
-  type Binding,
-  bindingKey,
-  bindingTable,
   type Claim,
   claimants,
   claimTable,
@@ -39,7 +36,10 @@ import {
   putClaims,
   rebind,
   statefulSlots,
+  type VolumeBinding,
   type VolumeClaims,
+  volumeBindingKey,
+  volumeBindingTable,
 } from "./model/storage.ts";
 import { type Survey, writtenStorage } from "./model/survey.ts";
 import { assertNotMoving } from "./model/volume-move.ts";
@@ -103,7 +103,8 @@ function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promis
     const isNew = serviceTable.find(store, "name", spec.Name.toLowerCase()).length === 0;
     for (const slot of statefulSlots({ id: noId, spec }))
       for (const { name } of localVolumes({ id: noId, spec }, slot))
-        if (isNew || !bindingTable.has(store, bindingKey(spec.Name, slot, name))) users.set(name, spec);
+        if (isNew || !volumeBindingTable.has(store, volumeBindingKey(spec.Name, slot, name)))
+          users.set(name, spec);
   }
   return survey(node, users);
 }
@@ -162,7 +163,8 @@ function assertNoDataInDocker(
   );
   const node = nodeTable.get(reader, id);
   if (copy === undefined || node === undefined || spec?.Container.Command.Image === undefined) return;
-  if (!matches(node, spec.Constraints) || bindingTable.find(reader, "volume", copy.Name).length > 0) return;
+  if (!matches(node, spec.Constraints) || volumeBindingTable.find(reader, "volume", copy.Name).length > 0)
+    return;
   throw new WeftError(
     "VOLUME_CONFLICT",
     `volume ${copy.Name} has data in Docker on ${node.hostname}, but Docker is not connected to weft there. To use the data, run weft engine add docker on ${node.hostname}. To start empty, run weft volume create ${copy.Name} there`,
@@ -201,7 +203,7 @@ export async function listVolumes(
 ): Promise<readonly NodeVolumes[]> {
   const passes = volumeFilter(filters);
   const responses = await nodeRpc.collect(volumesRpc, {}, allNodes);
-  const bindings = bindingTable.list(manager.store);
+  const bindings = volumeBindingTable.list(manager.store);
   const removed = new Map(
     bindings
       .filter(({ node }) => !nodeTable.has(manager.store, node.id))
@@ -244,13 +246,13 @@ export async function listVolumes(
 export async function releaseVolume(
   node: ClusterNode,
   name: string,
-  move: VolumeMove,
+  request: VolumeReleaseRequest,
 ): Promise<VolumeRelease> {
   checkVolume({ Name: name, Options: {} });
   const { store } = node.manager;
   const services = Services.of(node.manager);
-  const holder = findHolder(store, name, move.node);
-  const Directory = bindingTable.find(store, "volume", name)[0]?.directory;
+  const holder = findHolder(store, name, request.node);
+  const Directory = volumeBindingTable.find(store, "volume", name)[0]?.directory;
   const mounts = (service: ServiceRecord, slot: number) =>
     localVolumes(service, slot, holder).some((volume) => volume.name === name);
   const affected = services
@@ -260,12 +262,12 @@ export async function releaseVolume(
         !isGlobal(service.spec) && [1, ...statefulSlots(service)].some((slot) => mounts(service, slot)),
     );
   const found = (await survey(node, new Map([[name, affected[0]?.spec]]))).get(name) ?? [];
-  const claims = claimsAfterRelease(store, name, found, holder.id, move.to);
+  const claims = claimsAfterRelease(store, name, found, holder.id, request.to);
   const nodesWith = (...contents: Claim["content"][]) =>
     claims
       .filter(({ content }) => contents.includes(content))
       .map((claim) => node.nodeRpc.hostnameOf(claim.node));
-  const copies = move.to === undefined ? nodesWith("data", "network") : [move.to];
+  const copies = request.to === undefined ? nodesWith("data", "network") : [request.to];
 
   const engine = engineOf(replicasUsing(store, holder.id, [name]));
   const chosen = await store.transact(
@@ -274,7 +276,7 @@ export async function releaseVolume(
       putClaims(transaction, new Map([[name, claims]]));
       // With --to, bind the volume to that node now, so that the scheduler can't pick another copy.
       const target =
-        move.to === undefined ? undefined : nodeNamed(claimants(transaction, name, "data"), move.to);
+        request.to === undefined ? undefined : nodeNamed(claimants(transaction, name, "data"), request.to);
       rebind(transaction, name, holder.id, target, node.manager.clock.now());
       for (const service of affected)
         for (const task of services.index.tasksOf(service.id).filter(({ slot }) => mounts(service, slot))) {
@@ -347,7 +349,9 @@ function claimsAfterRelease(
         ? `volume ${volume} is already bound to ${to}`
         : `node ${to} does not report a volume ${volume}. Check weft volume ls --all-nodes, or run weft volume create ${volume} there to start empty`,
     );
-  const stillBound = bindingTable.find(reader, "volume", volume).filter(({ node }) => node.id !== holder);
+  const stillBound = volumeBindingTable
+    .find(reader, "volume", volume)
+    .filter(({ node }) => node.id !== holder);
   return found.map((claim) => {
     if (claim === chosen) return { ...claim, content: claim.content === "network" ? "network" : "data" };
     return claim.content === "unknown" || stillBound.some(({ node }) => node.id === claim.node)
@@ -357,7 +361,7 @@ function claimsAfterRelease(
 }
 
 /** Like {@link findNode}, but returns undefined if none of the nodes matches. */
-function nodeNamed<Node extends Binding["node"]>(
+function nodeNamed<Node extends VolumeBinding["node"]>(
   nodes: readonly Node[],
   reference: string,
 ): Node | undefined {
@@ -365,9 +369,10 @@ function nodeNamed<Node extends Binding["node"]>(
 }
 
 /** Returns the node that a volume is bound to or, if it is unbound, the node that has a copy. */
-function findHolder(reader: StoreReader, volume: string, wanted: string | undefined): Binding["node"] {
-  const isWanted = (node: Binding["node"]) => wanted === undefined || nodeNamed([node], wanted) !== undefined;
-  const bound = bindingTable
+function findHolder(reader: StoreReader, volume: string, wanted: string | undefined): VolumeBinding["node"] {
+  const isWanted = (node: VolumeBinding["node"]) =>
+    wanted === undefined || nodeNamed([node], wanted) !== undefined;
+  const bound = volumeBindingTable
     .find(reader, "volume", volume)
     .flatMap(({ node, supersededBy }) => (wanted && supersededBy ? [node, supersededBy] : [node]))
     .map((node) => nodeTable.get(reader, node.id) ?? node)

@@ -15,8 +15,8 @@ import type {
   StackSpec,
   Task,
   TaskOutput,
-  VolumeMove,
   VolumeRelease,
+  VolumeReleaseRequest,
 } from "../api/index.ts";
 import { enumFilter, filterBy, hasLabel, identityKeys, RegistryAccess, serviceModes } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
@@ -227,8 +227,8 @@ export class HostServices implements ServiceOperations {
     return listVolumes(this.#node, filters);
   }
 
-  releaseVolume(name: string, move: VolumeMove): Promise<VolumeRelease> {
-    return releaseVolume(this.#node, name, move);
+  releaseVolume(name: string, request: VolumeReleaseRequest): Promise<VolumeRelease> {
+    return releaseVolume(this.#node, name, request);
   }
 
   /** Adds the service's stored registry credentials, after those supplied by the user. */

@@ -14,12 +14,12 @@ import {
   virtualTable,
 } from "./model/records.ts";
 import {
-  bindingTable,
   claimTable,
   dataTable,
   pendingServiceTable,
   recoveryTable,
   sharingTable,
+  volumeBindingTable,
 } from "./model/storage.ts";
 import { moveTable } from "./model/volume-move.ts";
 import { bindingRecoveryJob, reportBindings } from "./volumes/binding-recovery.ts";
@@ -37,7 +37,7 @@ export const serviceFeature: ClusterFeature = {
     virtualTable,
     backendTable,
     closedPortTable,
-    bindingTable,
+    volumeBindingTable,
     claimTable,
     dataTable,
     recoveryTable,

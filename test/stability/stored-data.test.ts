@@ -21,7 +21,7 @@ import { policyTable } from "../../src/policy/cluster-policies.ts";
 import { policyFeature } from "../../src/policy/index.ts";
 import { serviceFeature } from "../../src/services/index.ts";
 import { serviceTable } from "../../src/services/model/records.ts";
-import { bindingTable } from "../../src/services/model/storage.ts";
+import { volumeBindingTable } from "../../src/services/model/storage.ts";
 import { secretFeature } from "../../src/services/secrets/index.ts";
 import { dataTable, secretTable } from "../../src/services/secrets/records.ts";
 import { startTime } from "../cluster/simulation/daemon-life.ts";
@@ -49,7 +49,7 @@ function assertClusterRecords(store: StoreReader): void {
     { from: [{ service: "api" }], ports: [5432] },
   ]);
   assert.deepEqual(
-    bindingTable
+    volumeBindingTable
       .find(store, "volume", "data")
       .map(({ service, slot, node }) => [service, slot, node.hostname]),
     [["db", 1, "node1"]],

@@ -323,7 +323,7 @@ export class WeftClient extends BaseClient {
   /** Moves a volume and its tasks to a node. The move continues if the client disconnects. */
   readonly moveVolume = (
     volume: string,
-    body: z.input<typeof api.VolumeNode>,
+    body: z.input<typeof api.VolumeMoveRequest>,
   ): AsyncGenerator<api.VolumeMoveProgress> =>
     this.lines("POST", "/v1/cluster/volumes/{volume}/move", { reference: volume, body });
   /** Lists the running volume moves. A cluster runs one at a time. */

@@ -50,14 +50,14 @@ export const ClusterVolume = z
 export type ClusterVolume = z.infer<typeof ClusterVolume>;
 
 /** Source and destination nodes for moving the tasks bound to a volume. */
-export const VolumeMove = z.strictObject({
+export const VolumeReleaseRequest = z.strictObject({
   node: z.string().optional().meta({ description: "Required if the volume is bound on several nodes." }),
   to: z
     .string()
     .optional()
     .meta({ description: "Hostname of the node with the copy of the volume that tasks should use." }),
 });
-export type VolumeMove = z.infer<typeof VolumeMove>;
+export type VolumeReleaseRequest = z.infer<typeof VolumeReleaseRequest>;
 
 /** Result of unbinding a volume from a node so that its tasks can run elsewhere. */
 export const VolumeRelease = z
@@ -75,9 +75,9 @@ export const VolumeRelease = z
   .meta({ id: "VolumeRelease" });
 export type VolumeRelease = z.infer<typeof VolumeRelease>;
 
-export const VolumeNode = z
+export const VolumeMoveRequest = z
   .strictObject({ Node: z.string().meta({ description: "A hostname or node ID." }) })
-  .meta({ id: "VolumeNode" });
+  .meta({ id: "VolumeMoveRequest" });
 
 export const VolumeRemove = z
   .strictObject({

@@ -1,5 +1,5 @@
 import { type Command, Option } from "commander";
-import type { ClusterVolume, Filters, Volume, VolumeMove } from "../../api/index.ts";
+import type { ClusterVolume, Filters, Volume, VolumeReleaseRequest } from "../../api/index.ts";
 import { shortTaskName } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
@@ -137,7 +137,7 @@ function releaseCommand(command: Command, context: CliContext): void {
     .argument("<volume...>", "Names")
     .option("--node <node>", "Node to release, if the volume is bound to several")
     .option("--to <node>", "Node whose copy of the volume to use, if there are several")
-    .action((names: readonly string[], { node, to }: VolumeMove) =>
+    .action((names: readonly string[], { node, to }: VolumeReleaseRequest) =>
       context.forEach(names, async (name) => {
         const { Node, Copies, ReleasedCopies, Directory } = await context.client.releaseVolume(name, {
           node,

@@ -22,10 +22,10 @@ export function formatLocation({ file, line }: SourceLocation): string {
 
 /** Formats the diagnostics of one level, sorted by location with repeats merged. */
 export function formatDiagnostics(
-  remarks: readonly Diagnostic[],
+  diagnostics: readonly Diagnostic[],
   wanted: Diagnostic["level"],
 ): readonly string[] {
-  const found = remarks.filter(({ level }) => level === wanted);
+  const found = diagnostics.filter(({ level }) => level === wanted);
   found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
   return groupWarnings(
     found.map((one) => {
@@ -49,7 +49,7 @@ export type ComposeNode = {
       readonly text: string;
       readonly isQuoted?: boolean;
       /** Interpolation diagnostics, reported only if the value is used. */
-      readonly remarks?: readonly Pick<Diagnostic, "level" | "text">[];
+      readonly diagnostics?: readonly Pick<Diagnostic, "level" | "text">[];
     }
   | { readonly form: "list"; readonly items: readonly ComposeNode[] }
   | { readonly form: "mapping"; readonly members: ReadonlyMap<string, ComposeNode> }
@@ -153,13 +153,16 @@ function applyMergeKey(members: Map<string, ComposeNode>, others: ComposeNode): 
 
 function withVariables(source: string, variables: Variables | undefined) {
   if (variables === undefined) return { form: "text", text: source } as const;
-  const remarks: Pick<Diagnostic, "level" | "text">[] = [];
+  const diagnostics: Pick<Diagnostic, "level" | "text">[] = [];
   const onUnset = (name: string) =>
-    remarks.push({ level: "warning", text: `variable ${name} is not set. Defaulting to an empty string` });
+    diagnostics.push({
+      level: "warning",
+      text: `variable ${name} is not set. Defaulting to an empty string`,
+    });
   try {
-    return { form: "text", text: interpolate(source, variables, onUnset), remarks } as const;
+    return { form: "text", text: interpolate(source, variables, onUnset), diagnostics } as const;
   } catch (error) {
-    return { form: "text", text: "", remarks: [{ level: "error", text: messageOf(error) }] } as const;
+    return { form: "text", text: "", diagnostics: [{ level: "error", text: messageOf(error) }] } as const;
   }
 }
 

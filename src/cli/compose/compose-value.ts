@@ -79,8 +79,8 @@ export class ComposeValue {
     const node = this.#node;
     if (node.form === "list" || node.form === "mapping")
       return this.reject(`must be a single value, not a ${node.form}`);
-    const { text, remarks = [] } = node.form === "text" ? node : { text: "" };
-    for (const diagnostic of remarks)
+    const { text, diagnostics = [] } = node.form === "text" ? node : { text: "" };
+    for (const diagnostic of diagnostics)
       if (diagnostic.level === "warning") this.warn(diagnostic.text);
       else return this.reject(diagnostic.text);
     try {

@@ -103,7 +103,7 @@ function asList(node: ComposeNode): ComposeNode {
 
 /** Whether a list item can become a mapping entry without losing its diagnostics. */
 function isPair(item: ComposeNode): boolean {
-  return item.form === "text" && (item.text.includes("=") || (item.remarks ?? []).length === 0);
+  return item.form === "text" && (item.text.includes("=") || (item.diagnostics ?? []).length === 0);
 }
 
 function hasOtherDriver(base: ComposeNode, override: ComposeNode): boolean {

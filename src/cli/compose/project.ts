@@ -40,7 +40,7 @@ interface LoadContext {
   /** Whether the daemon is on a remote host, which can't see local paths. */
   readonly isRemote: boolean;
   readonly variables: Variables;
-  readonly remark: (remark: Diagnostic) => void;
+  readonly report: (diagnostic: Diagnostic) => void;
 }
 
 const defaultNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"] as const;
@@ -52,7 +52,7 @@ const defaultNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "doc
 export async function readProject(
   options: ProjectOptions,
   environment: Environment,
-  remark: LoadContext["remark"],
+  report: LoadContext["report"],
 ): Promise<{ readonly root: ComposeNode; readonly variables: Variables }> {
   const cwd = environment.cwd();
   const [first = defaultNames.find((name) => existsSync(join(cwd, name))) ?? defaultNames[0], ...others] =
@@ -67,9 +67,9 @@ export async function readProject(
   for (const path of [first, ...others]) {
     const text =
       path === "-" ? await readStream(environment.stdin) : readUserFile(resolve(cwd, path)).toString();
-    const context = { cwd, projectDir: dir, variables, remark, isRemote: environment.isRemote ?? false };
+    const context = { cwd, projectDir: dir, variables, report, isRemote: environment.isRemote ?? false };
     const file = withAbsolutePaths(
-      parseCompose(text, path === "-" ? "stdin" : path, variables, remark),
+      parseCompose(text, path === "-" ? "stdin" : path, variables, report),
       dir,
       context,
     );
@@ -120,9 +120,9 @@ function withAbsolutePaths(
   const nodePath = (node: ComposeNode, pattern: RegExp): ComposeNode => {
     const [source] = pattern.exec(textOf(node) ?? "") ?? [];
     if (node.form !== "text" || source === undefined) return node;
-    const remark = isRemote ? checkRemotePath(source, dir) : undefined;
+    const diagnostic = isRemote ? checkRemotePath(source, dir) : undefined;
     const text = source.startsWith("/") ? node.text : node.text.replace(pattern, absolute);
-    return { ...node, text, ...(remark && { remarks: [...(node.remarks ?? []), remark] }) };
+    return { ...node, text, ...(diagnostic && { diagnostics: [...(node.diagnostics ?? []), diagnostic] }) };
   };
   const bindSource = (node: ComposeNode, pattern: RegExp): ComposeNode => {
     if (node.form !== "text") return node;
@@ -163,7 +163,7 @@ function resolveExtends(
   if (parent === undefined) return service;
   const own = changeAt(service, ["extends"], () => undefined);
   const fail = (reason: string) => {
-    context.remark({ ...parent.place, level: "error", text: `services.${name}.extends: ${reason}` });
+    context.report({ ...parent.place, level: "error", text: `services.${name}.extends: ${reason}` });
     return own;
   };
   const parentName = textOf(memberOf(parent, "service") ?? parent) ?? "";
@@ -181,7 +181,7 @@ function resolveExtends(
         readUserFile(parentPath).toString(),
         shown,
         context.variables,
-        context.remark,
+        context.report,
       );
       parentFile = withAbsolutePaths(tree, parentDir, context);
     }

@@ -8,8 +8,6 @@ import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { serviceTable } from "../model/records.ts";
 import {
-  bindingKey,
-  bindingTable,
   claimants,
   dataKey,
   dataTable,
@@ -18,6 +16,8 @@ import {
   putBinding,
   type ReplicaData,
   statefulSlots,
+  volumeBindingKey,
+  volumeBindingTable,
 } from "../model/storage.ts";
 import { copiesOf, mayHaveData } from "../model/survey.ts";
 import { acceptsTasks, matches } from "../scheduler/constraints.ts";
@@ -71,7 +71,10 @@ export function inheritData(transaction: Transaction, change: StorageChange): vo
     const inherited = { ...data, service: Name, previousName: data.service, changed: now };
     const known = dataTable.get(transaction, dataKey(inherited));
     if (known !== undefined && known.changed > data.changed) continue;
-    const binding = bindingTable.get(transaction, bindingKey(data.service, data.slot, data.source));
+    const binding = volumeBindingTable.get(
+      transaction,
+      volumeBindingKey(data.service, data.slot, data.source),
+    );
     if (binding !== undefined && mountsData(service, data))
       putBinding(transaction, { ...binding, service: Name, task: undefined, changed: now });
     if (known !== undefined && !mountsData(service, known)) continue; // it must not hide that loss
@@ -124,7 +127,7 @@ function leftOnOtherNodes(reader: StoreReader, { service, file = [] }: StorageCh
     return localVolumes(service, slot).flatMap(({ name, isWritable }) => {
       const { evidence = "none" } = locations.find((one) => one.name === name) ?? {};
       if (!isWritable || ["bound", "shared", "network"].includes(evidence)) return [];
-      const bound = bindingTable
+      const bound = volumeBindingTable
         .find(reader, "volume", name)
         .flatMap(({ node }) => nodeTable.get(reader, node.id) ?? []);
       // Among copies that weft has never used, the constraints are the user's choice.

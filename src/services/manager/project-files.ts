@@ -7,7 +7,7 @@ import { bundleLabel, type SecretCreate, type ServiceSpec, type StackChange } fr
 import { stackLabel, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import { serviceTable } from "../model/records.ts";
-import { type Binding, bindingKey, bindingTable, projectOf } from "../model/storage.ts";
+import { projectOf, type VolumeBinding, volumeBindingKey, volumeBindingTable } from "../model/storage.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 
 /**
@@ -18,14 +18,14 @@ import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 export function bindProject(
   transaction: Transaction,
   requested: ServiceSpec,
-  origin: Binding["node"] | undefined,
+  origin: VolumeBinding["node"] | undefined,
   now: number,
 ): ServiceSpec {
   const spec = withExistingPin(transaction, requested);
   const project = projectOf(spec);
   if (project === undefined || origin === undefined) return spec;
   const volume = project.Volume;
-  const bindings = bindingTable.find(transaction, "volume", volume);
+  const bindings = volumeBindingTable.find(transaction, "volume", volume);
   const { node = { id: origin.id, hostname: origin.hostname }, directory = project.Dir } = bindings[0] ?? {};
   if (node.id === origin.id && directory !== project.Dir)
     throw new WeftError(
@@ -33,9 +33,9 @@ export function bindProject(
       `the stack's relative bind mounts are in ${directory}, not ${project.Dir}. Deploy from there, or stop the services, move the data and run weft volume release ${volume}`,
     );
   // Binding the first replica is enough, because the others follow a shared volume.
-  const key = bindingKey(spec.Name, 1, volume);
-  if (!bindingTable.has(transaction, key))
-    bindingTable.put(transaction, key, {
+  const key = volumeBindingKey(spec.Name, 1, volume);
+  if (!volumeBindingTable.has(transaction, key))
+    volumeBindingTable.put(transaction, key, {
       volume,
       service: spec.Name,
       slot: 1,
@@ -54,7 +54,9 @@ export function bindProject(
 
 /** Keeps a pinned service with its data after the Compose file starts to place it with constraints. */
 function withExistingPin(transaction: Transaction, spec: ServiceSpec): ServiceSpec {
-  const pin = bindingTable.list(transaction, bindingKey(spec.Name, 1)).find(({ directory }) => directory);
+  const pin = volumeBindingTable
+    .list(transaction, volumeBindingKey(spec.Name, 1))
+    .find(({ directory }) => directory);
   if (pin?.directory === undefined || projectOf(spec) !== undefined) return spec;
   const Project = { Volume: pin.volume, Dir: pin.directory };
   const [deployed] = serviceTable.find(transaction, "name", spec.Name.toLowerCase());

@@ -7,7 +7,7 @@ import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
-import type { Binding } from "../model/storage.ts";
+import type { VolumeBinding } from "../model/storage.ts";
 import { putSecret } from "../secrets/index.ts";
 import { bindProject, pruneBundles } from "./project-files.ts";
 import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
@@ -24,7 +24,7 @@ import { checkStorage } from "./volume-checks.ts";
 export interface StackRequest {
   readonly name: string;
   /** The manager that received the request. Relative bind mounts refer to its files. */
-  readonly origin?: Binding["node"] | undefined;
+  readonly origin?: VolumeBinding["node"] | undefined;
   readonly networks: readonly ClusterNetworkRequest[];
   readonly secrets?: readonly SecretCreate[];
   readonly configs?: readonly SecretCreate[];

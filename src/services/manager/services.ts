@@ -33,7 +33,7 @@ import {
   type TaskRecord,
   taskTable,
 } from "../model/records.ts";
-import { bindingTable, claimTable, dataTable, putClaims, recoveryTable } from "../model/storage.ts";
+import { claimTable, dataTable, putClaims, recoveryTable, volumeBindingTable } from "../model/storage.ts";
 import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { putOneOff } from "./put-one-off.ts";
@@ -256,7 +256,7 @@ export class Services {
         serviceTable,
         taskTable,
         nodeTable,
-        bindingTable,
+        volumeBindingTable,
         claimTable,
         dataTable,
         recoveryTable,

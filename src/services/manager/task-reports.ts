@@ -14,7 +14,7 @@ import {
   taskKey,
   taskTable,
 } from "../model/records.ts";
-import { bindingKey, bindingTable } from "../model/storage.ts";
+import { volumeBindingKey, volumeBindingTable } from "../model/storage.ts";
 
 /** Records a node's status report for one of its tasks. `now` is in Unix ms. */
 export function recordReport(transaction: Transaction, node: Id, report: TaskReport, now: number): void {
@@ -29,8 +29,11 @@ export function recordReport(transaction: Transaction, node: Id, report: TaskRep
   // A task whose container never started wrote no data, so drop the volume bindings it created.
   if (task.status.state !== "ready" || report.State !== "rejected" || task.spec.desiredState !== "running")
     return;
-  for (const [name, binding] of bindingTable.entries(transaction, bindingKey(serviceNameOf(task), task.slot)))
-    if (binding.task === task.id) bindingTable.delete(transaction, name);
+  for (const [name, binding] of volumeBindingTable.entries(
+    transaction,
+    volumeBindingKey(serviceNameOf(task), task.slot),
+  ))
+    if (binding.task === task.id) volumeBindingTable.delete(transaction, name);
 }
 
 /** Returns a task's status after a report, or undefined if the report changes nothing. */
@@ -55,7 +58,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     presumedEnd: report.IsUnconfirmed && { cause: "timeout" },
   };
   if (State === known.state && hasNewDetails(task, report))
-    return { ...reported, changed: known.changed, remarks: (known.remarks ?? 0) + 1 };
+    return { ...reported, changed: known.changed, detailUpdates: (known.detailUpdates ?? 0) + 1 };
   if (mayReturn(task)) {
     if (isTerminal(State)) return reported;
     if (State !== "running" || known.presumedEnd === undefined || known.presumedEnd.isRefuted)

@@ -7,12 +7,12 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import {
-  bindingTable,
   claimants,
   disposableLabel,
   localVolumes,
   projectOf,
   statefulSlots,
+  volumeBindingTable,
 } from "../model/storage.ts";
 import { matches, mayRunOn } from "../scheduler/constraints.ts";
 import {
@@ -65,7 +65,8 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
     const required = locations.filter(isRequired);
     for (const { name, isWritable } of localVolumes(service, slot)) {
       const isFound =
-        bindingTable.find(reader, "volume", name).length > 0 || required.some((one) => one.name === name);
+        volumeBindingTable.find(reader, "volume", name).length > 0 ||
+        required.some((one) => one.name === name);
       if (isWritable && !isFound) assertNodesChecked(reader, service, name);
     }
     for (const location of locations) {
@@ -108,7 +109,7 @@ function ignoredCopies(
   location: VolumeLocation,
 ): readonly NodeRecord[] {
   const { name, isPerNode } = location;
-  const holders = new Set(bindingTable.find(reader, "volume", name).map(({ node }) => node.id));
+  const holders = new Set(volumeBindingTable.find(reader, "volume", name).map(({ node }) => node.id));
   if (isPerNode || holders.size !== 1) return [];
   return claimants(reader, name, "data").filter(
     (node) => !isOn(location, node.id) && matches(node, spec.Constraints),
@@ -192,6 +193,8 @@ function isUsedElsewhere(reader: StoreReader, { spec }: ServiceRecord, volume: s
     );
   return (
     sharers.some((other) => !nodes.some((node) => matches(node, other.spec.Constraints))) ||
-    bindingTable.find(reader, "volume", volume).some(({ node }) => !nodes.some(({ id }) => id === node.id))
+    volumeBindingTable
+      .find(reader, "volume", volume)
+      .some(({ node }) => !nodes.some(({ id }) => id === node.id))
   );
 }

@@ -9,7 +9,6 @@ import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { hasEnded, type ServiceRecord, serviceTable } from "../model/records.ts";
 import {
-  bindingTable,
   claimants,
   dataTable,
   isImageVolume,
@@ -19,6 +18,7 @@ import {
   sharingKey,
   sharingTable,
   statefulSlots,
+  volumeBindingTable,
   volumeKind,
 } from "../model/storage.ts";
 import { copiesOf, imageIn, type WrittenStorage, writtenStorage } from "../model/survey.ts";
@@ -157,7 +157,7 @@ function writes(service: Pick<ServiceRecord, "id" | "spec">, { name, source }: W
 }
 
 function bindingsOf(reader: StoreReader, { name }: WrittenStorage) {
-  return bindingTable.find(reader, "volume", name);
+  return volumeBindingTable.find(reader, "volume", name);
 }
 
 /** Lists the containers and other services that write to the storage on a node that the service may use. */

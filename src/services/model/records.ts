@@ -155,7 +155,7 @@ const TaskStatus = recordOf({
   /** Set if a task in a rolling update has not started listening on its published ports in time. */
   isUnreachable: z.literal(true).optional(),
   /** The number of reports that changed the message but not the state. */
-  remarks: z.number().optional(),
+  detailUpdates: z.number().optional(),
   /** When the task entered the `running` state. */
   runningSince: z.number().optional(),
   /** The kind of storage behind each mount, as reported by the node. */
@@ -338,7 +338,7 @@ export function hasNewDetails(
   if (Message === "" && task.status.message !== "") return true;
   const isKnown =
     Message === task.status.message && deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
-  return !isKnown && (task.status.remarks ?? 0) < maxDetailUpdates;
+  return !isKnown && (task.status.detailUpdates ?? 0) < maxDetailUpdates;
 }
 
 const unchecked = { checked: "", closed: [] };
@@ -366,8 +366,11 @@ export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
 }
 
 /** Whether the node has yet to report a listener check for the ports identified by `digest`. */
-export function awaitsCheck({ status: { listeners, remarks = 0 } }: TaskRecord, digest: string): boolean {
-  return listeners !== undefined && remarks < maxDetailUpdates && listeners.checked !== digest;
+export function awaitsCheck(
+  { status: { listeners, detailUpdates = 0 } }: TaskRecord,
+  digest: string,
+): boolean {
+  return listeners !== undefined && detailUpdates < maxDetailUpdates && listeners.checked !== digest;
 }
 
 /** Whether a starting task failed to listen on its published ports in time. */

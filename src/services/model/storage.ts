@@ -28,7 +28,7 @@ export const disposableLabel = "weft.disposable";
 /** The hostname is kept for messages after the node is removed. */
 const Holder = recordOf({ id: IdText, hostname: z.string() });
 
-export const Binding = recordOf({
+export const VolumeBinding = recordOf({
   volume: z.string(),
   /** The service's name. */
   service: z.string(),
@@ -43,23 +43,27 @@ export const Binding = recordOf({
   /** The path on the node, if the volume stands for a stack's project directory. */
   directory: z.string().optional(),
 });
-export type Binding = z.infer<typeof Binding>;
+export type VolumeBinding = z.infer<typeof VolumeBinding>;
 
-/** Volume bindings, keyed by {@link bindingKey}. Nodes get them so that they can correct a restored backup. */
-export const bindingTable = new ClusterTable({
+/** Volume bindings, keyed by {@link volumeBindingKey}. Nodes get them so that they can correct a restored backup. */
+export const volumeBindingTable = new ClusterTable({
   name: "volume-bindings",
-  schema: Binding,
+  schema: VolumeBinding,
   audience: "all nodes",
   indexes: { volume: ({ volume }) => volume },
 });
 
 /** Returns the key of a binding. Without a volume, returns the prefix of a slot's bindings. */
-export function bindingKey(service: string, slot: number, volume = ""): string {
+export function volumeBindingKey(service: string, slot: number, volume = ""): string {
   return `${service}/${slot}/${volume}`;
 }
 
-export function putBinding(transaction: Transaction, binding: Binding): void {
-  bindingTable.put(transaction, bindingKey(binding.service, binding.slot, binding.volume), binding);
+export function putBinding(transaction: Transaction, binding: VolumeBinding): void {
+  volumeBindingTable.put(
+    transaction,
+    volumeBindingKey(binding.service, binding.slot, binding.volume),
+    binding,
+  );
 }
 
 /** The storage that a replica last wrote to at one path. Unlike a binding, it doesn't affect placement. */
@@ -92,7 +96,7 @@ export const dataTable = new ClusterTable({
 });
 
 export function dataKey({ service, slot, target }: Pick<ReplicaData, "service" | "slot" | "target">): string {
-  return bindingKey(service, slot, target);
+  return volumeBindingKey(service, slot, target);
 }
 
 /** Whether a service mounts a replica's data where the replica had it, if only read-only. */
@@ -116,12 +120,12 @@ export function rebind(
   now: number,
 ): void {
   const moved = to && { node: { id: to.id, hostname: to.hostname }, changed: now };
-  for (const binding of bindingTable.find(transaction, "volume", volume)) {
+  for (const binding of volumeBindingTable.find(transaction, "volume", volume)) {
     if (binding.node.id !== from && binding.supersededBy?.id !== from) continue;
     // Choosing between the two copies settles which is current. Moving the older one elsewhere does not.
     const supersededBy = [from, to?.id].includes(binding.supersededBy?.id) ? undefined : binding.supersededBy;
     if (moved) putBinding(transaction, { ...binding, ...moved, supersededBy });
-    else bindingTable.delete(transaction, bindingKey(binding.service, binding.slot, volume));
+    else volumeBindingTable.delete(transaction, volumeBindingKey(binding.service, binding.slot, volume));
   }
   for (const [key, data] of dataTable.entries(transaction)) {
     if ((data.project ?? data.source) !== volume || data.node.id !== from) continue;

@@ -11,8 +11,6 @@ import { fillTask } from "../model/placeholders.ts";
 import type { ServiceRecord, TaskRecord } from "../model/records.ts";
 import {
   awaitsRecovery,
-  bindingKey,
-  bindingTable,
   dataKey,
   dataTable,
   isPerTask,
@@ -21,6 +19,8 @@ import {
   mountsData,
   type ReplicaData,
   statefulSlots,
+  volumeBindingKey,
+  volumeBindingTable,
 } from "../model/storage.ts";
 import { mayRunOn } from "./constraints.ts";
 import type { ServiceSlot } from "./slot.ts";
@@ -65,7 +65,7 @@ export function describeData({ source, node, target, previousName }: ReplicaData
 /** Returns an explanation if a node has reported that a slot's restored binding is out of date. */
 export function whyStale(reader: StoreReader, service: ServiceRecord, slot: number): string | undefined {
   const stale = localVolumes(service, slot)
-    .flatMap(({ name }) => bindingTable.find(reader, "volume", name))
+    .flatMap(({ name }) => volumeBindingTable.find(reader, "volume", name))
     .find(({ supersededBy }) => supersededBy !== undefined);
   if (stale === undefined) return undefined;
   const [volume, bound, other] = [stale.volume, stale.node.hostname, stale.supersededBy?.hostname];
@@ -79,7 +79,7 @@ export function directoriesOf(
 ): readonly ReplicaData[] {
   if (slot === 0 || !service.spec.Container.Command.Mounts.some(mayPersistWrites)) return [];
   return dataTable
-    .list(cluster.reader, bindingKey(service.oneOff?.service ?? service.spec.Name, slot))
+    .list(cluster.reader, volumeBindingKey(service.oneOff?.service ?? service.spec.Name, slot))
     .filter(({ source }) => source.startsWith("/"));
 }
 
@@ -89,7 +89,7 @@ export function whyWithoutData(
   service: ServiceRecord,
   slot: number,
 ): string | undefined {
-  const own = dataTable.list(reader, bindingKey(service.spec.Name, slot));
+  const own = dataTable.list(reader, volumeBindingKey(service.spec.Name, slot));
   const leftOut = own.find((data) => !mountsData(service, data));
   if (leftOut !== undefined)
     return `its latest data is in ${describeData(leftOut)}, which the service no longer mounts. Deploy the current configuration, or start without that data with weft service restart --abandon-data ${service.spec.Name}`;
@@ -97,7 +97,7 @@ export function whyWithoutData(
   const volumes = localVolumes(service, slot);
   if (volumes.length === 0 && !service.spec.Container.Command.Mounts.some(mayPersistWrites)) return undefined;
   // A restore usually follows the loss of nodes, so only wait for those if the backup can't locate the data.
-  const isLocated = volumes.every(({ name }) => bindingTable.find(reader, "volume", name).length > 0);
+  const isLocated = volumes.every(({ name }) => volumeBindingTable.find(reader, "volume", name).length > 0);
   const awaited = nodeTable
     .list(reader)
     .filter(({ id }) => awaitsRecovery(reader, id))

@@ -7,7 +7,7 @@ import {
   type TaskRecord,
   type UpdateProgress,
 } from "../model/records.ts";
-import type { Binding, ReplicaData } from "../model/storage.ts";
+import type { ReplicaData, VolumeBinding } from "../model/storage.ts";
 import { ClusterView, type OrchestratorInput } from "./cluster-view.ts";
 import { ServiceSlot, Slot } from "./slot.ts";
 import type { TaskIndex } from "./task-index.ts";
@@ -27,7 +27,7 @@ export class TaskBoard extends ClusterView {
   /** One-off jobs that are due for removal. */
   readonly expired: ServiceRecord[] = [];
   /** Volume bindings created in this pass. */
-  readonly bindings: Binding[] = [];
+  readonly bindings: VolumeBinding[] = [];
   /** Where the tasks released in this pass will write. */
   readonly data: ReplicaData[] = [];
   /** Services with no work left in the queue after this pass, so their rolling updates can advance. */

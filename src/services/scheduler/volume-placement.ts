@@ -8,9 +8,6 @@ import { isOneOff } from "../model/jobs.ts";
 import { hasEnded, type ServiceRecord, serviceTable, type TaskRecord } from "../model/records.ts";
 import {
   awaitsRecovery,
-  type Binding,
-  bindingKey,
-  bindingTable,
   type Claim,
   claimants,
   type LocalVolume,
@@ -18,6 +15,9 @@ import {
   pendingServiceTable,
   projectOf,
   statefulSlots,
+  type VolumeBinding,
+  volumeBindingKey,
+  volumeBindingTable,
 } from "../model/storage.ts";
 import { matches } from "./constraints.ts";
 import { whyWithoutData } from "./replica-data.ts";
@@ -34,7 +34,7 @@ export interface VolumeLocation extends LocalVolume {
    */
   readonly evidence: "bound" | "shared" | Claim["content"];
   /** Never empty. */
-  readonly nodes: readonly Binding["node"][];
+  readonly nodes: readonly VolumeBinding["node"][];
 }
 
 /** Locates a slot's volumes, omitting those not known to exist on any eligible node. */
@@ -44,8 +44,8 @@ export function locateVolumes(
   slot: number,
 ): readonly VolumeLocation[] {
   const { Name, Constraints } = service.spec;
-  const own = bindingTable.list(reader, bindingKey(Name, slot));
-  const isEligible = ({ id }: Binding["node"]) => {
+  const own = volumeBindingTable.list(reader, volumeBindingKey(Name, slot));
+  const isEligible = ({ id }: VolumeBinding["node"]) => {
     const node = nodeTable.get(reader, id);
     return node === undefined || matches(node, Constraints); // removing a node does not release its data
   };
@@ -55,9 +55,9 @@ export function locateVolumes(
     );
     if (bound !== undefined) return { ...volume, name: bound.volume, evidence: "bound", nodes: [bound.node] };
 
-    const bindings = bindingTable.find(reader, "volume", volume.name);
+    const bindings = volumeBindingTable.find(reader, "volume", volume.name);
     const claimed = (...contents: Claim["content"][]) => claimants(reader, volume.name, ...contents);
-    const isTaken = ({ id }: Binding["node"]) =>
+    const isTaken = ({ id }: VolumeBinding["node"]) =>
       volume.isPerNode && bindings.some((binding) => binding.service === Name && binding.node.id === id);
     const strongestFirst = [
       ["shared", [...new Map(bindings.map(({ node }) => [node.id, node])).values()]],
@@ -129,7 +129,7 @@ export function reservedVolumes(reader: StoreReader, id: Id): ReadonlyMap<string
       }
     }
   }
-  for (const { volume, service, node: holder, supersededBy } of bindingTable.list(reader))
+  for (const { volume, service, node: holder, supersededBy } of volumeBindingTable.list(reader))
     if ([holder.id, supersededBy?.id].includes(node.id) && !reserved.has(volume))
       reserved.set(volume, service);
   return reserved;
@@ -219,7 +219,7 @@ function sharingGroup(reader: StoreReader, service: VolumeUser): readonly Volume
 /** Whether the service has relative bind mounts on no known node. Only a deploy can bind them again. */
 function isProjectReleased(reader: StoreReader, { spec }: ServiceRecord): boolean {
   const project = projectOf(spec);
-  return project !== undefined && bindingTable.find(reader, "volume", project.Volume).length === 0;
+  return project !== undefined && volumeBindingTable.find(reader, "volume", project.Volume).length === 0;
 }
 
 /** Returns a status message if the task can't run because the node with its data is unavailable. */
@@ -229,7 +229,7 @@ export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undef
   if (blocked !== undefined) return blocked;
   if (isProjectReleased(cluster.reader, serviceAsOf(slot, task)))
     return "the stack's project directory was released. Run weft stack deploy on the manager that has the files";
-  const problemOf = ({ id }: Binding["node"]) => {
+  const problemOf = ({ id }: VolumeBinding["node"]) => {
     const [node, { state, reason }] = [cluster.node(id), cluster.statusOf(id)];
     if (node === undefined) return "was removed. Rejoin it or restore the volume on another node, then run";
     if (state !== "ready")
@@ -258,7 +258,7 @@ export function requiredVolumes(
   if (localVolumes(service, task.slot).length === 0) return undefined;
   const { reader } = slot.cluster;
   const isBoundHere = (name: string) =>
-    bindingTable.find(reader, "volume", name).some((binding) => binding.node.id === node);
+    volumeBindingTable.find(reader, "volume", name).some((binding) => binding.node.id === node);
   return localVolumes(service, task.slot, slot.cluster.node(node))
     .map(({ name }) => name)
     .filter((name) => name !== projectOf(service.spec)?.Volume)
@@ -269,7 +269,7 @@ export function requiredVolumes(
  * Returns a task's new volume-to-node bindings. They are saved before the task starts, in case the node
  * fails.
  */
-export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Binding[] {
+export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly VolumeBinding[] {
   const { cluster } = slot;
   const [node, service] = [cluster.node(task.node), slot.service.spec.Name];
   if (node === undefined || task.onlyNode !== undefined || isOneOff(slot.service)) return [];
@@ -280,7 +280,7 @@ export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Bindi
       ({ name, isWritable }) =>
         isWritable && written.some(({ source, kind }) => source === name && kind === "local"),
     )
-    .filter(({ name }) => !bindingTable.has(cluster.reader, bindingKey(service, task.slot, name)))
+    .filter(({ name }) => !volumeBindingTable.has(cluster.reader, volumeBindingKey(service, task.slot, name)))
     .map(({ name }) => ({
       volume: name,
       service,

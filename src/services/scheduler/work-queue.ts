@@ -12,7 +12,7 @@ import {
   taskTable,
   templateTable,
 } from "../model/records.ts";
-import { bindingTable, claimTable, dataTable, recoveryTable } from "../model/storage.ts";
+import { claimTable, dataTable, recoveryTable, volumeBindingTable } from "../model/storage.ts";
 import { activeMove, moveTable } from "../model/volume-move.ts";
 import { heartbeatTimeoutIn } from "./cluster-view.ts";
 import type { Slot } from "./slot.ts";
@@ -89,7 +89,7 @@ export class WorkQueue {
       serviceTable.watch(store, (keys) => {
         for (const id of keys.filter(isId)) this.#onService(id);
       }),
-      ...[serviceTable, bindingTable, claimTable, dataTable, recoveryTable].map((table) =>
+      ...[serviceTable, volumeBindingTable, claimTable, dataTable, recoveryTable].map((table) =>
         table.watch(store, () => {
           for (const service of this.#unplaced.services) this.#retried.add(service);
         }),

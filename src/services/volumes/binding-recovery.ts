@@ -17,20 +17,23 @@ import { deepEqual } from "../../core/index.ts";
 import { Table } from "../../core/store/index.ts";
 import {
   awaitsRecovery,
-  Binding,
-  bindingKey,
-  bindingTable,
   dataKey,
   dataTable,
   putBinding,
   ReplicaData,
   recoveryTable,
   unreportedRestore,
+  VolumeBinding,
+  volumeBindingKey,
+  volumeBindingTable,
 } from "../model/storage.ts";
 
 /** Maximum records of each kind in one report. */
 const maxRecords = 10_000;
-const NodeData = z.object({ Bindings: listOf(Binding, maxRecords), Data: listOf(ReplicaData, maxRecords) });
+const NodeData = z.object({
+  Bindings: listOf(VolumeBinding, maxRecords),
+  Data: listOf(ReplicaData, maxRecords),
+});
 
 const savedTable = new Table("storage", NodeData);
 const savedKey = "own";
@@ -49,9 +52,9 @@ export const reportBindings = nodeRoute({
         return;
       const holder = { id: node, hostname: findNode(nodeTable.list(transaction), node).hostname };
       for (const binding of Bindings.filter((one) => one.node.id === node)) {
-        const restored = bindingTable.get(
+        const restored = volumeBindingTable.get(
           transaction,
-          bindingKey(binding.service, binding.slot, binding.volume),
+          volumeBindingKey(binding.service, binding.slot, binding.volume),
         );
         putBinding(transaction, merged(restored, { ...binding, node: holder }));
       }
@@ -63,7 +66,10 @@ export const reportBindings = nodeRoute({
 });
 
 /** Notes that a later binding exists. Only the operator may point the restored one at another node. */
-function merged(restored: Binding | undefined, { supersededBy: _, ...reported }: Binding): Binding {
+function merged(
+  restored: VolumeBinding | undefined,
+  { supersededBy: _, ...reported }: VolumeBinding,
+): VolumeBinding {
   if (restored === undefined) return reported;
   if ((reported.changed ?? 0) <= (restored.changed ?? 0)) return restored;
   if (reported.node.id === restored.node.id) return reported;
@@ -91,7 +97,7 @@ export function bindingRecoveryJob({ records, controller, managers, jobs }: Node
       return;
     }
     const current = {
-      Bindings: [...records.all(bindingTable).values()]
+      Bindings: [...records.all(volumeBindingTable).values()]
         .map(({ supersededBy, ...binding }) => ({ ...binding, node: supersededBy ?? binding.node }))
         .filter(({ node }) => node.id === own.id),
       Data: [...records.all(dataTable).values()].filter(({ node }) => node.id === own.id),

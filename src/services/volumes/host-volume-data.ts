@@ -12,13 +12,13 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { boundVolumes } from "../manager/routes.ts";
 import { serviceTable } from "../model/records.ts";
 import {
-  bindingTable,
   claimants,
   claimTable,
   localVolumes,
   putClaims,
   rebind,
   sharingTable,
+  volumeBindingTable,
 } from "../model/storage.ts";
 import {
   activeMove,
@@ -161,7 +161,7 @@ export class HostVolumeData implements VolumeDataOperations {
     const running = await store.transact(activeMove);
     if (running?.to === target.id && includesVolume(running, name)) return running;
     assertNotMoving(store);
-    const bindings = bindingTable.find(store, "volume", name);
+    const bindings = volumeBindingTable.find(store, "volume", name);
     const from = await this.#holderOf(name);
     if (from === undefined)
       throw new WeftError("VOLUME_NOT_FOUND", `no such volume: ${name}. See weft volume ls --all-nodes`);
@@ -170,7 +170,7 @@ export class HostVolumeData implements VolumeDataOperations {
     const move = await planMove(this.#node, name, from, target, signal);
     await store.transact((transaction) => {
       assertNotMoving(transaction);
-      if (!deepEqual(bindings, bindingTable.find(transaction, "volume", name)))
+      if (!deepEqual(bindings, volumeBindingTable.find(transaction, "volume", name)))
         throw new WeftError("VOLUME_CONFLICT", `the bindings of volume ${name} just changed. Try again`);
       moveTable.put(transaction, moveKey, move);
     });
@@ -209,7 +209,7 @@ export class HostVolumeData implements VolumeDataOperations {
   }
 
   #boundNodeOf(name: string): Id | undefined {
-    const bindings = bindingTable.find(this.#node.manager.store, "volume", name);
+    const bindings = volumeBindingTable.find(this.#node.manager.store, "volume", name);
     return this.#onlyHolder(name, new Set(bindings.map(({ node }) => node.id)));
   }
 
@@ -237,7 +237,7 @@ export class HostVolumeData implements VolumeDataOperations {
  */
 function reservedUnlessActive(reader: StoreReader, volume: string, node: Id): ReadonlyMap<string, string> {
   assertNotMoving(reader, volume);
-  for (const binding of bindingTable.find(reader, "volume", volume)) {
+  for (const binding of volumeBindingTable.find(reader, "volume", volume)) {
     const [service] = serviceTable.find(reader, "name", binding.service.toLowerCase());
     const isActive =
       service &&
@@ -257,5 +257,6 @@ function forgetCopy(transaction: Transaction, volume: string, node: Id): void {
   rebind(transaction, volume, node, undefined, 0);
   const claims = (claimTable.get(transaction, volume) ?? []).filter((claim) => claim.node !== node);
   putClaims(transaction, new Map([[volume, claims]]));
-  if (bindingTable.find(transaction, "volume", volume).length === 0) sharingTable.delete(transaction, volume);
+  if (volumeBindingTable.find(transaction, "volume", volume).length === 0)
+    sharingTable.delete(transaction, volume);
 }

@@ -6,7 +6,7 @@ import { type Id, newId, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { Services } from "../manager/services.ts";
 import { mayBeRunning, type ServiceRecord, serviceTable } from "../model/records.ts";
-import { bindingTable, localVolumes, statefulSlots } from "../model/storage.ts";
+import { localVolumes, statefulSlots, volumeBindingTable } from "../model/storage.ts";
 import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
 import { matches } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
@@ -24,7 +24,7 @@ interface Replica {
 /** Returns the replicas that use any of `names` on a node, or would if they were running. */
 export function replicasUsing(reader: StoreReader, id: Id, names: readonly string[]): readonly Replica[] {
   const node = nodeTable.get(reader, id);
-  const bindings = bindingTable.list(reader).filter((binding) => binding.node.id === id);
+  const bindings = volumeBindingTable.list(reader).filter((binding) => binding.node.id === id);
   const replicas = serviceTable.list(reader).flatMap((service) => {
     const bound = bindings.filter((binding) => binding.service === service.spec.Name).map(({ slot }) => slot);
     const eligible = node && matches(node, service.spec.Constraints) ? [1, ...statefulSlots(service)] : [];
@@ -49,7 +49,7 @@ export async function planMove(
   const volumes: VolumeRef[] = [];
   const tied = new Set([requested]);
   for (const name of tied) {
-    const bindings = bindingTable.find(store, "volume", name);
+    const bindings = volumeBindingTable.find(store, "volume", name);
     if (bindings.some(({ directory }) => directory !== undefined))
       throw conflict(
         `a service that uses it is tied to its node by a relative bind mount. Use a named volume instead`,

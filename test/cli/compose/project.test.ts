@@ -40,10 +40,10 @@ async function read(files: Readonly<Record<string, string>>, options: ProjectOpt
       );
     }
     const data = JSON.parse(
-      JSON.stringify({ whole, remarks: [...errors, ...warnings] }).replaceAll(dir, "/srv"),
+      JSON.stringify({ whole, diagnostics: [...errors, ...warnings] }).replaceAll(dir, "/srv"),
     );
     const at = (path: string): unknown => path.split(".").reduce((part, key) => part?.[key], data.whole);
-    return { at, remarks: String(data.remarks.join("\n")), places };
+    return { at, diagnostics: String(data.diagnostics.join("\n")), places };
   } finally {
     rmSync(dir, { recursive: true });
   }
@@ -178,19 +178,19 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
 ];
 
 test("accepts privileged: true with a warning about root access", async () => {
-  const { at, remarks } = await read({ "a.yml": web("privileged: true") });
+  const { at, diagnostics } = await read({ "a.yml": web("privileged: true") });
   assert.equal(at(`${command}.Privileged`), true);
-  assert.match(remarks, /^.*privileged.*root access to its nodes.*$/);
+  assert.match(diagnostics, /^.*privileged.*root access to its nodes.*$/);
 });
 
 test("applies common Compose keys without warnings", async () => {
   for (const [line, field, value] of keys) {
-    const { at, remarks } = await read({ "a.yml": web(line), data: "hush", spaced: "A = 'b' # c" });
-    assert.deepEqual([remarks, at(field)], ["", value], line);
+    const { at, diagnostics } = await read({ "a.yml": web(line), data: "hush", spaced: "A = 'b' # c" });
+    assert.deepEqual([diagnostics, at(field)], ["", value], line);
   }
 });
 
-const diagnosticCases: readonly (readonly [line: string, remark: RegExp, isAccepted?: true])[] = [
+const diagnosticCases: readonly (readonly [line: string, diagnostic: RegExp, isAccepted?: true])[] = [
   [
     "volumes: [a:/b]\nvolumes:\n  a:\n    driver: rexray",
     /^a.yml:7: volumes.a.driver: only the local volume driver is supported/,
@@ -227,8 +227,8 @@ const diagnosticCases: readonly (readonly [line: string, remark: RegExp, isAccep
 
 test("reports unsupported settings with a line number and reason", async () => {
   for (const [line, pattern, isAccepted = false] of diagnosticCases) {
-    const { at, remarks } = await read({ "a.yml": web(line), quoted: 'A="b"' });
-    assert.match(remarks, pattern);
+    const { at, diagnostics } = await read({ "a.yml": web(line), quoted: 'A="b"' });
+    assert.match(diagnostics, pattern);
     assert.equal(at("Services") !== undefined, isAccepted, line);
   }
 });
@@ -296,8 +296,8 @@ test("applies the same merge rules to override files and extends", async () => {
       { "a.yml": web(first), "other/b.yml": web(later) },
       { "base.yaml": web(first), "a.yml": web(`${later}\n    extends: { file: base.yaml, service: web }`) },
     ]) {
-      const { at, remarks } = await read(files);
-      assert.deepEqual([remarks, at(field)], ["", value], `${first} and ${later}`);
+      const { at, diagnostics } = await read(files);
+      assert.deepEqual([diagnostics, at(field)], ["", value], `${first} and ${later}`);
     }
 });
 
@@ -311,7 +311,7 @@ test("an override file can replace a stack's secrets, configs and subnets", asyn
     "extends: { file: base.yaml, service: web }",
     "ports: !reset []",
   ];
-  const { at, remarks } = await read({
+  const { at, diagnostics } = await read({
     "a.yml": web("secrets: [s]\n    configs: [s]\n    ports: [80]") + top + network("10.1.0.0/24"),
     "b.yml": web(later.join("\n    ")) + network("10.2.0.0/24"),
     "base.yaml": web(""),
@@ -319,7 +319,7 @@ test("an override file can replace a stack's secrets, configs and subnets", asyn
   });
   const fields = ["Secrets.0.Name", "Configs.0.Mode", "Ports"].map((field) => at(`Services.0.${field}`));
   assert.deepEqual(
-    [remarks, ...fields, at("Networks.0.IPAM.Config.0.Subnet")],
+    [diagnostics, ...fields, at("Networks.0.IPAM.Config.0.Subnet")],
     ["", "app_t", 0o400, [], "10.2.0.0/24"],
   );
 });
@@ -331,7 +331,7 @@ test("resolves paths inherited through extends relative to the base Compose file
   });
   const { at, places } = await read(files("volumes: [./a:/b]"));
   assert.deepEqual([at(`${mount}.Source`), places.get("service app_web")], ["/srv/lib/a", "a.yml:2"]);
-  assert.match((await read(files("tty: perhaps"))).remarks, /^lib\/b.yaml:4: services.web.tty: /);
+  assert.match((await read(files("tty: perhaps"))).diagnostics, /^lib\/b.yaml:4: services.web.tty: /);
 });
 
 test("takes variables from the shell first, then from --env-file or .env", async () => {
@@ -361,10 +361,10 @@ test("reads env_file like Compose, and warns without printing values where Swarm
     ["[{ path: e, format: raw }]", 'A="$B" # c', ['A="$B" # c'], /^$/],
     ["e", 'export A="hush', undefined, /e:1: expected NAME=value$/],
   ] as const) {
-    const { at, remarks } = await read({ "a.yml": web(`env_file: ${key}`), e: content, first: "F=f" });
+    const { at, diagnostics } = await read({ "a.yml": web(`env_file: ${key}`), e: content, first: "F=f" });
     assert.deepEqual(at(`${command}.Env`), expected, content);
-    assert.match(remarks, warning);
-    assert.doesNotMatch(remarks, /hush/);
+    assert.match(diagnostics, warning);
+    assert.doesNotMatch(diagnostics, /hush/);
   }
 });
 
@@ -403,7 +403,7 @@ test("allows hundreds of YAML aliases but rejects a billion laughs attack", asyn
     (_, at) => `x-${at + 1}: &a${at + 1} [${`*a${at}, `.repeat(9)}]\n`,
   ).join("");
   assert.match(
-    (await read({ "a.yml": `x-0: &a0 a\n${bomb}${web("")}` })).remarks,
+    (await read({ "a.yml": `x-0: &a0 a\n${bomb}${web("")}` })).diagnostics,
     /aliases expand to more than 1000000 values/,
   );
 });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bundleLabel } from "../../../src/api/index.ts";
-import { bindingKey, bindingTable } from "../../../src/services/model/storage.ts";
+import { volumeBindingKey, volumeBindingTable } from "../../../src/services/model/storage.ts";
 import { latestSecrets } from "../../../src/services/secrets/index.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 import { nodeAt, placementOf, problemsOf, specWith } from "./stateful-world.ts";
@@ -39,7 +39,7 @@ test("tasks wait for the next deploy after the project directory is released", a
   const world = await worldOf(2);
   await deployFrom(world, 2, "/srv", "web", 0);
   await world.store.transact((transaction) =>
-    bindingTable.delete(transaction, bindingKey("web", 1, "app.project")),
+    volumeBindingTable.delete(transaction, volumeBindingKey("web", 1, "app.project")),
   );
   await world.put({ Replicas: 1 });
   await world.run(5000);

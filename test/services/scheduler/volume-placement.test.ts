@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bindingTable, type Claim } from "../../../src/services/model/storage.ts";
+import { type Claim, volumeBindingTable } from "../../../src/services/model/storage.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 import { nfs, nodeAt, placementOf, problemsOf, specWith, volume } from "../manager/stateful-world.ts";
 
@@ -68,7 +68,7 @@ test("pins a writable local volume to the node where a replica first starts", as
     world.faultState = "rejected";
     await world.services.create(specWith("web", [mount], fields));
     await world.run(3000);
-    assert.equal(bindingTable.list(world.store).length, count, JSON.stringify([mount, fields, fault]));
+    assert.equal(volumeBindingTable.list(world.store).length, count, JSON.stringify([mount, fields, fault]));
   }
 });
 
@@ -81,7 +81,7 @@ test("a volume stays pinned to its node when a replacement task fails to start",
   await world.put({ ForceUpdate: 1 });
   await world.run(20_000);
   assert.deepEqual(
-    bindingTable.list(world.store).map(({ node }) => node.hostname),
+    volumeBindingTable.list(world.store).map(({ node }) => node.hostname),
     ["host1"],
   );
 });

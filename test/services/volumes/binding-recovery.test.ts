@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { createBackup, tablesWith } from "../../../src/cluster/index.ts";
 import { boundVolumes, HostServices, Services } from "../../../src/services/index.ts";
-import { bindingTable } from "../../../src/services/model/storage.ts";
+import { volumeBindingTable } from "../../../src/services/model/storage.ts";
 import { reservedVolumes } from "../../../src/services/scheduler/volume-placement.ts";
 import { reportBindings } from "../../../src/services/volumes/binding-recovery.ts";
 import { specWith, volume } from "../manager/stateful-world.ts";
@@ -122,7 +122,7 @@ test("the volumes of a service that is newer than the backup are never prunable"
 
 test("a node cannot take over a binding, bind a volume to another node, or report outside a restore", async (t) => {
   const { fixture, services, run, during, backUp } = await withBackup(t);
-  const [binding = assert.fail()] = bindingTable.list(fixture.manager.store);
+  const [binding = assert.fail()] = volumeBindingTable.list(fixture.manager.store);
   const own = { id: fixture.idOf(3), hostname: "host3" };
   const Bindings = [
     { ...binding, node: { ...own, hostname: "host1" }, changed: Number.MAX_SAFE_INTEGER },
@@ -135,7 +135,9 @@ test("a node cannot take over a binding, bind a volume to another node, or repor
         reportBindings.run({ manager: fixture.manager, node: own.id }, { Restored, Bindings, Data: [] }, ""),
       ),
     );
-    return bindingTable.list(fixture.manager.store).map(({ node, supersededBy }) => [node, supersededBy]);
+    return volumeBindingTable
+      .list(fixture.manager.store)
+      .map(({ node, supersededBy }) => [node, supersededBy]);
   };
   assert.deepEqual(await report(), [[binding.node, undefined]]);
 

@@ -3,7 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Service } from "../../../../src/api/index.ts";
 import { HostServices, LocalVolumes } from "../../../../src/services/index.ts";
-import { bindingTable, dataTable, sharingTable } from "../../../../src/services/model/storage.ts";
+import { dataTable, sharingTable, volumeBindingTable } from "../../../../src/services/model/storage.ts";
 import type { MemoryCluster } from "../memory-cluster.ts";
 import { Machine } from "./machine.ts";
 import { Oracle } from "./oracle.ts";
@@ -107,7 +107,7 @@ export class Site {
   placement() {
     const { store } = this.manager.node.manager;
     return {
-      records: [bindingTable.list(store), dataTable.list(store), sharingTable.list(store)],
+      records: [volumeBindingTable.list(store), dataTable.list(store), sharingTable.list(store)],
       hosts: this.machines.map(({ running, volumes }) => ({
         running: running.map(({ name }) => name),
         volumes,
