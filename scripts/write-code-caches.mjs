@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { PassThrough, Readable } from "node:stream";
-import { cacheOf, loadBundle } from "../dist/src/cli/code-cache.js";
+import { codeCachePath, loadBundle } from "../dist/src/cli/code-cache.js";
 
 /** A warm-up command for each bundle. Each returns its exit code. */
 const commands = {
@@ -30,7 +30,7 @@ async function writeCodeCaches(dir) {
       const { exports, script } = loadBundle(bundle);
       if ((await run(exports, environmentFor(socket))) !== 0)
         throw new Error(`warm-up command for ${name} failed`);
-      writeFileSync(cacheOf(bundle), script.createCachedData());
+      writeFileSync(codeCachePath(bundle), script.createCachedData());
     }
   } finally {
     server.close();

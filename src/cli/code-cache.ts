@@ -13,7 +13,7 @@ const parameters = "module, require, __filename, loadIt";
 const imported = new Map<string, unknown>();
 
 /** Returns the path of a bundle's code cache, which is specific to the V8 version and architecture. */
-export function cacheOf(bundle: string): string {
+export function codeCachePath(bundle: string): string {
   return `${bundle}.${process.version}-${process.arch}.cache`;
 }
 
@@ -22,7 +22,7 @@ export function cacheOf(bundle: string): string {
  * (https://v8.dev/blog/code-caching). Falls back to compiling the source if no cache matches.
  */
 export function loadBundle<Exports>(bundle: string): { readonly exports: Exports; readonly script: Script } {
-  const cache = cacheOf(bundle);
+  const cache = codeCachePath(bundle);
   const script = new Script(`(function (${parameters}) {${readFileSync(bundle, "utf8")}\n})`, {
     filename: bundle,
     ...(existsSync(cache) && { cachedData: readFileSync(cache) }),
@@ -51,11 +51,11 @@ function saveCache(bundle: string, script: Script): void {
   const { uid, mode } = statSync(dirname(bundle));
   const isRootOnly = uid === 0 && (mode & 0o022) === 0;
   if (!isRootOnly || process.geteuid?.() !== 0 || !bundle.includes("/node_modules/")) return;
-  const staging = `${cacheOf(bundle)}.${process.pid}`;
+  const staging = `${codeCachePath(bundle)}.${process.pid}`;
   try {
     writeFileSync(staging, script.createCachedData(), { mode: 0o600, flush: true });
     chmodSync(staging, 0o644);
-    renameSync(staging, cacheOf(bundle));
+    renameSync(staging, codeCachePath(bundle));
   } catch {
     if (existsSync(staging)) rmSync(staging); // the disk is full or read-only, and the cache is optional
   }

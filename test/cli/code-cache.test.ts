@@ -4,7 +4,7 @@ import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } f
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { cacheOf, loadBundle } from "../../src/cli/code-cache.ts";
+import { codeCachePath, loadBundle } from "../../src/cli/code-cache.ts";
 import { weftProgram } from "./weft-program.ts";
 
 test("V8 accepts the code caches produced by the build", () => {
@@ -25,7 +25,7 @@ test("loads a bundle and its dynamic imports when the code cache is missing or c
     'module.exports = [require("node:path").basename(__filename), loadIt("node:path")] // the end';
   writeFileSync(bundle, source);
   for (const cache of [undefined, "", "damaged"]) {
-    if (cache !== undefined) writeFileSync(cacheOf(bundle), cache);
+    if (cache !== undefined) writeFileSync(codeCachePath(bundle), cache);
     const [name, path] = loadBundle<[string, Promise<{ readonly sep: string }>]>(bundle).exports;
     assert.deepEqual([name, (await path).sep], ["bundle.cjs", "/"]);
   }

@@ -11,14 +11,14 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
   const reservations = deploy?.get("resources")?.get("reservations");
   return {
     Mode: deploy?.get("mode")?.oneOf(...serviceModes),
-    Replicas: firstOf(deploy?.get("replicas"), service.get("scale"))?.count(),
+    Replicas: firstDefined(deploy?.get("replicas"), service.get("scale"))?.count(),
     Labels: deploy?.get("labels")?.record(),
     EndpointMode: deploy?.get("endpoint_mode")?.oneOf("vip", "dnsrr"),
     Constraints: [...(placement?.get("constraints")?.texts() ?? []), ...platformOf(service.get("platform"))],
     SpreadOver: placement?.get("preferences")?.items().flatMap(spreadLabelOf),
     MaxReplicasPerNode: placement?.get("max_replicas_per_node")?.count(),
     Reservations: {
-      Memory: firstOf(reservations?.get("memory"), service.get("mem_reservation"))?.bytes(),
+      Memory: firstDefined(reservations?.get("memory"), service.get("mem_reservation"))?.bytes(),
       NanoCpus: reservations?.get("cpus")?.billionths(),
     },
     Update: rolloutOf(deploy?.get("update_config")),
@@ -48,7 +48,7 @@ function spreadLabelOf(preference: ComposeValue): readonly string[] {
 }
 
 /** Like `??`, but both arguments are evaluated, so neither Compose key is reported as unsupported. */
-export function firstOf(
+export function firstDefined(
   preferred: ComposeValue | undefined,
   legacy: ComposeValue | undefined,
 ): ComposeValue | undefined {

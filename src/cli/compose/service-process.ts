@@ -6,7 +6,7 @@ import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
 import { readEnvFiles } from "./env-file.ts";
 import { variableIn } from "./interpolate.ts";
-import { firstOf } from "./service-deploy.ts";
+import { firstDefined } from "./service-deploy.ts";
 import { devicesOf } from "./service-volumes.ts";
 
 /** Builds a task's process configuration, excluding arguments and mounts. */
@@ -31,9 +31,9 @@ export function processOf(service: ComposeValue, origin: StackContext) {
     Privileged,
     SecurityOpt: service.get("security_opt")?.items().flatMap(securityOptionOf),
     Devices: devicesOf(service.get("devices")),
-    Memory: firstOf(limits?.get("memory"), service.get("mem_limit"))?.bytes(),
-    NanoCpus: firstOf(limits?.get("cpus"), service.get("cpus"))?.billionths(),
-    PidsLimit: firstOf(limits?.get("pids"), service.get("pids_limit"))?.count(),
+    Memory: firstDefined(limits?.get("memory"), service.get("mem_limit"))?.bytes(),
+    NanoCpus: firstDefined(limits?.get("cpus"), service.get("cpus"))?.billionths(),
+    PidsLimit: firstDefined(limits?.get("pids"), service.get("pids_limit"))?.count(),
   };
 }
 

@@ -18,7 +18,7 @@ import {
   type TaskRecord,
   taskTable,
 } from "../../services/index.ts";
-import { type Loss, lossesOf, pairOf } from "../probes/losses.ts";
+import { type Loss, lossesOf, lossKey } from "../probes/losses.ts";
 import { probeReportTable } from "../probes/records.ts";
 import type { EventLog } from "./event-log.ts";
 
@@ -174,7 +174,7 @@ function eventsOf(
 
 /** Emits events when packet loss between two nodes starts and stops, regardless of direction. */
 function followLosses(store: Store, emit: (action: string, loss: Loss) => void): Unsubscribe {
-  const read = () => new Map(lossesOf(probeReportTable.list(store)).map((loss) => [pairOf(loss), loss]));
+  const read = () => new Map(lossesOf(probeReportTable.list(store)).map((loss) => [lossKey(loss), loss]));
   let known = read();
   return probeReportTable.watch(store, () => {
     const current = read();

@@ -51,14 +51,14 @@ export function lossesOf(reports: readonly ProbeReport[]): readonly Loss[] {
       };
     }),
   );
-  const directed = new Set(all.filter(({ isDirected }) => isDirected).map(pairOf));
-  const known = all.filter((loss) => loss.isDirected || !directed.has(pairOf(loss)));
+  const directed = new Set(all.filter(({ isDirected }) => isDirected).map(lossKey));
+  const known = all.filter((loss) => loss.isDirected || !directed.has(lossKey(loss)));
   known.sort((a, b) => (a.percent ?? 0) - (b.percent ?? 0)); // if both nodes report a rate, the higher wins
   return [...new Map(known.map((loss) => [`${loss.from} ${loss.to} ${loss.channel}`, loss])).values()];
 }
 
 /** Returns a direction-independent key for a loss. */
-export function pairOf({ from, to, channel, percent }: Loss): string {
+export function lossKey({ from, to, channel, percent }: Loss): string {
   return `${[from, to].sort().join(" ")} ${channel} ${percent === undefined ? "blocked" : "partial"}`;
 }
 

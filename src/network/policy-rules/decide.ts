@@ -4,7 +4,7 @@
 import { type IpAddress, matchesName, memoize, parseAddress, protocolNumbers } from "../../core/index.ts";
 import { type PolicyContainer, selects } from "./labels.ts";
 import type { Policy } from "./policy.ts";
-import { isWithin, type PortRange, pointOf, portProtocols } from "./ranges.ts";
+import { isWithin, type PortRange, portProtocols, toNumericAddress } from "./ranges.ts";
 import { type Direction, enforced, isolationOf, type PeerMatch, type PolicyRule } from "./rules.ts";
 
 /** One side of a connection, with the attributes that a network's rules can match on. */
@@ -72,7 +72,9 @@ function hasPeer({ peers }: PolicyRule, end: PolicyEnd): boolean {
 }
 
 /** Memoized because one address may be checked against 10,000 rules. */
-const pointsOf = memoize(({ address }: PolicyEnd) => (address === undefined ? [] : [pointOf(address)]));
+const pointsOf = memoize(({ address }: PolicyEnd) =>
+  address === undefined ? [] : [toNumericAddress(address)],
+);
 
 /** Whether a rule's peer matches one side of a connection. */
 export function matches(peer: PeerMatch, end: PolicyEnd): boolean {
@@ -84,7 +86,8 @@ export function matches(peer: PeerMatch, end: PolicyEnd): boolean {
       const [point] = pointsOf(end);
       if (point === undefined) return peer.key === "anybody";
       return (
-        isWithin(peer.ranges, point) && !networkAddresses.some((one) => isWithin(peer.holes, pointOf(one)))
+        isWithin(peer.ranges, point) &&
+        !networkAddresses.some((one) => isWithin(peer.holes, toNumericAddress(one)))
       );
     }
     case "name":

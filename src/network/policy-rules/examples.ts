@@ -2,7 +2,7 @@ import { addressFromBigInt, type IpAddress, matchesName, memoize, parseAddress }
 import type { PolicyEnd } from "./decide.ts";
 import { type PolicyContainer, selects, split } from "./labels.ts";
 import { type Policy, type PolicyPeer, peersOf } from "./policy.ts";
-import { isWithin, pointOf } from "./ranges.ts";
+import { isWithin, toNumericAddress } from "./ranges.ts";
 import { matchOf, patternsOf } from "./rules.ts";
 
 export interface NamedContainer extends PolicyContainer {
@@ -56,7 +56,7 @@ export function examplesOf(
             .filter((one) => digests.has(one))
             .sort(),
     );
-    const point = address && pointOf(address);
+    const point = address && toNumericAddress(address);
     const around = ranges.flatMap((range, at) => (point && isWithin([range], point) ? at : []));
     const key = JSON.stringify([relevant, around]);
     const { members = [] } = examples.get(key) ?? {};
@@ -104,7 +104,9 @@ export function endsOf(
         [...firsts, ...inner].map(({ family, value }) => addressFromBigInt(family, value)),
       );
       const matching = containers.flatMap((container) => {
-        const inside = container.addresses.filter((address) => isWithin(match.ranges, pointOf(address)));
+        const inside = container.addresses.filter((address) =>
+          isWithin(match.ranges, toNumericAddress(address)),
+        );
         return inside.length === 0 ? [] : { ...container, addresses: inside };
       });
       return [

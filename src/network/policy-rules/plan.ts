@@ -7,7 +7,7 @@ import type { PolicyContainer } from "./labels.ts";
 import type { PolicyEndpoint, PolicyInput } from "./plan-input.ts";
 import { planRules, type RulesPlan } from "./plan-rules.ts";
 import type { Policy } from "./policy.ts";
-import { isWithin, pointOf } from "./ranges.ts";
+import { isWithin, toNumericAddress } from "./ranges.ts";
 import { directions, isolationOf } from "./rules.ts";
 import { guardNetwork, guardPort, openPort } from "./source-guard.ts";
 import { element, policySection } from "./tables.ts";
@@ -98,7 +98,7 @@ function exceptedElements(
   address: IpAddress,
   { addresses: networkAddresses }: PolicyEndpoint,
 ): readonly KernelObject[] {
-  const [point, end] = [pointOf(address), { address, networkAddresses }];
+  const [point, end] = [toNumericAddress(address), { address, networkAddresses }];
   return [...groups.all()]
     .filter(([, { ranges, peers }]) => isWithin(ranges, point) && !peers.some((peer) => matches(peer, end)))
     .map(([group]) => element(`excepted${familyOf(address)}`, [group, address]));

@@ -66,7 +66,7 @@ export interface NumericAddress {
 }
 
 /** Converts an address to numeric form for comparison with range bounds. */
-export function pointOf(address: IpAddress): NumericAddress {
+export function toNumericAddress(address: IpAddress): NumericAddress {
   return { family: familyOf(address), value: addressToBigInt(address) };
 }
 

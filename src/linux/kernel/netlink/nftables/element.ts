@@ -24,7 +24,7 @@ import {
   splitFields,
   writeFields,
 } from "./fields.ts";
-import { type Bounds, boundsOf, type KeyPart, partOf, predecessor, successor } from "./interval.ts";
+import { type Bounds, boundsOf, boundsToKeyPart, type KeyPart, predecessor, successor } from "./interval.ts";
 import { describe, type MessageName, request } from "./protocol.ts";
 import { hasKeyEnds, type SetName, type SetType } from "./set.ts";
 
@@ -167,7 +167,7 @@ function elementFromWire(type: SetType, wire: ElementWire): SetElement {
   if (!hasKeyEnds(type)) return { key: decodeFields(type.key, low), ...restOf(type, wire) };
   const high = splitFields(type.key, wire.keyEnd?.value ?? low);
   const key = splitFields(type.key, low).map(({ field, bytes }, i) =>
-    partOf(field, { low: bytes, high: high[i]?.bytes ?? bytes }),
+    boundsToKeyPart(field, { low: bytes, high: high[i]?.bytes ?? bytes }),
   );
   return { key, ...restOf(type, wire) };
 }
@@ -180,7 +180,7 @@ function pairedElements(type: SetType, dumped: readonly ElementWire[]): readonly
   const close = (high: Buffer) => {
     if (begin === undefined) return;
     const low = Buffer.from(begin.key?.value ?? []);
-    found.push({ key: [partOf(field, { low, high })], ...restOf(type, begin) });
+    found.push({ key: [boundsToKeyPart(field, { low, high })], ...restOf(type, begin) });
     begin = undefined;
   };
   for (const wire of dumped.filter((one) => !isCatchall(one)).sort(compareWire)) {

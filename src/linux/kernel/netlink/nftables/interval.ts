@@ -50,7 +50,7 @@ function prefixBounds(type: FieldType, text: string): Bounds {
 }
 
 /** Converts bounds to the simplest equivalent key part: a value, prefix or range. */
-export function partOf(type: FieldType, { low, high }: Bounds): KeyPart {
+export function boundsToKeyPart(type: FieldType, { low, high }: Bounds): KeyPart {
   if (low.equals(high)) return decodeField(type, low);
   if (isAddress(type)) {
     const length = prefixLength(low, high);
@@ -120,7 +120,7 @@ export function normalData(
 
 function normalPart(field: FieldType | undefined, part: KeyPart): KeyPart {
   if (field !== undefined && (typeof part === "object" || isPrefix(part)))
-    return partOf(field, boundsOf(field, part));
+    return boundsToKeyPart(field, boundsOf(field, part));
   return typeof part === "object" ? part : normalValue(field, part);
 }
 

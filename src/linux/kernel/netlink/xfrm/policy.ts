@@ -14,7 +14,7 @@ import type { NetlinkSocket } from "../socket.ts";
 import { bytes, padding, struct, u8, u16, u16be, u32, u32be } from "../wire.ts";
 import {
   addressOf,
-  dumpOf,
+  dumpRequest,
   familyNumber,
   IPPROTO_ESP,
   lifetime,
@@ -185,7 +185,7 @@ export function deletePolicy(policy: PolicySelector): NetlinkRequest {
 
 /** Returns the IPsec policies with the given reqid. Throws KernelError. */
 export function listPolicies(socket: NetlinkSocket, reqid: number): readonly EspPolicy[] {
-  return socket.dump(dumpOf("XFRM_MSG_GETPOLICY", XFRM_MSG_GETPOLICY, "policies"), ({ payload }) =>
+  return socket.dump(dumpRequest("XFRM_MSG_GETPOLICY", XFRM_MSG_GETPOLICY, "policies"), ({ payload }) =>
     policyOf(payload, policyAttributes.read(payload.subarray(policyHeader.size)), reqid),
   );
 }
@@ -260,7 +260,7 @@ export function listAllPolicies(socket: NetlinkSocket): readonly AnyPolicy[] {
     return { ...policy, effect: hasState ? "encrypt" : "no state" };
   };
   return socket
-    .dump(dumpOf("XFRM_MSG_GETPOLICY", XFRM_MSG_GETPOLICY, "policies"), decode)
+    .dump(dumpRequest("XFRM_MSG_GETPOLICY", XFRM_MSG_GETPOLICY, "policies"), decode)
     .sort((a, b) => a.priority - b.priority);
 }
 

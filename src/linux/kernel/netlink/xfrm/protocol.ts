@@ -47,6 +47,6 @@ export const unlimited = {
 };
 
 /** Builds a dump request for all states or policies. */
-export function dumpOf(call: string, type: number, object: string): NetlinkRequest {
+export function dumpRequest(call: string, type: number, object: string): NetlinkRequest {
   return { type, flags: 0, call, object, body: () => {} };
 }

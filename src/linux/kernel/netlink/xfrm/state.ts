@@ -5,7 +5,7 @@ import type { NetlinkSocket } from "../socket.ts";
 import { bytes, type Codec, padding, struct, u8, u16, u32, u32be } from "../wire.ts";
 import {
   addressOf,
-  dumpOf,
+  dumpRequest,
   familyNumber,
   IPPROTO_ESP,
   lifetime,
@@ -151,14 +151,14 @@ export function deleteState(state: Pick<EspState, "destination" | "spi">): Netli
 
 /** Returns the ESP states with this reqid. Throws KernelError. */
 export function listStates(socket: NetlinkSocket, reqid: number): readonly EspState[] {
-  return socket.dump(dumpOf("XFRM_MSG_GETSA", XFRM_MSG_GETSA, "states"), ({ payload }) =>
+  return socket.dump(dumpRequest("XFRM_MSG_GETSA", XFRM_MSG_GETSA, "states"), ({ payload }) =>
     stateOf(payload, stateAttributes.read(payload.subarray(stateHeader.size)), reqid),
   );
 }
 
 /** Returns the destination and reqid of every negotiated state, whoever owns it. Throws KernelError. */
 export function listAllStates(socket: NetlinkSocket): readonly Pick<EspState, "destination" | "reqid">[] {
-  return socket.dump(dumpOf("XFRM_MSG_GETSA", XFRM_MSG_GETSA, "states"), ({ payload }) => {
+  return socket.dump(dumpRequest("XFRM_MSG_GETSA", XFRM_MSG_GETSA, "states"), ({ payload }) => {
     const { destination, family, spi, reqid } = stateHeader.read(payload);
     return spi === 0 ? undefined : { destination: addressOf(destination, family), reqid };
   });
