@@ -93,7 +93,7 @@ export default function flatDriver({
 
     planNetwork(network: DriverNetwork): readonly Wanted[] {
       const [netns, bridge, tunnel] = [hostNetns, bridgeOf(network), tunnelOf(network)];
-      const [vni, local] = [Number(network.options.vni), parseAddress(String(network.answer.local))];
+      const [vni, local] = [Number(network.options.vni), parseAddress(String(network.driverState.local))];
       return wanted([
         { kind: "link", netns, name: bridge, spec: { type: "bridge" }, mtu },
         { kind: "link", netns, name: tunnel, spec: { type: "vxlan", vni, local, port }, mtu },

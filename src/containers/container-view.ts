@@ -70,7 +70,7 @@ function stateView(record: ContainerRecord): ContainerState {
 
 export function endpointView(endpoint: EndpointRecord, container: ContainerRecord): ContainerEndpoint {
   const { join } = endpoint;
-  const gateways = join?.answer?.gateways ?? [];
+  const gateways = join?.result?.gateways ?? [];
   const four = addressOf(endpoint, 4);
   const six = addressOf(endpoint, 6);
   const gatewayOf = (wanted: (one: IpAddress) => boolean) => gateways.find(wanted) ?? "";

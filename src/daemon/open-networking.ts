@@ -49,7 +49,7 @@ export async function openNetworking(
         ...cleanup,
         shutdown: closing.signal,
       }),
-      held: [...controllerDeps.held, node.overlay.announcer],
+      handlers: [...controllerDeps.handlers, node.overlay.announcer],
     },
     (event) => {
       node.handleEvent(event);

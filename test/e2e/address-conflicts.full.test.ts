@@ -125,8 +125,8 @@ test("automatic IP allocation skips addresses that another machine on the LAN is
     assert.ok(event?.event === "address-conflict" && events.length === 1);
     assert.equal(event.what, "c1 on lan");
     assert.deepEqual(event.taken, ["10.9.0.12/24", "fd00:9::3/64"]);
-    assert.equal(event.held.length, 11);
-    assert.ok(event.held.every((one) => one.mac === mac));
+    assert.equal(event.conflicts.length, 11);
+    assert.ok(event.conflicts.every((one) => one.mac === mac));
     // Skipped addresses are not reserved, so they can be allocated once the machine is gone.
     await sandbox.delete();
     await controller.idle();

@@ -158,8 +158,8 @@ class Host implements TestHost {
 
   async open(overrides: Partial<ControllerOptions> = {}): Promise<Controller> {
     const parts = await openDeps({ ...this.options, ...overrides });
-    const held = [...parts.held, silentAnnouncer];
-    const controller = await Controller.assemble({ ...parts, held, overlay: this.#overlay }, (event) => {
+    const handlers = [...parts.handlers, silentAnnouncer];
+    const controller = await Controller.assemble({ ...parts, handlers, overlay: this.#overlay }, (event) => {
       if (event.event === "repaired") this.repaired.push(...event.what);
       else if (event.event !== "settings-kept" && !this.#tolerated.includes(event.event))
         this.#events.push(`${event.event}: ${"error" in event ? String(event.error) : ""}`);

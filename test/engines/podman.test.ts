@@ -17,7 +17,7 @@ function put({ root }: EngineFixture, file: string, content: string | Buffer): s
 
 const add = ({ engines, socket }: EngineFixture) => engines.addEngine({ Name: "podman", Socket: socket });
 const networkFiles = ({ containers, root }: EngineFixture) =>
-  containers.world.held.all
+  containers.world.resources.all
     .filter(({ type }) => type === "engine-file")
     .map(({ id }) => id.slice(root.length));
 
@@ -134,7 +134,7 @@ engineTest("reads a container's labels and DNS servers from the Podman API", asy
   await attach("db", "netns-3", ["192.0.2.7"]);
   const tierOf = (name: string) => fixture.containers.registry.find(name).config.Labels.tier;
   await fixture.until(() => tierOf("web") === "front" && tierOf("db") === "front");
-  assert.deepEqual(controller.sandbox("web").info().machines, ["192.0.2.9", "192.0.2.5"]);
+  assert.deepEqual(controller.sandbox("web").info().configuredHosts, ["192.0.2.9", "192.0.2.5"]);
   assert.deepEqual(
     ["web", "db"].map((name) => controller.sandbox(name).info().dns),
     [["192.0.2.9"], ["192.0.2.7"]],

@@ -17,7 +17,7 @@ export interface ClusterNetworkRequest extends Pick<ClusterNetwork, "configFrom"
   readonly options: Readonly<Record<string, string>>;
   readonly labels: Readonly<Record<string, string>>;
   /** Additional host addresses that an automatically allocated subnet must not contain. */
-  readonly machines?: readonly IpAddress[];
+  readonly configuredHosts?: readonly IpAddress[];
 }
 
 export type CreateNetwork = (transaction: Transaction, request: ClusterNetworkRequest) => ClusterNetwork;

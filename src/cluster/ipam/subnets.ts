@@ -193,7 +193,7 @@ function chooseVni(
 
 /** Allocates subnets. The allocator is rebuilt from the store each time, so it survives failover. */
 function chooseSubnets(
-  { gateways = [], machines = [] }: ClusterNetworkRequest,
+  { gateways = [], configuredHosts = [] }: ClusterNetworkRequest,
   configs: readonly PoolConfig[],
   others: readonly ClusterNetwork[],
   nodes: readonly NodeRecord[],
@@ -218,7 +218,7 @@ function chooseSubnets(
     const { pool } = avoidNodePrefixes(nodes, poolsOf[family], ({ taken, routed }) =>
       allocator.requestPool({
         ...request,
-        exclude: [...taken, ...machines.map(addressPrefix)],
+        exclude: [...taken, ...configuredHosts.map(addressPrefix)],
         avoid: routed,
       }),
     );

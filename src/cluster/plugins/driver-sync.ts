@@ -74,7 +74,7 @@ export class DriverSync {
       .flatMap(({ plugin, network }) => (plugin === this.#name ? network : []));
   }
 
-  #others(except: Id): readonly Omit<DriverNetwork, "answer">[] {
+  #others(except: Id): readonly Omit<DriverNetwork, "driverState">[] {
     return this.#allocated()
       .filter((id) => id !== except)
       .flatMap((id) => existing(this.#deps.manager.store, id) ?? [])
@@ -126,7 +126,7 @@ function existing(reader: StoreReader, id: Id): ClusterNetwork | undefined {
   return networkTable.get(reader, id) ?? retiredTable.get(reader, id);
 }
 
-function viewOf(network: ClusterNetwork): Omit<DriverNetwork, "answer"> {
+function viewOf(network: ClusterNetwork): Omit<DriverNetwork, "driverState"> {
   const { id, name, options, internal, subnets } = network;
   const has = (wanted: number) => subnets.some(({ family }) => family === wanted);
   return { id, name, options, internal, ipv4: has(4), ipv6: has(6), pools: poolsOf(network) };

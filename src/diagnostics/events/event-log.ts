@@ -220,7 +220,7 @@ function attributesOf(event: ControllerEvent): Readonly<Record<string, string>> 
   if (event.event === "address-conflict") {
     return {
       what: event.what,
-      held: event.held.map(({ address, mac }) => `${address} by ${mac}`).join(", "),
+      conflicts: event.conflicts.map(({ address, mac }) => `${address} by ${mac}`).join(", "),
       taken: event.taken.join(", "),
     };
   }

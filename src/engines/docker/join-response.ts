@@ -72,7 +72,7 @@ const connectedRoute = 1;
 
 /** Builds the Join response for an endpoint. `prefix` is the user's interface name prefix. */
 export function joinResponse(endpoint: EndpointRecord, publisher: Publisher, prefix: string | undefined) {
-  const { interfacePrefix = "eth", gateways = [], defaultOnLink = [] } = endpoint.join?.answer ?? {};
+  const { interfacePrefix = "eth", gateways = [], defaultOnLink = [] } = endpoint.join?.result ?? {};
   const InterfaceName = { SrcName: handedOverLink(endpoint), DstPrefix: prefix ?? interfacePrefix };
   // Omit all gateways: even an IPv6 one stops Docker 28 from publishing ports.
   if (publisher === "docker") return { InterfaceName };

@@ -119,13 +119,13 @@ export type ControllerEvent =
   /** Announcing an address or flushing stale conntrack entries failed. */
   | { readonly event: "effect-failed"; readonly what: string; readonly error: unknown }
   /**
-   * The addresses chosen for an endpoint (`held`) are in use by other machines on the link, so it was
+   * The addresses chosen for an endpoint (`conflicts`) are in use by other machines on the link, so it was
    * assigned different ones (`taken`).
    */
   | {
       readonly event: "address-conflict";
       readonly what: string;
-      readonly held: readonly AddressConflict[];
+      readonly conflicts: readonly AddressConflict[];
       readonly taken: readonly InterfaceAddress[];
     }
   /**
@@ -271,7 +271,7 @@ export function isOnHost({ tables }: Pick<CnmContext, "tables">, network: Id): b
   if (tables.networks.get(network)?.meshAddresses !== undefined) return true;
   for (const id of tables.endpointsOf(network).values()) {
     const join = tables.endpoints.get(id)?.join;
-    if (join?.answer !== undefined && join.leaving !== true) return true;
+    if (join?.result !== undefined && join.leaving !== true) return true;
   }
   return false;
 }

@@ -31,7 +31,7 @@ import { engineFileHandler } from "./networks/engine-files.ts";
 import { portHandler } from "./published-ports/port-holder.ts";
 import { lockController, RootPaths } from "./records/root-dir.ts";
 import { schema } from "./records/schema.ts";
-import { resolverTableHandler } from "./resolver/held-resolver-table.ts";
+import { resolverTableHandler } from "./resolver/ephemeral-resolver-table.ts";
 import { nameHandlers } from "./resolver/resolver.ts";
 import { networkRuleSets } from "./rule-sets.ts";
 
@@ -88,7 +88,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
       store,
       kernel,
       facts,
-      held: [
+      handlers: [
         ...nameHandlers(
           dns,
           ({ netns, address, port }) => openUdpAndTcp(pathOf(netns), address, port),

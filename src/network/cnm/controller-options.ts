@@ -69,7 +69,7 @@ export interface ControllerDeps {
   readonly store: Store;
   readonly kernel: Kernel;
   readonly facts: HostFacts;
-  readonly held: readonly ResourceHandler[];
+  readonly handlers: readonly ResourceHandler[];
   readonly hostPorts: HostPorts;
   /**
    * Creates fake sockets for dry runs, which detect port conflicts without binding anything. `own` lists the

@@ -26,7 +26,7 @@ export function createContext(
   const reconciler = new Reconciler({
     kernel: deps.kernel,
     journal,
-    handlers: deps.held,
+    handlers: deps.handlers,
     netnsDir,
     fileDir,
     consequences: (changes): Changes => policyChanges(context, changes),

@@ -30,9 +30,9 @@ const views = new WeakMap<NetworkRecord, DriverNetwork>();
 export function driverNetwork(record: NetworkRecord): DriverNetwork {
   const known = views.get(record);
   if (known !== undefined) return known;
-  const { id, name, options, internal, ipv4, ipv6, pools, answer: result = {} } = record;
+  const { id, name, options, internal, ipv4, ipv6, pools, driverState = {} } = record;
   const mesh = record.meshAddresses && { isMeshed: true as const };
-  const view = { id, name, options, internal, ipv4, ipv6, pools, ...mesh, answer: result };
+  const view = { id, name, options, internal, ipv4, ipv6, pools, ...mesh, driverState };
   views.set(record, view);
   return view;
 }

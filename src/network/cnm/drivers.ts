@@ -114,7 +114,7 @@ function parentUsers(
   drivers: ReadonlyMap<string, Driver>,
 ): ParentUser[] {
   return [...networks.all()].flatMap((record) => {
-    if (record.configOnly || record.answer === undefined) return [];
+    if (record.configOnly || record.driverState === undefined) return [];
     const use = drivers.get(record.driver)?.underlay?.parentUse?.(driverNetwork(record));
     return use === undefined ? [] : [{ ...use, network: record.name }];
   });

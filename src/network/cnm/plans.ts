@@ -44,7 +44,7 @@ import { activeAddresses, disableIpv6Key } from "./endpoints/disabled-ipv6.ts";
 import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
 import { handoverPlan } from "./endpoints/handover-plan.ts";
 import { engineFiles } from "./networks/engine-files.ts";
-import { heldPorts } from "./published-ports/port-holder.ts";
+import { reservedPorts } from "./published-ports/port-holder.ts";
 import { isTaken, planTakenPort, takenPortsOf } from "./published-ports/taken-ports.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
 import { resolverPlan } from "./resolver/resolver.ts";
@@ -102,23 +102,23 @@ export function endpointPlan(
   const network = context.tables.networks.get(endpoint.network);
   if (network === undefined || sandbox === undefined)
     throw new WeftError("INTERNAL", `endpoint ${endpoint.name}: its network or sandbox has no record`);
-  if (join?.answer === undefined) return [];
+  if (join?.result === undefined) return [];
   const driver = driverOf(context, network.driver);
   const joined = driverJoin(context.paths, sandbox, join);
-  const { answer } = join;
+  const { result } = join;
   const planAt = (netns: NetnsRef, ifname: string) =>
     driver.planEndpoint(
       driverNetwork(network),
       driverEndpoint({ ...endpoint, addresses: activeAddresses(endpoint) }),
       { ...joined, netns, ifname },
-      answer,
+      result,
     );
   const { netns, ifname } = joined;
   const interfaces =
     join.handover === undefined
       ? withEndpointOptions(planAt(netns, ifname), endpoint, netns, ifname)
       : handoverPlan(endpoint, netns, planAt);
-  const routes = ifname === "" ? [] : staticRoutes(netns, ifname, answer);
+  const routes = ifname === "" ? [] : staticRoutes(netns, ifname, result);
   const names = driver.capabilities.names ? publishedNames(driver, network, endpoint, sandbox) : [];
   return [
     ...withFastPath(context, withMeshInterface(interfaces, network, endpoint, netns), network),
@@ -174,8 +174,8 @@ function withEndpointOptions(
   return [...kept, ...[...own.values(), ...local].map((object) => ({ object }))];
 }
 
-function staticRoutes(netns: string, link: string, answer: JoinResult): readonly Wanted[] {
-  return answer.staticRoutes.map(({ destination, gateway }) => ({
+function staticRoutes(netns: string, link: string, result: JoinResult): readonly Wanted[] {
+  return result.staticRoutes.map(({ destination, gateway }) => ({
     object: { kind: "route", netns, link, destination, gateway, metric: 0 } satisfies KernelObject,
   }));
 }
@@ -347,7 +347,7 @@ export function portsPlan(
   const forwards = taken.length === 0 ? all : all.filter((one) => !withoutSocket.has(formatHostPort(one)));
   return forwards.length === 0
     ? wanted
-    : [{ object: heldPorts({ holder: sandbox.id, forwards }) }, ...wanted];
+    : [{ object: reservedPorts({ holder: sandbox.id, forwards }) }, ...wanted];
 }
 
 /** The ports that are published through one endpoint. */

@@ -59,7 +59,7 @@ export interface DriverNetwork {
   /** Set while this host is attached to the network for the routing mesh. */
   readonly isMeshed?: true;
   /** Driver state returned by {@link Driver.createNetwork} and stored in the network record. */
-  readonly answer: DriverState;
+  readonly driverState: DriverState;
 }
 
 /** An endpoint, as drivers see it. */
@@ -199,7 +199,7 @@ export interface Driver extends DriverChanges {
   activate?(): Promise<void>;
   /** Validates network options before anything is allocated. Throws INVALID_OPTION or UNKNOWN_OPTION. */
   checkNetwork(
-    network: Omit<DriverNetwork, "pools" | "answer" | "id">,
+    network: Omit<DriverNetwork, "pools" | "driverState" | "id">,
   ): AddressingNeeds | Promise<AddressingNeeds>;
   /**
    * Re-reads the host facts in the network's driver state, such as link MTUs. Returns the new state, which
@@ -229,7 +229,7 @@ export interface Driver extends DriverChanges {
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    answer: JoinResult,
+    result: JoinResult,
   ): readonly Wanted[];
 }
 
@@ -241,8 +241,8 @@ export interface DriverChanges {
    * leader replays this call for existing networks with their allocated options.
    */
   allocateNetwork?(
-    network: Omit<DriverNetwork, "answer">,
-    others: readonly Omit<DriverNetwork, "answer">[],
+    network: Omit<DriverNetwork, "driverState">,
+    others: readonly Omit<DriverNetwork, "driverState">[],
   ): Promise<DriverOptions>;
   /** Undoes {@link allocateNetwork}, even if that call failed. May be repeated after a leader crash. */
   freeNetwork?(network: Id): Promise<void>;
@@ -251,7 +251,7 @@ export interface DriverChanges {
    * the driver sets `forwards`, the list also includes the networks of all other forwarding drivers.
    */
   createNetwork(
-    network: Omit<DriverNetwork, "answer">,
+    network: Omit<DriverNetwork, "driverState">,
     others: readonly DriverNetwork[],
     signal?: AbortSignal,
   ): Promise<DriverState>;

@@ -30,7 +30,7 @@ export abstract class ImperativeDriver implements Driver {
   };
 
   abstract createNetwork(
-    network: Omit<DriverNetwork, "answer">,
+    network: Omit<DriverNetwork, "driverState">,
     others: readonly DriverNetwork[],
     signal?: AbortSignal,
   ): Promise<DriverState>;
@@ -51,7 +51,7 @@ export abstract class ImperativeDriver implements Driver {
 
   /** Accepts all options, since only the driver's own process can validate them. */
   checkNetwork(
-    _network: Omit<DriverNetwork, "pools" | "answer" | "id">,
+    _network: Omit<DriverNetwork, "pools" | "driverState" | "id">,
   ): AddressingNeeds | Promise<AddressingNeeds> {
     return { skipGateway: [] };
   }
@@ -75,10 +75,10 @@ export abstract class ImperativeDriver implements Driver {
     _network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    answer: JoinResult,
+    result: JoinResult,
   ): readonly Wanted[] {
     const { netns, ifname } = join;
-    if (answer.link === undefined)
+    if (result.link === undefined)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
         `driver ${this.name} did not return an interface for endpoint ${endpoint.name}`,
@@ -88,7 +88,7 @@ export abstract class ImperativeDriver implements Driver {
         kind: "link",
         netns,
         name: ifname,
-        spec: { type: "moved", from: answer.link },
+        spec: { type: "moved", from: result.link },
         mac: endpoint.macAddress,
       },
       ...endpoint.addresses.map(

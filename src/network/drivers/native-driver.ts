@@ -18,7 +18,7 @@ export abstract class NativeDriver implements Driver {
   abstract readonly name: string;
   abstract readonly capabilities: DriverCapabilities;
 
-  abstract checkNetwork(network: Omit<DriverNetwork, "pools" | "answer" | "id">): AddressingNeeds;
+  abstract checkNetwork(network: Omit<DriverNetwork, "pools" | "driverState" | "id">): AddressingNeeds;
 
   abstract planNetwork(network: DriverNetwork): readonly Wanted[];
 
@@ -26,11 +26,11 @@ export abstract class NativeDriver implements Driver {
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    answer: JoinResult,
+    result: JoinResult,
   ): readonly Wanted[];
 
   async createNetwork(
-    _network: Omit<DriverNetwork, "answer">,
+    _network: Omit<DriverNetwork, "driverState">,
     _others: readonly DriverNetwork[],
   ): Promise<DriverState> {
     return {};

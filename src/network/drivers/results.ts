@@ -23,11 +23,12 @@ export type DriverState = z.infer<typeof DriverState>;
  */
 export function stateReader<State extends DriverState>(
   schema: z.ZodType<State>,
-): (network: { readonly id: Id; readonly answer: DriverState }) => State {
+): (network: { readonly id: Id; readonly driverState: DriverState }) => State {
   const checked = new WeakMap<DriverState, State>();
-  return ({ id, answer }) => {
-    const read = checked.get(answer) ?? readRecord(schema, `networks/${id} (driver response)`, answer);
-    checked.set(answer, read);
+  return ({ id, driverState }) => {
+    const read =
+      checked.get(driverState) ?? readRecord(schema, `networks/${id} (driver response)`, driverState);
+    checked.set(driverState, read);
     return read;
   };
 }

@@ -311,11 +311,11 @@ export class Services {
  * `specs`. Nodes don't report those IPs until the tasks are running.
  */
 function depsFor(specs: readonly ServiceSpec[], deps: ServiceDeps): ServiceDeps {
-  const machines = specs.flatMap(({ Container }) => configuredIps(Container));
+  const configuredHosts = specs.flatMap(({ Container }) => configuredIps(Container));
   return {
     ...deps,
     chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Container)]),
-    createNetwork: (transaction, request) => deps.createNetwork(transaction, { ...request, machines }),
+    createNetwork: (transaction, request) => deps.createNetwork(transaction, { ...request, configuredHosts }),
   };
 }
 

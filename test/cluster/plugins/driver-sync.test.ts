@@ -23,9 +23,9 @@ test("only the leader asks a driver plugin to allocate a new network", async () 
   const subnets = [{ subnet: "10.9.0.0/24", auxAddresses: { router: "10.9.0.1" } }];
   const id = await create(fixture, { ...withDriver, options: { encrypted: "its own way" }, subnets }, 2);
   assert.deepEqual(plugin.calls, ["host1 allocateNetwork wide"]);
-  const { scope, options, pools, answer } = fixture.host(3).controller.network("wide").info();
+  const { scope, options, pools, driverState } = fixture.host(3).controller.network("wide").info();
   assert.deepEqual(
-    [scope, options, pools[0]?.gateway, pools[0]?.auxAddresses, answer],
+    [scope, options, pools[0]?.gateway, pools[0]?.auxAddresses, driverState],
     [
       "global",
       { encrypted: "its own way", number: "1" },

@@ -20,7 +20,7 @@ import { HostPolicies, PolicyFollower } from "../../../src/policy/index.ts";
 import { TaskAgent } from "../../../src/services/agent/task-agent.ts";
 import { bypassRpc } from "../../../src/services/firewall-warnings.ts";
 import { FakeHostFacts, FakeHostKernel } from "../../network/cnm/dry-run/fake-host.ts";
-import { HeldLedger } from "../../network/cnm/held-ledger.ts";
+import { ResourceLedger } from "../../network/cnm/resource-ledger.ts";
 import { fakeHostBase, type WorldBase, type WorldDeps } from "../../network/cnm/world.ts";
 import { noSecretFiles } from "../../services/agent/no-secret-files.ts";
 import { DaemonLife } from "./daemon-life.ts";
@@ -225,7 +225,7 @@ export class MemoryHost {
         ...deps,
         root: this.#base.root,
         hostNetnsPath: this.#base.hostNetnsPath,
-        held: new HeldLedger().handlers([...deps.held, node.overlay.announcer]),
+        handlers: new ResourceLedger().handlers([...deps.handlers, node.overlay.announcer]),
         drivers: [...nativeDriverNames, ...drivers],
         overlay: node.overlay,
         ipamDrivers: [node.overlay.ipam, ...ipamDrivers],

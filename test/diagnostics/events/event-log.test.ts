@@ -147,11 +147,11 @@ test("reports an IP address conflict with the other machine's MAC address", () =
   const { logged, events } = reported({
     event: "address-conflict",
     what,
-    held: ["192.168.57.2", "192.168.57.3"].map((address) => ({ address: parseAddress(address), mac })),
+    conflicts: ["192.168.57.2", "192.168.57.3"].map((address) => ({ address: parseAddress(address), mac })),
     taken: [parseInterfaceAddress("192.168.57.4/24")],
   });
   const fields = {
-    held: "192.168.57.2 by 52:54:00:12:34:56, 192.168.57.3 by 52:54:00:12:34:56",
+    conflicts: "192.168.57.2 by 52:54:00:12:34:56, 192.168.57.3 by 52:54:00:12:34:56",
     taken: "192.168.57.4/24",
   };
   assert.deepEqual(logged, [

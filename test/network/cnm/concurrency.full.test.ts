@@ -213,7 +213,7 @@ onBoth(
       await endpoint.delete({ force: true });
       await network.delete();
       network = await create();
-      assert.equal(network.info().answer?.adopted, false);
+      assert.equal(network.info().driverState?.adopted, false);
     }
     assert.deepEqual(await world.controller.drift(), []);
   },

@@ -85,7 +85,7 @@ export function endpointRecord(
             order,
             priority,
             leaving,
-            answer: {
+            result: {
               gateways: gateways.map(parseAddress),
               advertised,
               staticRoutes: [],

@@ -43,11 +43,11 @@ export class StaticRouteDriver extends NativeDriver {
     return this.#bridge.capabilities;
   }
 
-  checkNetwork(network: Omit<DriverNetwork, "pools" | "answer" | "id">) {
+  checkNetwork(network: Omit<DriverNetwork, "pools" | "driverState" | "id">) {
     return this.#bridge.checkNetwork(plain(network));
   }
 
-  override createNetwork(network: Omit<DriverNetwork, "answer">, others: readonly DriverNetwork[]) {
+  override createNetwork(network: Omit<DriverNetwork, "driverState">, others: readonly DriverNetwork[]) {
     return this.#bridge.createNetwork(plain(network), others.map(plain));
   }
 

@@ -19,15 +19,17 @@ export class WireDriver extends NativeDriver {
     return this.#bridge.capabilities;
   }
 
-  checkNetwork(network: Omit<DriverNetwork, "pools" | "answer" | "id">) {
+  checkNetwork(network: Omit<DriverNetwork, "pools" | "driverState" | "id">) {
     return this.#bridge.checkNetwork(network);
   }
 
-  override createNetwork(network: Omit<DriverNetwork, "answer">, others: readonly DriverNetwork[]) {
+  override createNetwork(network: Omit<DriverNetwork, "driverState">, others: readonly DriverNetwork[]) {
     return this.#bridge.createNetwork(network, others);
   }
 
-  readonly underlay: DriverUnderlay = { of: ({ answer }) => ({ link: String(answer.bridge), mtu: 1500 }) };
+  readonly underlay: DriverUnderlay = {
+    of: ({ driverState }) => ({ link: String(driverState.bridge), mtu: 1500 }),
+  };
 
   override join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinResult> {
     return this.#bridge.join(network, endpoint);

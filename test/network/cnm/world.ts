@@ -19,7 +19,7 @@ import { Controller, type ControllerEvent } from "../../../src/network/cnm/index
 import { portHandler } from "../../../src/network/cnm/published-ports/port-holder.ts";
 import { RootPaths } from "../../../src/network/cnm/records/root-dir.ts";
 import { schema } from "../../../src/network/cnm/records/schema.ts";
-import { resolverTableHandler } from "../../../src/network/cnm/resolver/held-resolver-table.ts";
+import { resolverTableHandler } from "../../../src/network/cnm/resolver/ephemeral-resolver-table.ts";
 import { nameHandlers } from "../../../src/network/cnm/resolver/resolver.ts";
 import { type NameLookup, RestartingResolver } from "../../../src/network/dns/index.ts";
 import {
@@ -35,8 +35,8 @@ import { FakePortSockets } from "../ports/fake-port-sockets.ts";
 import { MemoryPortProxies } from "../ports/memory-port-proxies.ts";
 import { seededRandom, TestClock } from "./deterministic.ts";
 import { FakeHostFacts, FakeHostKernel } from "./dry-run/fake-host.ts";
-import { HeldLedger } from "./held-ledger.ts";
 import { type HostAdmin, LinuxAdmin, MemoryAdmin } from "./host-admin.ts";
+import { ResourceLedger } from "./resource-ledger.ts";
 
 const resolvConf = "nameserver 192.0.2.53\nnameserver 127.0.0.1\nsearch example.org\noptions timeout:2\n";
 
@@ -56,7 +56,7 @@ export interface WorldOptions {
 /** A test host with a controller, either in memory or in a real network namespace. */
 export class World {
   readonly events: ControllerEvent[] = [];
-  readonly held = new HeldLedger();
+  readonly resources = new ResourceLedger();
   readonly clock = new TestClock();
   readonly paths: RootPaths;
   readonly hand: HostAdmin;
@@ -108,7 +108,7 @@ export class World {
         store: store(deps.store),
         kernel: kernel(deps.kernel),
         facts: deps.facts,
-        held: this.held.handlers(deps.held),
+        handlers: this.resources.handlers(deps.handlers),
         hostPorts: deps.hostPorts,
         ...(this.#base.observePorts === undefined ? {} : { observePorts: this.#base.observePorts }),
         drivers: [...nativeDriverNames, ...(drivers?.(this.hand, deps.facts) ?? [])],
@@ -142,7 +142,7 @@ export class World {
   /** Simulates a crash: abandons the controller, runs `whileDown`, then opens a new controller. */
   async kill(whileDown: () => void = () => {}): Promise<Controller> {
     this.#controller = undefined;
-    this.held.forget();
+    this.resources.forget();
     await this.bare.die();
     whileDown();
     return this.open();
@@ -171,7 +171,7 @@ export interface WorldDeps {
   readonly kernel: Kernel;
   readonly store: Store;
   readonly facts: HostFacts;
-  readonly held: ControllerDeps["held"];
+  readonly handlers: ControllerDeps["handlers"];
   readonly hostPorts: HostPorts;
   /** Closes the dependencies when the controller closes. */
   close(): Promise<void>;
@@ -215,7 +215,7 @@ export function fakeHostBase(kernel: FakeHostKernel, facts: FakeHostFacts): Worl
         kernel,
         store,
         facts,
-        held: [portHandler(hostPorts, new MemoryPortProxies())],
+        handlers: [portHandler(hostPorts, new MemoryPortProxies())],
         hostPorts,
         // The data must survive a close, as it would on disk.
         close: async () => {
@@ -306,7 +306,7 @@ async function openLinux(
     kernel,
     store,
     facts,
-    held: [
+    handlers: [
       ...nameHandlers(dns, ({ netns, address, port }) => openUdpAndTcp(pathOf(netns), address, port), pathOf),
       resolverTableHandler(),
       portHandler(hostPorts, proxies),

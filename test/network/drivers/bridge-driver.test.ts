@@ -35,9 +35,9 @@ const v6: DriverPool = {
   auxAddresses: {},
 };
 
-type Overrides = Partial<Omit<DriverNetwork, "answer">>;
+type Overrides = Partial<Omit<DriverNetwork, "driverState">>;
 
-function request(more: Overrides = {}): Omit<DriverNetwork, "answer"> {
+function request(more: Overrides = {}): Omit<DriverNetwork, "driverState"> {
   return {
     id: idOf("net"),
     name: "net",
@@ -54,7 +54,7 @@ async function create(more: Overrides, hostFacts: Partial<BridgeFacts> = {}): Pr
   const network = request({ options: { [bridgeOption.name]: "br" }, ...more });
   return {
     ...network,
-    answer: await new BridgeDriver({ ...facts, ...hostFacts }).createNetwork(network, []),
+    driverState: await new BridgeDriver({ ...facts, ...hostFacts }).createNetwork(network, []),
   };
 }
 
@@ -452,19 +452,22 @@ test("restores an interface's IPv6 sysctls once its MTU is large enough for IPv6
   ];
   assert.deepEqual(plan(network).sort(), [four, ...six].sort());
   const small = new BridgeDriver({ ...facts, smallLinks: () => ["eth0", "eth1", "other"] });
-  const answer = small.refreshState(network);
-  assert.deepEqual(answer?.smallLinks, ["eth0", "eth1"]);
-  const shrunk = { ...network, answer: answer ?? {} };
+  const driverState = small.refreshState(network);
+  assert.deepEqual(driverState?.smallLinks, ["eth0", "eth1"]);
+  const shrunk = { ...network, driverState: driverState ?? {} };
   assert.deepEqual(plan(shrunk), [four, "net/ipv6/conf/default/forwarding = 1"]);
   assert.equal(small.refreshState(shrunk), undefined, "nothing has changed");
   assert.deepEqual(new BridgeDriver(facts).refreshState(shrunk)?.smallLinks, ["eth0"], "eth0 is missing");
   const grown = new BridgeDriver({ ...facts, linkKind: () => "device" }).refreshState(shrunk);
-  assert.deepEqual(grown, network.answer);
+  assert.deepEqual(grown, network.driverState);
 });
 
 test("accepts network state from an older version that did not record the bridge's physical ports", async () => {
-  const { underlayPorts: _ports, ...previous } = (await create({})).answer;
-  assert.equal(new BridgeDriver(facts).refreshState({ ...(await create({})), answer: previous }), undefined);
+  const { underlayPorts: _ports, ...previous } = (await create({})).driverState;
+  assert.equal(
+    new BridgeDriver(facts).refreshState({ ...(await create({})), driverState: previous }),
+    undefined,
+  );
 });
 
 /** A stub for every host query. It throws, to prove that planning never inspects the host. */
@@ -530,7 +533,7 @@ test("connects an endpoint to the bridge with a veth pair and assigns its addres
 
 test("derives the default bridge name from the network ID", async () => {
   const network = await create({ options: {} });
-  assert.equal(network.answer.bridge, `br-${idOf("net").slice(0, 12)}`);
+  assert.equal(network.driverState.bridge, `br-${idOf("net").slice(0, 12)}`);
 });
 
 test("sandboxes use the network's gateway unless an auxiliary address overrides it", async () => {
@@ -562,7 +565,7 @@ test("skips gateway allocation for an internal network with inhibit_ipv4", () =>
 
 const other = (more: Overrides = {}): DriverNetwork => ({
   ...request({ id: idOf("other"), name: "other", ...more }),
-  answer: { bridge: "br-other" },
+  driverState: { bridge: "br-other" },
 });
 
 const rejections: readonly (readonly [
@@ -781,7 +784,7 @@ test("network creation checks whether IPv4 and IPv6 forwarding were already enab
 test("rejects a subnet that overlaps another driver's network", async () => {
   const foreign = {
     ...request({ id: idOf("foreign"), name: "foreign", pools: [v4] }),
-    answer: { tunnel: 7 },
+    driverState: { tunnel: 7 },
   };
   const driver = new BridgeDriver(facts);
   await assert.rejects(driver.createNetwork(request({ pools: [v4] }), [foreign]), { code: "POOL_OVERLAP" });

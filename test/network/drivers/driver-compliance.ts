@@ -106,8 +106,8 @@ export function driverCompliance(subject: DriverUnderTest): void {
   test(`the ${name} driver's plan methods are pure functions`, async () => {
     const driver = subject.driver();
     const { network: request, endpoint } = sample(driver, subject.options);
-    const answer = await driver.createNetwork(request, []);
-    const network = { ...request, answer };
+    const driverState = await driver.createNetwork(request, []);
+    const network = { ...request, driverState };
     const joined = await driver.join(network, endpoint, { sandboxId: network.id, netns: "/n/c1" });
     const join: DriverJoin = { sandboxId: network.id, netns: "/n/c1", ifname: "eth0", publishes: false };
     const plans = () => [driver.planNetwork(network), driver.planEndpoint(network, endpoint, join, joined)];
@@ -146,7 +146,7 @@ function sample(
         auxAddresses: {},
       },
     ],
-    answer: {},
+    driverState: {},
   };
   const sharesMac = driver.assignsMac?.(network) === true;
   return {

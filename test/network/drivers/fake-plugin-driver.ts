@@ -137,11 +137,11 @@ export class FakePluginDriver extends ImperativeDriver {
     const how = this.failure?.verb === verb ? this.failure.how : undefined;
     if (how !== undefined) this.failure = undefined;
     if (how === "throws") throw new TypeError("the plugin is not there");
-    const answer = work(how);
+    const result = work(how);
     if (how === "rejects") return Promise.reject(new Error("the plugin fell over"));
     // The cast is deliberate: a real plugin can return a value of any type.
     if (how === "answers junk") return Promise.resolve("%%%" as T);
-    return how === "hangs" ? this.#untilAborted(signal) : Promise.resolve(answer);
+    return how === "hangs" ? this.#untilAborted(signal) : Promise.resolve(result);
   }
 
   #untilAborted(signal: AbortSignal | undefined): Promise<never> {

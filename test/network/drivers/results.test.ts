@@ -9,11 +9,14 @@ const readState = stateReader(recordOf({ bridge: z.string() }));
 const id = idOf("net");
 
 test("validates stored driver state once and caches the result", () => {
-  const answer = { bridge: "br0" };
-  assert.deepEqual(readState({ id, answer }), answer);
-  assert.equal(readState({ id, answer }), readState({ id, answer }));
+  const driverState = { bridge: "br0" };
+  assert.deepEqual(readState({ id, driverState }), driverState);
+  assert.equal(readState({ id, driverState }), readState({ id, driverState }));
 });
 
 test("rejects corrupt driver state and reports the network ID", () => {
-  assert.throws(() => readState({ id, answer: { bridge: 0 } }), { code: "STORE", message: new RegExp(id) });
+  assert.throws(() => readState({ id, driverState: { bridge: 0 } }), {
+    code: "STORE",
+    message: new RegExp(id),
+  });
 });

@@ -67,7 +67,7 @@ export function withMeshInterface(
   netns: NetnsRef,
 ): readonly Wanted[] {
   if (join?.backend?.acceptsIpv6 !== true || !supportsMeshIpv6(driverNetwork(network))) return plan;
-  const [link, host] = [join.ifname, join.answer?.hostAddresses?.[0]];
+  const [link, host] = [join.ifname, join.result?.hostAddresses?.[0]];
   if (own === undefined || host === undefined || link === "") return plan;
   const gateway = addressPart(meshIpv6Address(network.id, addressPart(host)));
   const objects: readonly KernelObject[] = [

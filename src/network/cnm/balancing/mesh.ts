@@ -25,7 +25,7 @@ import {
 import { bindError, formatHostPort, type PublishedPort, type TakenPort } from "../../ports/index.ts";
 import { type CnmContext, serviceOwner } from "../context.ts";
 import { isLostByAnother } from "../published-ports/port-bindings.ts";
-import { heldPorts } from "../published-ports/port-holder.ts";
+import { reservedPorts } from "../published-ports/port-holder.ts";
 import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
 import type { HostServiceRecord } from "../records/records.ts";
 
@@ -240,7 +240,7 @@ export function meshPlan(
       }),
     );
     const flows = { effects, effectsWhenGone: effects };
-    const sockets = heldPorts({
+    const sockets = reservedPorts({
       holder: holderOf(port),
       forwards: reservedForwards(context, [port]),
       keepsConnections: true,

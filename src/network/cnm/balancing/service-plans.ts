@@ -186,7 +186,7 @@ export function endpointsOn({ tables }: CnmContext, network: Id): readonly Endpo
 
 /** Returns the sandbox to which an endpoint is connected. */
 export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
-  return join?.answer === undefined || join.leaving === true ? undefined : join.sandbox;
+  return join?.result === undefined || join.leaving === true ? undefined : join.sandbox;
 }
 
 /** Converts a local endpoint to the same shape as a remote one. */

@@ -64,7 +64,7 @@ export async function dryRunDeps(deps: ControllerDeps, context: CnmContext): Pro
       store,
       kernel,
       facts,
-      held: deps.held.map((handler) =>
+      handlers: deps.handlers.map((handler) =>
         handler.type === portsType
           ? portHandler(hostPorts, { serve: noop, stop: noop })
           : noopHandler(handler),

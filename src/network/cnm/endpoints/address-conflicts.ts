@@ -73,10 +73,10 @@ export async function assertHostAddressesFree(
   const planned = driver.underlay?.hostAddresses?.(driverNetwork(network));
   if (planned === undefined || !probesForConflicts(network.options)) return;
   const { link, addresses } = planned;
-  const shouldStop = (held: readonly AddressConflict[]) => held.length > 0;
-  const [held] = await facts.addressesInUse(link, { addresses, ours: [], windowMs, shouldStop, signal });
-  if (held === undefined) return;
-  const { address, mac } = held;
+  const shouldStop = (conflicts: readonly AddressConflict[]) => conflicts.length > 0;
+  const [found] = await facts.addressesInUse(link, { addresses, ours: [], windowMs, shouldStop, signal });
+  if (found === undefined) return;
+  const { address, mac } = found;
   throw new WeftError(
     "ADDRESS_CONFLICT",
     `gateway address ${address} for network ${network.name} is already in use by ${mac} on ${link}. Choose a free one with --gateway, or add -o ${conflictProbeOption}=false if that device replies to probes for unused addresses`,
@@ -106,8 +106,8 @@ export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: End
     ours: macAddress === undefined ? [] : [macAddress],
   });
   const check = () => {
-    const [held] = guard.conflicts();
-    if (held !== undefined) throw conflict(link, held);
+    const [found] = guard.conflicts();
+    if (found !== undefined) throw conflict(link, found);
   };
   return { check, stop: () => guard.end() };
 }
@@ -140,7 +140,7 @@ export async function withUnusedAddresses(context: CnmContext, init: AddressSear
     context.events.emit({
       event: "address-conflict",
       what: `${endpoint.name} on ${network.name}`,
-      held: search.held,
+      conflicts: search.conflicts,
       taken: addresses.filter((one) => !endpoint.addresses.includes(one)).map(({ address }) => address),
     });
     return { ...endpoint, addresses };
@@ -153,7 +153,7 @@ export async function withUnusedAddresses(context: CnmContext, init: AddressSear
 /** Finds conflict-free addresses for one endpoint by probing in rounds. */
 class Search {
   /** Addresses found in use by other machines. */
-  readonly held: AddressConflict[] = [];
+  readonly conflicts: AddressConflict[] = [];
   readonly #context: CnmContext;
   readonly #network: NetworkRecord;
   readonly #link: string;
@@ -217,8 +217,8 @@ class Search {
    */
   async #probe(ms: number): Promise<void> {
     const sets = [...this.#candidates.values()].map((set) => set.map(ipOf));
-    const shouldStop = (held: readonly AddressConflict[]) => {
-      const addresses = new Set(held.map(({ address }) => address));
+    const shouldStop = (conflicts: readonly AddressConflict[]) => {
+      const addresses = new Set(conflicts.map(({ address }) => address));
       return (
         this.#fixed.some((one) => addresses.has(one)) ||
         sets.some((set) => set.every((one) => addresses.has(one)))
@@ -228,11 +228,11 @@ class Search {
     const { macAddress } = this.#endpoint;
     const ours = macAddress === undefined ? [] : [macAddress];
     const probe = { addresses: all, ours, windowMs: ms, shouldStop, signal: this.#signal };
-    const held = await this.#context.facts.addressesInUse(this.#link, probe);
-    const clash = held.find(({ address }) => this.#fixed.includes(address));
+    const conflicts = await this.#context.facts.addressesInUse(this.#link, probe);
+    const clash = conflicts.find(({ address }) => this.#fixed.includes(address));
     if (clash !== undefined) throw conflict(this.#link, clash);
-    this.held.push(...held);
-    const addresses = new Set(held.map(({ address }) => address));
+    this.conflicts.push(...conflicts);
+    const addresses = new Set(conflicts.map(({ address }) => address));
     for (const [family, set] of this.#candidates)
       this.#candidates.set(
         family,
@@ -246,7 +246,7 @@ class Search {
    */
   async #allocateMore(family: Family, size: number): Promise<number> {
     const taken: AddressRecord[] = [];
-    const tried = this.held.filter(({ address }) => familyOf(address) === family).length;
+    const tried = this.conflicts.filter(({ address }) => familyOf(address) === family).length;
     while (taken.length < Math.min(size, maxTried - tried)) {
       const one = await this.#allocateOne(family);
       if (one === undefined) break;
@@ -280,12 +280,12 @@ class Search {
   }
 
   #exhausted(family: Family): WeftError {
-    const held = this.held.filter(({ address }) => familyOf(address) === family);
-    const last = held.at(-1);
+    const conflicts = this.conflicts.filter(({ address }) => familyOf(address) === family);
+    const last = conflicts.at(-1);
     return new WeftError(
       "ADDRESS_CONFLICT",
-      `all ${held.length} IPv${family} addresses tried for network ${this.#network.name} are in use by other machines on ${this.#link} (last tried ${last?.address}, used by ${last?.mac}). Specify an unused range with --ip-range`,
-      { details: { link: this.#link, held } },
+      `all ${conflicts.length} IPv${family} addresses tried for network ${this.#network.name} are in use by other machines on ${this.#link} (last tried ${last?.address}, used by ${last?.mac}). Specify an unused range with --ip-range`,
+      { details: { link: this.#link, conflicts } },
     );
   }
 }

@@ -30,7 +30,7 @@ export function publishedNames(
         macAddress: driver.cluster === undefined ? undefined : macAddress,
         backend: join?.backend,
         labels: labels === undefined ? undefined : truncateDigests(labels),
-        announced: join?.answer?.announced,
+        announced: join?.result?.announced,
       }),
     },
   ];

@@ -196,13 +196,13 @@ async function attach(
     const view = { sandboxId: sandbox.id, netns: sandboxNetns(context.paths, sandbox) };
     const joining = driverEndpoint(endpoint, sandbox.ports);
     const call = () => driver.join(driverNetwork(network), joining, view, options.signal);
-    const answer = parseJoinResult(driver, await callDriver(driver, "join", call, options.signal));
+    const result = parseJoinResult(driver, await callDriver(driver, "join", call, options.signal));
     const interfaces = others.map((other) => other.endpoint.join?.ifname ?? "");
     const ifname =
       driver.capabilities.needsAddresses && options.handover === undefined
-        ? (options.interfaceName ?? freeInterfaceName(answer.interfacePrefix ?? "eth", new Set(interfaces)))
+        ? (options.interfaceName ?? freeInterfaceName(result.interfacePrefix ?? "eth", new Set(interfaces)))
         : "";
-    join = { ...base, ifname, answer };
+    join = { ...base, ifname, result };
     if (network.ipv6 && disablesIpv6(context, sandbox, endpoint)) {
       if (!network.ipv4)
         throw new WeftError("INVALID_OPTION", `cannot disable IPv6 on the IPv6-only network ${network.name}`);

@@ -122,13 +122,13 @@ export async function completeEndpoint(
     if (driver.capabilities.imperative)
       await context.store.transact((transaction) => writeEndpoint(context, transaction, network, allocated));
     called = true;
-    const answer = await callDriver(
+    const result = await callDriver(
       driver,
       "createEndpoint",
       () => driver.createEndpoint(driverNetwork(network), driverEndpoint(allocated, ports), signal),
       signal,
     );
-    record = { ...record, ...mergeAddresses(driver, record, parseEndpointResult(driver, answer)) };
+    record = { ...record, ...mergeAddresses(driver, record, parseEndpointResult(driver, result)) };
     return { record, discard };
   } catch (error) {
     await discard();
@@ -172,7 +172,7 @@ async function checkEndpointLimit(
 function mergeAddresses(
   driver: Driver,
   record: EndpointRecord,
-  answer: EndpointResult,
+  result: EndpointResult,
 ): Pick<EndpointRecord, "addresses" | "macAddress"> {
   const fail = (what: string, given: unknown, returned: unknown) => {
     throw new WeftError(
@@ -181,19 +181,19 @@ function mergeAddresses(
     );
   };
   if (
-    answer.macAddress !== undefined &&
+    result.macAddress !== undefined &&
     record.macAddress !== undefined &&
-    answer.macAddress !== record.macAddress
+    result.macAddress !== record.macAddress
   ) {
-    fail("MAC address", record.macAddress, answer.macAddress);
+    fail("MAC address", record.macAddress, result.macAddress);
   }
   const addresses = [...record.addresses];
-  for (const address of answer.addresses ?? []) {
+  for (const address of result.addresses ?? []) {
     const given = record.addresses.find((one) => familyOf(one.address) === familyOf(address));
     if (given === undefined) addresses.push({ poolId: "", address });
     else if (given.address !== address) fail("address", given.address, address);
   }
-  return { addresses, macAddress: record.macAddress ?? answer.macAddress };
+  return { addresses, macAddress: record.macAddress ?? result.macAddress };
 }
 
 /** Writes an endpoint's record and address leases. */

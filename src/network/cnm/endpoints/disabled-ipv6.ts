@@ -47,7 +47,7 @@ export function ifIpv6DisabledLater(
   endpoint: EndpointRecord,
 ): EndpointRecord | undefined {
   const { join, addresses } = endpoint;
-  if (join?.answer === undefined || join.leaving || join.isIpv6Disabled) return undefined;
+  if (join?.result === undefined || join.leaving || join.isIpv6Disabled) return undefined;
   const sandbox = context.tables.sandboxes.get(join.sandbox);
   const isDualStack = addresses.length > 1;
   if (!isDualStack || sandbox?.externalNetns === undefined || sandbox.state === "deleting") return undefined;
@@ -56,14 +56,14 @@ export function ifIpv6DisabledLater(
 
 /** Marks a join as IPv4-only and removes its IPv6 routes. */
 export function withoutIpv6(join: JoinRecord): JoinRecord {
-  const answer = join.answer && {
-    ...join.answer,
-    gateways: join.answer.gateways.filter((gateway) => familyOf(gateway) === 4),
-    staticRoutes: join.answer.staticRoutes.filter(({ destination }) => familyOf(destination) === 4),
-    defaultOnLink: join.answer.defaultOnLink?.filter((family) => family === 4) ?? [],
+  const result = join.result && {
+    ...join.result,
+    gateways: join.result.gateways.filter((gateway) => familyOf(gateway) === 4),
+    staticRoutes: join.result.staticRoutes.filter(({ destination }) => familyOf(destination) === 4),
+    defaultOnLink: join.result.defaultOnLink?.filter((family) => family === 4) ?? [],
     advertised: [],
   };
-  return { ...join, ...(join.handover && { handover: { ipv6Route: false } }), answer, isIpv6Disabled: true };
+  return { ...join, ...(join.handover && { handover: { ipv6Route: false } }), result, isIpv6Disabled: true };
 }
 
 /** Returns the addresses at which an endpoint can be reached. */

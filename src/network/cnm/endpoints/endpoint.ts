@@ -74,7 +74,7 @@ export class Endpoint {
       ipv4Address: addresses.find((address) => familyOf(addressPart(address)) === 4),
       ipv6Address: addresses.find((address) => familyOf(addressPart(address)) === 6),
       linkLocalAddresses: record.linkLocal ?? [],
-      gateways: join?.answer?.gateways ?? [],
+      gateways: join?.result?.gateways ?? [],
       sandbox: join?.sandbox,
       interfaceName: join?.ifname,
       aliases,

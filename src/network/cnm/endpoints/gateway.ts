@@ -55,17 +55,17 @@ export interface DefaultRoute {
 export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): DefaultRoute | undefined {
   let advertised: number | undefined;
   for (const attachment of ordered) {
-    const { priority = 0, answer } = attachment.endpoint.join ?? {};
+    const { priority = 0, result } = attachment.endpoint.join ?? {};
     if (advertised !== undefined && priority < advertised) return undefined;
-    const gateway = answer?.gateways.find((address) => familyOf(address) === family);
-    if (gateway !== undefined || answer?.defaultOnLink?.includes(family)) return { attachment, gateway };
-    if (answer?.advertised?.includes(family)) advertised = priority;
+    const gateway = result?.gateways.find((address) => familyOf(address) === family);
+    if (gateway !== undefined || result?.defaultOnLink?.includes(family)) return { attachment, gateway };
+    if (result?.advertised?.includes(family)) advertised = priority;
   }
   return undefined;
 }
 
 function rankOf({ endpoint: { join }, network }: EndpointAttachment): GatewayRank {
-  const { gateways = [], defaultOnLink = [] } = join?.answer ?? {};
+  const { gateways = [], defaultOnLink = [] } = join?.result ?? {};
   return {
     priority: join?.priority ?? 0,
     internal: network.internal,

@@ -7,7 +7,7 @@ import type { EndpointRecord } from "../records/records.ts";
  * Otherwise the name is `weft` plus 11 characters of the endpoint ID, 15 bytes in total.
  */
 export function handedOverLink({ id, join }: EndpointRecord): string {
-  return join?.answer?.link ?? `weft${id.slice(0, 11)}`;
+  return join?.result?.link ?? `weft${id.slice(0, 11)}`;
 }
 
 /**

@@ -179,13 +179,13 @@ function callCreateNetwork(
     checkSingleton(driver, existing);
     const others = existing.filter((other) => shareHost(driver, driverOf(context, other.driver)));
     const view = driverNetwork(network);
-    const answer = await callDriver(
+    const result = await callDriver(
       driver,
       "createNetwork",
       () => driver.createNetwork(view, others.map(driverNetwork), signal),
       signal,
     );
-    const created = { ...network, answer: parseNetworkResult(driver, answer) };
+    const created = { ...network, driverState: parseNetworkResult(driver, result) };
     context.tables.networks.set(created);
     return created;
   };

@@ -152,7 +152,7 @@ export class Network {
     return this.#context.operations.run(() => exposeNetwork(this.#context, this.id));
   }
 
-  /** Rebinds the host resolver's port if another process held it at startup. Throws PORT_IN_USE. @internal */
+  /** Rebinds the host resolver's port if another process had it at startup. Throws PORT_IN_USE. @internal */
   ensureExposed(): Promise<void> {
     return this.#context.operations.run(() => ensureHostResolver(this.#context));
   }

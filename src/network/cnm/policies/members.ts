@@ -109,7 +109,7 @@ export function localMembers({ tables }: CnmContext, network: Id): readonly Loca
   for (const endpoint of tables.endpoints.all()) {
     const { join } = endpoint;
     const sandbox =
-      endpoint.network === network && join?.answer !== undefined
+      endpoint.network === network && join?.result !== undefined
         ? tables.sandboxes.get(join.sandbox)
         : undefined;
     if (sandbox !== undefined) members.push(localMember(endpoint)(sandbox));

@@ -57,13 +57,13 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
 function nameServersOf({
   dns,
   handover,
-  machines = [],
+  configuredHosts = [],
   hostResolvConf,
 }: SandboxRecord): readonly IpAddress[] {
   if (dns.length > 0) return dns;
-  // For Docker containers, the --dns addresses are only recorded in `machines`.
+  // For Docker containers, the --dns addresses are only recorded in `configuredHosts`.
   return [
-    ...(handover ? machines : []),
+    ...(handover ? configuredHosts : []),
     ...parseResolvConf(hostResolvConf).nameservers.map(({ address }) => address),
   ];
 }

@@ -4,8 +4,7 @@
 import { deepEqual, type Id, isNodeMac, memoize } from "../../../core/index.ts";
 import { hostNetns, type KernelObject, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Changes, OwnerId, PlannedObject, Wanted } from "../../../linux/reconciler/index.ts";
-import type { DriverBridging } from "../../drivers/index.ts";
-import { hostTable } from "../../drivers/index.ts";
+import { type DriverBridging, hostTable } from "../../drivers/index.ts";
 import { enforced, type PolicyPlan, planPolicies, planTracking } from "../../policy-rules/index.ts";
 import { remoteAddresses } from "../balancing/mesh-ipv6.ts";
 import { type CnmContext, driverOf, endpointOwner, policyOwner } from "../context.ts";

@@ -19,17 +19,17 @@ export interface PortsSpec extends Pick<PortProxy, "keepsConnections"> {
 }
 
 /** Returns a reconciler object that reserves host ports and proxies any traffic NAT can't handle. */
-export function heldPorts(spec: PortsSpec): ResourceObject {
+export function reservedPorts(spec: PortsSpec): ResourceObject {
   return { kind: "resource", type: portsType, id: spec.holder, spec, within: [] };
 }
 
-/** Returns the handler for {@link heldPorts} objects. */
+/** Returns the handler for {@link reservedPorts} objects. */
 export function portHandler(
   hostPorts: HostPorts,
   proxies: Pick<PortProxies, "serve" | "stop">,
 ): ResourceHandler {
   const controller = new PortController(hostPorts, proxies);
-  const specOf = ({ spec }: ResourceObject) => spec as PortsSpec; // always built by heldPorts
+  const specOf = ({ spec }: ResourceObject) => spec as PortsSpec; // always built by reservedPorts
   return {
     type: portsType,
     rank: resourceRanks.listener,
@@ -65,17 +65,17 @@ class PortController {
     }
   }
 
-  async change(spec: PortsSpec, { forwards: held }: PortsSpec): Promise<void> {
+  async change(spec: PortsSpec, { forwards: before }: PortsSpec): Promise<void> {
     const { holder, forwards: wanted } = spec;
-    const previous = new Map(held.map((forward) => [formatHostPort(forward), forward]));
+    const previous = new Map(before.map((forward) => [formatHostPort(forward), forward]));
     const kept = new Set(wanted.map(formatHostPort));
     const moved = wanted.filter((forward) => {
-      const before = previous.get(formatHostPort(forward));
-      return before !== undefined && !deepEqual(before, forward);
+      const old = previous.get(formatHostPort(forward));
+      return old !== undefined && !deepEqual(old, forward);
     });
     const added = wanted.filter((forward) => !previous.has(formatHostPort(forward)));
     await this.acquire({ ...spec, forwards: added });
-    const leaving = held.filter((forward) => !kept.has(formatHostPort(forward)));
+    const leaving = before.filter((forward) => !kept.has(formatHostPort(forward)));
     const stopped = this.#socketNamesOf(holder, [...moved, ...leaving]);
     if (stopped.size === 0) return;
     // Stopping a proxy also stops other ports that share its socket. They are restarted below, possibly on a

@@ -10,7 +10,7 @@ interface UnavailablePort {
 }
 
 /**
- * Reserves all recorded host ports. Runs at startup, before planning. Ports held by other processes are
+ * Reserves all recorded host ports. Runs at startup, before planning. Ports taken by other processes are
  * reported as events.
  */
 export function reservePorts(context: CnmContext): void {

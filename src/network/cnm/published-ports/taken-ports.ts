@@ -7,7 +7,7 @@ import type { LostPorts } from "../context.ts";
 
 const { accept, concat, ct, jump, match, meta, payload, priorities, reject, rules, set } = nftables;
 
-/** Ports held by other processes: `any*` for wildcard binds, `ports*` for specific addresses. */
+/** Ports taken by other processes: `any*` for wildcard binds, `ports*` for specific addresses. */
 const sets = {
   any4: { key: ["inet_proto", "inet_service"] },
   any6: { key: ["inet_proto", "inet_service"] },

@@ -60,7 +60,7 @@ export const NetworkRecord = recordOf({
   ipamOptions: mapOf(z.string()),
   pools: arrayOf(AllocatedPool),
   /** The result of the driver's createNetwork call. Unset until that call returns. */
-  answer: DriverState.optional(),
+  driverState: DriverState.optional(),
   /** This host's own addresses on the network, if needed for the routing mesh or host access. */
   meshAddresses: arrayOf(InterfaceAddressText).optional(),
   /** Set while the network's DNS names and VIPs are available to host processes. */
@@ -100,7 +100,7 @@ const JoinRecord = recordOf({
   /** Sandbox-private aliases for other containers on the network. */
   links: arrayOf(LinkRecord).optional(),
   /** The result of the driver's join call. Unset until that call returns. */
-  answer: JoinResult.optional(),
+  result: JoinResult.optional(),
   /** Set if the container disabled IPv6, so the endpoint's IPv6 address is unused. */
   isIpv6Disabled: z.literal(true).optional(),
   /** Set while the sandbox is a service backend. */
@@ -232,7 +232,7 @@ export const SandboxRecord = recordOf({
   extraHosts: arrayOf(HostEntry),
   dns: arrayOf(AddressText),
   /** `--dns` and `--add-host` addresses handled by the engine. Recorded so new subnets avoid them. */
-  machines: arrayOf(AddressText).optional(),
+  configuredHosts: arrayOf(AddressText).optional(),
   dnsSearch: arrayOf(z.string()),
   dnsOptions: arrayOf(z.string()),
   /** The last known contents of the host's resolv.conf. */

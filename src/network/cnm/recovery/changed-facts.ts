@@ -35,8 +35,8 @@ export async function recordChangedFacts(context: CnmContext): Promise<void> {
 async function saveNetworks({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
   if (changed.length === 0) return;
   await store.transact((transaction) => {
-    for (const { id, answer } of changed)
-      tables.networks.change(transaction, id, (current) => ({ ...current, answer }));
+    for (const { id, driverState } of changed)
+      tables.networks.change(transaction, id, (current) => ({ ...current, driverState }));
   });
   for (const network of changed) tables.networks.set(network);
 }
@@ -62,7 +62,7 @@ export async function stageChangedFacts(context: CnmContext): Promise<void> {
  */
 export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> | undefined {
   const network = context.tables.networks.get(id);
-  if (network === undefined || network.configOnly || network.answer === undefined) return undefined;
+  if (network === undefined || network.configOnly || network.driverState === undefined) return undefined;
   const driver = driverOf(context, network.driver);
   // A multi-host network is only set up on this host when its first endpoint joins. Other networks without a
   // parent link are refreshed whenever the host's links change.
@@ -133,9 +133,10 @@ export function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
 
 /** Returns the network record with refreshed host facts, or undefined if they are unchanged. */
 function withChangedFacts(context: CnmContext, network: NetworkRecord): NetworkRecord | undefined {
-  if (network.state === "deleting" || network.configOnly || network.answer === undefined) return undefined;
-  const answer = driverOf(context, network.driver).refreshState?.(driverNetwork(network));
-  return answer === undefined ? undefined : { ...network, answer };
+  if (network.state === "deleting" || network.configOnly || network.driverState === undefined)
+    return undefined;
+  const driverState = driverOf(context, network.driver).refreshState?.(driverNetwork(network));
+  return driverState === undefined ? undefined : { ...network, driverState };
 }
 
 function joinedEndpoints({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
@@ -143,7 +144,7 @@ function joinedEndpoints({ tables }: CnmContext, network: Id): readonly Endpoint
     (endpoint) =>
       endpoint.network === network &&
       endpoint.state !== "deleting" &&
-      endpoint.join?.answer !== undefined &&
+      endpoint.join?.result !== undefined &&
       endpoint.join.leaving !== true,
   );
 }

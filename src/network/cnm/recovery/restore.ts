@@ -98,7 +98,7 @@ function restorePools(context: CnmContext, allocator: BuiltinAllocator): void {
  */
 async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   for (const network of [...context.tables.networks.all()]) {
-    if (network.state === "creating" && network.answer === undefined) {
+    if (network.state === "creating" && network.driverState === undefined) {
       context.tables.freeNetworkName(network.name);
       await putNetwork(context, { ...network, state: "deleting" });
     }
@@ -106,10 +106,10 @@ async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   for (const endpoint of [...context.tables.endpoints.all()]) {
     const { join, state } = endpoint;
     // The crash may have happened before the sandbox was persisted.
-    const joined = join?.answer !== undefined && context.tables.sandboxes.get(join.sandbox) !== undefined;
+    const joined = join?.result !== undefined && context.tables.sandboxes.get(join.sandbox) !== undefined;
     const joining = join !== undefined && !joined && join.leaving !== true;
     // An endpoint that existed before the interrupted join is kept.
-    const creating = state === "creating" && join?.answer === undefined;
+    const creating = state === "creating" && join?.result === undefined;
     if (!joining && !creating) continue;
     if (creating) context.tables.freeEndpointName(endpoint.network, endpoint.name);
     await setEndpoint(context, {
@@ -182,7 +182,7 @@ function stageAll(context: CnmContext): Set<string> {
   for (const endpoint of endpoints.all()) {
     if (
       endpoint.state === "deleting" ||
-      endpoint.join?.answer === undefined ||
+      endpoint.join?.result === undefined ||
       endpoint.join.leaving === true
     )
       continue;

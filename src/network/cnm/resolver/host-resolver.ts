@@ -24,11 +24,11 @@ export function hostResolverPlan({ tables }: CnmContext): readonly Wanted[] {
     networks: exposed.map(({ id, name }) => ({ id, name })),
     links: [{ alias: hostResolver.name, address }],
   };
-  const held: readonly ResourceObject[] = [
+  const resources: readonly ResourceObject[] = [
     { kind: "resource", type: listenerType, id: host, spec: listener, within: [] },
     { kind: "resource", type: "dns-view", id: host, spec: view, within: [] },
   ];
-  return [...held, ...linkForResolved()].map((object) => ({ object }));
+  return [...resources, ...linkForResolved()].map((object) => ({ object }));
 }
 
 /**

@@ -24,7 +24,7 @@ import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/re
 import { natSysctls } from "../sandboxes/nat-sysctls.ts";
 import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
 import { awaitsEngineNames } from "./engine-names.ts";
-import { heldResolverTable } from "./held-resolver-table.ts";
+import { ephemeralResolverTable } from "./ephemeral-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
 /** The object type under which the reconciler tracks a resolver's listening sockets. */
@@ -107,7 +107,7 @@ export function resolverPlan(
   const table = needsNat ? resolverNatTable(netns, port) : resolverTable(netns, port);
   return [
     { kind: "resource", type: listenerType, id, spec: listener, within },
-    sandbox.handover === true ? heldResolverTable(id, table, within) : table,
+    sandbox.handover === true ? ephemeralResolverTable(id, table, within) : table,
     ...(needsNat ? natSysctls(netns, sandbox) : []),
     { kind: "resource", type: "dns-view", id, spec: view, within },
     { kind: "resource", type: "dns-forward", id, spec: forwarding, within },

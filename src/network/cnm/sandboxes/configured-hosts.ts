@@ -2,6 +2,10 @@ import type { IpAddress } from "../../../core/index.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
 /** Returns a sandbox's `--dns` and `--add-host` IPs, which a new subnet must not shadow. */
-export function configuredHosts({ dns, extraHosts, machines = [] }: SandboxRecord): readonly IpAddress[] {
-  return [...dns, ...extraHosts.map(({ address }) => address), ...machines];
+export function configuredHosts({
+  dns,
+  extraHosts,
+  configuredHosts: fromEngine = [],
+}: SandboxRecord): readonly IpAddress[] {
+  return [...dns, ...extraHosts.map(({ address }) => address), ...fromEngine];
 }

@@ -98,8 +98,9 @@ export class Sandbox {
    * Records the engine's `--dns` and `--add-host` addresses so that subnet allocation avoids them.
    * @internal
    */
-  async setConfiguredHosts(machines: readonly IpAddress[]): Promise<void> {
-    if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
+  async setConfiguredHosts(configuredHosts: readonly IpAddress[]): Promise<void> {
+    if (!deepEqual(configuredHosts, this.info().configuredHosts ?? []))
+      await this.#change({ configuredHosts });
   }
 
   /**

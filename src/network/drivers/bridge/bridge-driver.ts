@@ -110,7 +110,7 @@ export class BridgeDriver extends NativeDriver {
 
   /** Throws BRIDGE_NAME_IN_USE, POOL_OVERLAP, INVALID_OPTION, or any {@link findBridgeParent} error. */
   override async createNetwork(
-    network: Omit<DriverNetwork, "answer">,
+    network: Omit<DriverNetwork, "driverState">,
     others: readonly DriverNetwork[],
   ): Promise<BridgeState> {
     const options = parseBridgeOptions(network);
@@ -203,7 +203,11 @@ export class BridgeDriver extends NativeDriver {
    * Shadowing part of a VPN route is allowed, because VPNs often claim all private ranges.
    * `weft.allow_overlap` disables the check.
    */
-  checkHostSubnets(network: Omit<DriverNetwork, "answer">, bridge: string, { isOverlay = false } = {}): void {
+  checkHostSubnets(
+    network: Omit<DriverNetwork, "driverState">,
+    bridge: string,
+    { isOverlay = false } = {},
+  ): void {
     const options = parseBridgeOptions(network);
     if (options.allowOverlap) return;
     const own = bridgeAddresses(network, options).map((address) => networkOf(address));
@@ -228,7 +232,7 @@ export class BridgeDriver extends NativeDriver {
    * Sizes a network for the host's uplink, because many paths drop oversized packets without an ICMP error.
    * Keeps the previous MTU while there is no default route, as during a DHCP renewal.
    */
-  #withEgressMtu(network: Omit<DriverNetwork, "answer">, state: BridgeState): BridgeState {
+  #withEgressMtu(network: Omit<DriverNetwork, "driverState">, state: BridgeState): BridgeState {
     if (network.internal || state.adopted || parseBridgeOptions(network).mtu !== undefined) return state;
     const isOnLan = (state.underlayPorts ?? []).length > 0;
     const mtus = isOnLan
@@ -245,7 +249,7 @@ export class BridgeDriver extends NativeDriver {
    */
   #guardedBridges(others: readonly DriverNetwork[]): readonly string[] {
     const known = others.find(
-      ({ internal, answer: state }) => !internal && state.guardedBridges !== undefined,
+      ({ internal, driverState: state }) => !internal && state.guardedBridges !== undefined,
     );
     return known === undefined ? this.#facts.bridgesInUse() : bridgeStateOf(known).guardedBridges;
   }
@@ -281,7 +285,7 @@ function checkConflicts(
 ): void {
   for (const other of others) {
     // Don't parse the state, since the network may belong to a custom driver with a different format.
-    if (other.answer.bridge === bridge) {
+    if (other.driverState.bridge === bridge) {
       throw new WeftError(
         "BRIDGE_NAME_IN_USE",
         `cannot create network ${network.name} (${bridge}): conflicts with network ${other.name} (${bridge}): networks have same bridge name`,

@@ -35,13 +35,13 @@ export function isSmallLink({ smallLinks = [] }: Pick<ForwardingState, "smallLin
  * Plans IP forwarding for a non-internal network. If forwarding was off before weft, also blocks forwarding
  * of unrelated traffic.
  */
-export function hostForwarding(network: DriverNetwork, answer: ForwardingState): KernelObject[] {
+export function hostForwarding(network: DriverNetwork, state: ForwardingState): KernelObject[] {
   if (network.internal) return [];
   const objects: KernelObject[] = [];
   // Once forwarding is enabled, Linux ignores router advertisements and deletes the default routes learned
   // from them, unless accept_ra is already 2.
-  for (const link of answer.advertisedLinks) {
-    if (isSmallLink(answer, link)) continue;
+  for (const link of state.advertisedLinks) {
+    if (isSmallLink(state, link)) continue;
     objects.push({
       kind: "sysctl",
       netns: hostNetns,
@@ -58,17 +58,17 @@ export function hostForwarding(network: DriverNetwork, answer: ForwardingState):
       value: "1",
       opensTraffic: true,
     });
-    if (!answer.forwardedBefore[family])
+    if (!state.forwardedBefore[family])
       objects.push(
         element("foreign", [protocolOf[family]], { data: { verdict: "drop" } }),
-        ...forwardingByLink(family, answer),
+        ...forwardingByLink(family, state),
       );
   }
-  if (familiesOf(network).some((family) => !answer.forwardedBefore[family]))
-    objects.push(...answer.guardedBridges.map((link) => element("guarded", [link])));
+  if (familiesOf(network).some((family) => !state.forwardedBefore[family]))
+    objects.push(...state.guardedBridges.map((link) => element("guarded", [link])));
   // Linux sets this to 0 when forwarding is enabled and to 1 when it is disabled. Include it in the plan so
   // that the original value is saved and restored.
-  if (network.ipv4 && !answer.forwardedBefore[4])
+  if (network.ipv4 && !state.forwardedBefore[4])
     objects.push({ kind: "sysctl", netns: hostNetns, key: "net/ipv4/conf/all/accept_redirects", value: "0" });
   return objects;
 }
@@ -80,9 +80,9 @@ export function hostForwarding(network: DriverNetwork, answer: ForwardingState):
  * Toggling the global setting overwrites every link's value, so the plan includes the per-link sysctls and
  * weft restores them after the global one.
  */
-function forwardingByLink(family: Family, answer: ForwardingState): KernelObject[] {
-  const { forwardingLinks, forcedLinks = [] } = answer;
-  const kept = (forwardingLinks?.[family] ?? []).filter((one) => family === 4 || !isSmallLink(answer, one));
+function forwardingByLink(family: Family, state: ForwardingState): KernelObject[] {
+  const { forwardingLinks, forcedLinks = [] } = state;
+  const kept = (forwardingLinks?.[family] ?? []).filter((one) => family === 4 || !isSmallLink(state, one));
   const routers = family === 4 ? kept.filter((name) => name !== "default") : forcedLinks;
   return [
     ...kept.map(

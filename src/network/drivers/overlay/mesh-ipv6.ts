@@ -40,8 +40,8 @@ export function supportsMeshIpv6(network: DriverNetwork): boolean {
 }
 
 /** Whether this host has set up a network's bridge for the mesh's IPv6 traffic. */
-export function hasMeshIpv6({ answer }: { readonly answer?: DriverState | undefined }): boolean {
-  return answer?.meshIpv6 === true;
+export function hasMeshIpv6({ driverState }: { readonly driverState?: DriverState | undefined }): boolean {
+  return driverState?.meshIpv6 === true;
 }
 
 /** Adds the mesh's IPv6 subnet to the bridge network behind an overlay, so it gets the usual dual-stack rules. */

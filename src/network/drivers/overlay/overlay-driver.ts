@@ -107,15 +107,15 @@ export class OverlayDriver extends NativeDriver {
 
   /** Throws FEATURE_MISSING or any {@link BridgeDriver.createNetwork} error. */
   override async createNetwork(
-    network: Omit<DriverNetwork, "answer">,
+    network: Omit<DriverNetwork, "driverState">,
     others: readonly DriverNetwork[],
   ): Promise<OverlayState> {
     rejectMultipleSubnets(this.name, network);
     requireFeatures(this.#host.parents, "an overlay network", "vxlan", "nftables overlay");
     if (isEncrypted(network)) requireFeatures(this.#host.parents, "an encrypted network", "ESP");
     const node = this.#facts.node();
-    const answer = await this.#bridge.createNetwork(asBridgeNetwork(network, node), others);
-    return { ...answer, mac: nodeMac(node.number), node };
+    const bridge = await this.#bridge.createNetwork(asBridgeNetwork(network, node), others);
+    return { ...bridge, mac: nodeMac(node.number), node };
   }
 
   /**
@@ -129,15 +129,15 @@ export class OverlayDriver extends NativeDriver {
     const hasBridge = this.#host.linkKind(previous.bridge) !== undefined;
     // A bridge keeps IPv6 for as long as it exists, since its tasks keep their addresses.
     const wantsMeshIpv6 = network.isMeshed === true || (hadMeshIpv6 === true && hasBridge);
-    const meshIpv6 = wantsMeshIpv6 && supportsMeshIpv6({ ...network, answer: { ...state, node } });
+    const meshIpv6 = wantsMeshIpv6 && supportsMeshIpv6({ ...network, driverState: { ...state, node } });
     const isCurrent = hasBridge && (hadMeshIpv6 === true || !meshIpv6);
     const forwarding = isCurrent
       ? state
       : this.#refreshForwarding({ ...network, ipv6: network.ipv6 || meshIpv6 }, state);
     const own = { mac: nodeMac(node.number), node, ...(meshIpv6 && { meshIpv6 }) };
-    const answer = { ...forwarding, ...own };
-    const refreshed = this.#bridge.refreshState(asBridgeNetwork({ ...network, answer }, node));
-    const current = { ...(refreshed ?? answer), ...own };
+    const driverState = { ...forwarding, ...own };
+    const refreshed = this.#bridge.refreshState(asBridgeNetwork({ ...network, driverState }, node));
+    const current = { ...(refreshed ?? driverState), ...own };
     return deepEqual(current, previous) ? undefined : current;
   }
 

@@ -29,7 +29,7 @@ export function tunnelName(network: Id): string {
  * Returns the local bridge network that backs an overlay, with this host's addresses as its gateways. Throws
  * INVALID_OPTION if the MTU is invalid.
  */
-export function asBridgeNetwork<N extends Omit<DriverNetwork, "answer">>(
+export function asBridgeNetwork<N extends Omit<DriverNetwork, "driverState">>(
   network: N,
   node: OverlayNode,
   hostAddresses: readonly InterfaceAddress[] = [],
@@ -92,7 +92,7 @@ export function planTunnel(
 
 /**
  * Plans the static entries for a remote endpoint, since MAC learning is off. The bridge FDB maps the
- * endpoint's MAC to the tunnel, and the tunnel FDB maps that MAC to the remote host. ARP and NDP are answered
+ * endpoint's MAC to the tunnel, and the tunnel FDB maps that MAC to the remote host. ARP and NDP are handled
  * locally.
  */
 export function planRemote(
@@ -113,7 +113,7 @@ export function planRemote(
   return objects.map((object) => ({ object }));
 }
 
-/** Floods to every host on the network. Even hosts without containers must answer ARP and NDP. */
+/** Floods to every host on the network. Even hosts without containers must reply to ARP and NDP. */
 function planFlooding(link: string, mac: MacAddress, vtep: IpAddress): readonly KernelObject[] {
   return [
     unicastAddress(link, mac),

@@ -88,7 +88,7 @@ export abstract class ParentDriver extends NativeDriver {
    * Throws PARENT_MISSING, PARENT_DOWN, PARENT_IN_USE, PARENT_HAS_ADDRESSES, INVALID_OPTION and
    * FEATURE_MISSING.
    */
-  override async createNetwork(network: Omit<DriverNetwork, "answer">): Promise<ParentNetworkState> {
+  override async createNetwork(network: Omit<DriverNetwork, "driverState">): Promise<ParentNetworkState> {
     const facts = this.#facts;
     const options = this.#options(network);
     const { use, spec } = this.endpointKind(network);
@@ -109,9 +109,9 @@ export abstract class ParentDriver extends NativeDriver {
   }
 
   refreshState(network: DriverNetwork): ParentNetworkState | undefined {
-    const answer = stateOf(network);
-    const parent = refreshParent(answer.parent, this.#parentRequest(network), this.#facts);
-    return parent === answer.parent ? undefined : { ...answer, parent };
+    const state = stateOf(network);
+    const parent = refreshParent(state.parent, this.#parentRequest(network), this.#facts);
+    return parent === state.parent ? undefined : { ...state, parent };
   }
 
   /** Describes the physical network attachment. Returns undefined if the parent is a dummy link. */
@@ -162,20 +162,20 @@ export abstract class ParentDriver extends NativeDriver {
     const { use, layer2 } = this.endpointKind(network);
     this.#checkPassthruParent(use, parent);
     checkIpv6Mtu(network, parent);
-    const answer = {
+    const result = {
       interfacePrefix,
       gateways: [],
       staticRoutes: [],
       disableGatewayService: network.internal,
     };
-    if (network.internal) return answer;
+    if (network.internal) return result;
     if (layer2)
       return {
-        ...answer,
+        ...result,
         gateways: gatewaysFor(network, endpoint),
         ...(acceptsRouterAdvertisements(network, { layer2 }) ? { advertised: [6] } : {}),
       };
-    return { ...answer, defaultOnLink: endpoint.addresses.map((address) => familyOf(addressPart(address))) };
+    return { ...result, defaultOnLink: endpoint.addresses.map((address) => familyOf(addressPart(address))) };
   }
 
   /** Explains a kernel error caused by a duplicate MAC or by other software using the parent link. */
@@ -207,9 +207,9 @@ export abstract class ParentDriver extends NativeDriver {
   }
 
   planEndpoint(network: DriverNetwork, endpoint: DriverEndpoint, join: DriverJoin): readonly Wanted[] {
-    const answer = stateOf(network);
+    const state = stateOf(network);
     const kind = this.endpointKind(network);
-    return planEndpointOnParent(network, endpoint, join, { ...answer, kind, mtu: this.#mtu(network) });
+    return planEndpointOnParent(network, endpoint, join, { ...state, kind, mtu: this.#mtu(network) });
   }
 
   #parentRequest(network: DriverNetwork): Pick<ParentRequest, "use" | "spec"> {

@@ -52,7 +52,7 @@ export class RemoteDriver extends ImperativeDriver {
   }
 
   /** Unlike CreateNetwork, this request doesn't nest the options in `com.docker.network.generic`. */
-  async allocateNetwork(network: Omit<DriverNetwork, "answer">): Promise<DriverOptions> {
+  async allocateNetwork(network: Omit<DriverNetwork, "driverState">): Promise<DriverOptions> {
     const message = { NetworkID: network.id, Options: network.options, ...poolsOf(network) };
     const { Options } = await this.#call("AllocateNetwork", message);
     return fieldsOf(Options) as DriverOptions; // leader validates them
@@ -64,7 +64,7 @@ export class RemoteDriver extends ImperativeDriver {
 
   /** Asks the plugin which address families need no gateway, if it supports GwAllocCheck. */
   override async checkNetwork(
-    network: Omit<DriverNetwork, "pools" | "answer" | "id">,
+    network: Omit<DriverNetwork, "pools" | "driverState" | "id">,
   ): Promise<AddressingNeeds> {
     const { GwAllocChecker } = await this.#call("GetCapabilities", {});
     if (GwAllocChecker !== true) return { skipGateway: [] };
@@ -81,7 +81,7 @@ export class RemoteDriver extends ImperativeDriver {
   }
 
   async createNetwork(
-    network: Omit<DriverNetwork, "answer">,
+    network: Omit<DriverNetwork, "driverState">,
     _others: readonly DriverNetwork[],
     signal?: AbortSignal,
   ): Promise<DriverState> {

@@ -18,7 +18,7 @@ interface Usage {
 /** Returns a host's endpoint addresses and host addresses on a network. */
 export function addressesIn(network: Network): readonly IpAddress[] {
   const records = network.endpoints().map((endpoint) => endpoint.record());
-  const own = new Set(records.flatMap(({ join }) => join?.answer?.hostAddresses ?? []));
+  const own = new Set(records.flatMap(({ join }) => join?.result?.hostAddresses ?? []));
   return [...records.flatMap(({ addresses }) => addresses.map(({ address }) => address)), ...own].map(
     addressPart,
   );

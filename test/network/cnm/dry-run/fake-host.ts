@@ -56,13 +56,13 @@ export class FakeHostFacts extends FixedFacts {
 
   /** Also reports addresses assigned to `link` itself as in use, as a real host would. */
   override async addressesInUse(link: string, probe: AddressProbe): Promise<readonly AddressConflict[]> {
-    const answered = await super.addressesInUse(link, probe);
+    const others = await super.addressesInUse(link, probe);
     const own = this.#kernel.all().flatMap(({ object }) => {
       const matches = object.kind === "address" && object.netns === hostNetns && object.link === link;
       return matches ? [addressPart(object.address)] : [];
     });
-    const held = probe.addresses.filter((address) => own.includes(address));
-    return [...answered, ...held.map((address) => ({ address, mac: fakeMac }))];
+    const local = probe.addresses.filter((address) => own.includes(address));
+    return [...others, ...local.map((address) => ({ address, mac: fakeMac }))];
   }
 
   override link(requested: string): HostLink | undefined {

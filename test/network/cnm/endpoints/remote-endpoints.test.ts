@@ -47,7 +47,7 @@ async function remoteState(world: World) {
   const tunnels = found.flatMap(({ object }) =>
     object.kind === "fdb" && object.destination !== undefined ? [`${object.mac} ${object.destination}`] : [],
   );
-  const names = world.held.all.flatMap(({ type, spec }) => {
+  const names = world.resources.all.flatMap(({ type, spec }) => {
     const { names = [], addresses = [] } = spec as Partial<Announcement>;
     return type === "dns-name" ? [`${names[0]}: ${addresses}`] : [];
   });
@@ -178,10 +178,10 @@ function withService(work: (world: World, network: Id) => Promise<void>): Promis
 }
 
 test("programs FDB entries for remote hosts before announcing the first local endpoint", () =>
-  withService(async ({ controller, held, fakeKernel }, network) => {
+  withService(async ({ controller, resources, fakeKernel }, network) => {
     await controller.updateRemotes([update(network, 5, 2, "asker")]);
     const hadReturnPath: boolean[] = [];
-    held.onAcquire = ({ type }) => {
+    resources.onAcquire = ({ type }) => {
       if (type === announcementType)
         hadReturnPath.push(fakeKernel.all().some(({ object }) => object.kind === "fdb"));
     };

@@ -38,10 +38,10 @@ test("forwards arbitrary DNS queries only if the policy allows egress to the con
   fixture.network("app");
   fixture.network("inner", { internal: true });
   fixture.setPolicy("app", { egress: [{ to: [{ cidr: "192.0.2.53" }] }] });
-  const machines = [parseAddress("192.0.2.53")];
+  const configuredHosts = [parseAddress("192.0.2.53")];
   const sandboxes = [
-    fixture.container("own", { app: "10.1.0.2", inner: "10.2.0.2" }, { machines }),
-    fixture.container("docked", { app: "10.1.0.3" }, { ...onGwBridge("169.254.64.2"), machines }),
+    fixture.container("own", { app: "10.1.0.2", inner: "10.2.0.2" }, { configuredHosts }),
+    fixture.container("docked", { app: "10.1.0.3" }, { ...onGwBridge("169.254.64.2"), configuredHosts }),
   ];
   assert.deepEqual(
     sandboxes.map((sandbox) => nameRulesOf(fixture.context, sandbox, fixture.policiesOf).others),

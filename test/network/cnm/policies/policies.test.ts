@@ -127,7 +127,7 @@ policyTest(
     );
     assert.equal(await rulesWith({ egress: [{ to: [{ cidr: "192.0.2.54" }] }, { ports: [443] }] }), "refuse");
     assert.deepEqual([await rulesWith({ mode: "audit" }), await rulesWith({}, unknown)], ["forward", "wait"]);
-    assert.equal(world.held.all.filter(({ type }) => type === "dns-rules").length, 2);
+    assert.equal(world.resources.all.filter(({ type }) => type === "dns-rules").length, 2);
     const [inside, outside] = [
       await create("inside", { dns: ["10.1.0.2"] }),
       await create("outside", { dns: ["192.0.2.9"] }),
@@ -239,7 +239,7 @@ policyTest(
       [],
     );
     await set({ ...closed, egress: [{ ports: ["53/udp"] }, { to: [{ dns: "a.org" }] }] });
-    assert.equal(world.held.all.filter(({ type }) => type === "dns-rules").length, 1);
+    assert.equal(world.resources.all.filter(({ type }) => type === "dns-rules").length, 1);
   },
 );
 

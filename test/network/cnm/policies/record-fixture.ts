@@ -107,7 +107,7 @@ export class RecordFixture {
     this.tables.sandboxes.set(sandbox);
     for (const [order, [network, address]] of Object.entries(addresses).entries()) {
       const id = idOf(`${name}-${network}`);
-      const answer = {
+      const result = {
         gateways: [parseAddress(address.replace(/\d+$/, "1"))],
         staticRoutes: [],
         disableGatewayService: false,
@@ -117,7 +117,7 @@ export class RecordFixture {
         ...{ id, network: idOf(network), name, state: "ready", aliases: [], options: {} },
         addresses: [{ poolId: "", address: parseInterfaceAddress(`${address}/24`) }],
         macAddress: parseMac("02:00:00:00:00:02"),
-        join: { sandbox: sandbox.id, ifname: "eth0", order, priority: 0, answer },
+        join: { sandbox: sandbox.id, ifname: "eth0", order, priority: 0, result },
       });
     }
     return sandbox;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type IpAddress, newId, parseAddress } from "../../../../src/core/index.ts";
-import { heldPorts, portHandler } from "../../../../src/network/cnm/published-ports/port-holder.ts";
+import { portHandler, reservedPorts } from "../../../../src/network/cnm/published-ports/port-holder.ts";
 import { HostPorts, type PublishedPort } from "../../../../src/network/ports/index.ts";
 import { FakePortSockets } from "../../ports/fake-port-sockets.ts";
 import { MemoryPortProxies } from "../../ports/memory-port-proxies.ts";
@@ -22,14 +22,15 @@ function setup() {
   const settings = () => ({ range: { first: 1, last: 2 }, reserved: [] });
   const handler = portHandler(new HostPorts({ sockets, settings }), proxies);
   const sandbox = newId(seededRandom("ports"));
-  const held = (...texts: readonly string[]) => heldPorts({ holder: sandbox, forwards: texts.map(forward) });
+  const reserved = (...texts: readonly string[]) =>
+    reservedPorts({ holder: sandbox, forwards: texts.map(forward) });
   /** Lists running proxies as `0.0.0.0:80/tcp 10.0.0.2:8080`, plus any separate IPv4 target. */
   const served = () =>
     [...proxies.served.values()].map(({ id, target, targetPort, ipv4Target }) => {
       const v4 = ipv4Target === undefined ? "" : ` for IPv4 ${ipv4Target.address}:${ipv4Target.port}`;
       return `${id} ${target}:${targetPort}${v4}`;
     });
-  return { sockets, handler, held, served };
+  return { sockets, handler, reserved, served };
 }
 
 const v4 = "0.0.0.0:80/tcp 10.0.0.2:8080";
@@ -55,10 +56,10 @@ const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
 
 test("serves a dual-stack port with one proxy that picks the target by address family", async () => {
   for (const [forwards, expected] of rows) {
-    const { handler, held, served, sockets } = setup();
-    await handler.acquire(held(...forwards));
+    const { handler, reserved, served, sockets } = setup();
+    await handler.acquire(reserved(...forwards));
     assert.deepEqual(served(), expected);
-    await handler.release(held(...forwards));
+    await handler.release(reserved(...forwards));
     assert.deepEqual([served(), sockets.opened], [[], []]);
   }
 });
@@ -73,14 +74,14 @@ test("changing the published ports leaks no proxy or socket", async () => {
   ];
   for (const before of plans) {
     for (const after of plans) {
-      const { handler, held, served, sockets } = setup();
-      await handler.acquire(held(...before));
-      await handler.change?.(held(...after), held(...before));
+      const { handler, reserved, served, sockets } = setup();
+      await handler.acquire(reserved(...before));
+      await handler.change?.(reserved(...after), reserved(...before));
       const what = `${before.join()} then ${after.join()}`;
       assert.deepEqual(sockets.opened, after.map((text) => text.split(" ")[0]).sort(), what);
       // Compare only the proxy targets, because IPv4 and IPv6 may or may not share a socket.
       assert.deepEqual(targets(served()), targets(after.filter((text) => !text.includes("sctp"))), what);
-      await handler.release(held(...after));
+      await handler.release(reserved(...after));
       assert.deepEqual([served(), sockets.opened], [[], []], what);
     }
   }

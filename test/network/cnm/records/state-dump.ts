@@ -71,7 +71,7 @@ export function records<R>(world: World, dir: string): readonly R[] {
 /** Dumps the test host's kernel objects, store records and in-process resources as sorted lines. */
 export async function dumpState(world: World, names = new StableNames()): Promise<readonly string[]> {
   names.learn(world);
-  const lines = [...(await kernelLines(world)), ...recordLines(world), ...heldLines(world)];
+  const lines = [...(await kernelLines(world)), ...recordLines(world), ...resourceLines(world)];
   return lines.map((line) => names.in(line)).sort();
 }
 
@@ -229,11 +229,11 @@ function endpointLine({ name, network, state, addresses, join }: EndpointRecord)
   return [`record endpoint ${network} ${name} ${state}`, ...own, ...where, ...leaving].join(", ");
 }
 
-function heldLines(world: World): string[] {
-  return world.held.all.map((object) => `held ${heldLine(object)}`);
+function resourceLines(world: World): string[] {
+  return world.resources.all.map((object) => `held ${resourceLine(object)}`);
 }
 
-function heldLine({ type, id, spec }: ResourceObject): string {
+function resourceLine({ type, id, spec }: ResourceObject): string {
   switch (type) {
     case "dns-name": {
       // These fields are written by resolver.ts.

@@ -327,7 +327,7 @@ onBoth("applies an MTU change made while weft was down on the next start", async
   await world.kill(() => world.hand.setMtu("eth0", 2000));
   assert.deepEqual(await mtus(world), { eth0: 2000 });
   assert.deepEqual(await world.controller.drift(), []);
-  const record: { parent?: ParentState } = world.controller.network("n1").info().answer ?? {};
+  const record: { parent?: ParentState } = world.controller.network("n1").info().driverState ?? {};
   assert.equal(record.parent?.mtu, 2000);
 });
 

@@ -133,7 +133,7 @@ test("keeps published ports when a disconnect cannot be persisted", async () => 
 test("rolls back setup if port publishing or DNS configuration fails", () =>
   withFakeHost(async (world) => {
     const fault = new Fault();
-    world.held.onAcquire = ({ type }) => {
+    world.resources.onAcquire = ({ type }) => {
       if (fault.next() !== undefined) throw new Error(`${type} cannot be had`);
     };
     for (const { name, run } of setUpSteps) {

@@ -17,7 +17,7 @@ function fileOf(world: World): string {
 }
 
 const upstreams = (world: World) =>
-  JSON.stringify(world.held.all.find(({ type }) => type === "dns-forward")?.spec);
+  JSON.stringify(world.resources.all.find(({ type }) => type === "dns-forward")?.spec);
 
 /** Waits until the controller has processed the change. */
 async function processChanges(world: World): Promise<void> {

@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type World, withFakeHost } from "../world.ts";
 
-const published = ({ held }: World) => JSON.stringify(held.all.filter(({ type }) => type === "dns-name"));
+const published = ({ resources }: World) =>
+  JSON.stringify(resources.all.filter(({ type }) => type === "dns-name"));
 
 test("renaming a sandbox updates the name everywhere and releases the old one", () =>
   withFakeHost(async (world) => {
@@ -35,9 +36,9 @@ test("a failed rename changes nothing and does not reserve the new name", () =>
     await assert.rejects(sandbox.rename("no name"), { code: "INVALID_NAME" });
     await assert.rejects(sandbox.rename("db"), { code: "SANDBOX_EXISTS" });
     await assert.rejects(sandbox.rename("cache"), { code: "ENDPOINT_EXISTS" });
-    world.held.onAcquire = ({ spec }) => assert.doesNotMatch(JSON.stringify(spec), /"site"/);
+    world.resources.onAcquire = ({ spec }) => assert.doesNotMatch(JSON.stringify(spec), /"site"/);
     await assert.rejects(sandbox.rename("site"));
-    world.held.onAcquire = () => {};
+    world.resources.onAcquire = () => {};
     assert.deepEqual([sandbox.info().containerId, published(world)], ["web", before]);
     for (const name of ["cache", "site"])
       await controller.createSandbox(name, { endpoints: [{ network: app }] });

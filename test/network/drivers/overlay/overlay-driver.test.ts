@@ -32,9 +32,9 @@ const v4: DriverPool = { family: 4, pool: parsePrefix("10.88.0.0/24"), auxAddres
 const v6: DriverPool = { family: 6, pool: parsePrefix("fd88::/120"), auxAddresses: {} };
 const vni = { [overlayOption.vni]: "70000" };
 
-type Overrides = Partial<Omit<DriverNetwork, "answer">>;
+type Overrides = Partial<Omit<DriverNetwork, "driverState">>;
 
-const request = (more: Overrides = {}): Omit<DriverNetwork, "answer"> => ({
+const request = (more: Overrides = {}): Omit<DriverNetwork, "driverState"> => ({
   id: idOf("net"),
   name: "net",
   internal: false,
@@ -57,7 +57,7 @@ const join = { sandboxId: idOf("box"), netns: "/n/box", ifname: "eth0", publishe
 /** Formats an endpoint's plan as one line per object, with IDs in link names masked. */
 async function planned(more: Overrides = {}, node: Partial<OverlayNode> = {}): Promise<readonly string[]> {
   const driver = new OverlayDriver(plainHost, overlayFacts(node));
-  const network = { ...request(more), answer: await driver.createNetwork(request(more), []) };
+  const network = { ...request(more), driverState: await driver.createNetwork(request(more), []) };
   assert.deepEqual(driver.planNetwork(), []);
   return lines(driver.planEndpoint(network, endpoint, join, await driver.join(network, endpoint)));
 }
@@ -217,7 +217,7 @@ for (const [what, more, node, expected] of plans)
 
 test("endpoints on the same network share one bridge and VXLAN interface", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const network = { ...request(), answer: await driver.createNetwork(request(), []) };
+  const network = { ...request(), driverState: await driver.createNetwork(request(), []) };
   const plan = async (id: string) =>
     driver.planEndpoint(network, { ...endpoint, id: idOf(id) }, join, await driver.join(network, endpoint));
   const [one, two] = [await plan("one"), await plan("two")];
@@ -228,7 +228,7 @@ test("endpoints on the same network share one bridge and VXLAN interface", async
 
 test("adds FDB and neighbor entries for a container on another host", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const network = { ...request(), answer: await driver.createNetwork(request(), []) };
+  const network = { ...request(), driverState: await driver.createNetwork(request(), []) };
   const macAddress = parseMac("02:42:0a:58:00:04");
   const remote = (vtep: string) => ({
     addresses: ["10.88.0.4", "fd88::4"].map(parseAddress),
@@ -278,12 +278,12 @@ test("configures nothing on a host that is not in a cluster", () => {
 
 test("derives an endpoint's MAC address from its IP unless the user specifies one", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const network = { ...request(), answer: {} };
+  const network = { ...request(), driverState: {} };
   const { macAddress: chosen, ...open } = endpoint;
-  const answer = async (...addresses: readonly string[]) =>
+  const driverState = async (...addresses: readonly string[]) =>
     driver.createEndpoint(network, { ...open, addresses: addresses.map(parseInterfaceAddress) });
-  assert.deepEqual(await answer("fd88::3/64", "10.88.0.3/24"), { macAddress: chosen });
-  assert.match(String((await answer("fd88::3/64")).macAddress), /^06:/);
+  assert.deepEqual(await driverState("fd88::3/64", "10.88.0.3/24"), { macAddress: chosen });
+  assert.match(String((await driverState("fd88::3/64")).macAddress), /^06:/);
   assert.deepEqual(await driver.createEndpoint(network, endpoint), {});
   const choose = (mac: string) => driver.createEndpoint(network, { ...endpoint, macAddress: parseMac(mac) });
   await assert.rejects(choose("02:57:00:00:00:77"), /reserved for a node/);
@@ -298,12 +298,12 @@ test("rereads the host's forwarding sysctls only until the network's bridge is c
     overlayFacts(),
   );
   const both = { ipv6: true, pools: [v4, v6] };
-  const network = { ...request(both), answer: await recorded.createNetwork(request(both), []) };
+  const network = { ...request(both), driverState: await recorded.createNetwork(request(both), []) };
   const now = (links: readonly string[], more: Partial<BridgeFacts>, node: Partial<OverlayNode> = {}) => {
     const linkKind = (name: string) => (links.includes(name) ? "device" : undefined);
     return new OverlayDriver({ ...plainHost, linkKind, ...more }, overlayFacts(node)).refreshState(network);
   };
-  const bridge = String(network.answer.bridge);
+  const bridge = String(network.driverState.bridge);
   const forwards: Partial<BridgeFacts> = {
     forwardedBefore: (family) => family === 4,
     linksWithAdvertisedRoute: () => ["eth2"],
@@ -321,12 +321,12 @@ test("resumes configuring IPv6 on a link once the link's MTU is large enough", a
   const both = { ipv6: true, pools: [v4, v6] };
   const created = {
     ...request(both),
-    answer: await new OverlayDriver(small, overlayFacts()).createNetwork(request(both), []),
+    driverState: await new OverlayDriver(small, overlayFacts()).createNetwork(request(both), []),
   };
   const found = new OverlayDriver(small, overlayFacts()).refreshState(created);
   assert.deepEqual(found?.smallLinks, ["eth0"]);
   const grown = { ...small, smallLinks: () => [], linkKind: () => "device" };
-  const now = new OverlayDriver(grown, overlayFacts()).refreshState({ ...created, answer: found ?? {} });
+  const now = new OverlayDriver(grown, overlayFacts()).refreshState({ ...created, driverState: found ?? {} });
   assert.deepEqual([now?.smallLinks, now?.node.number], [undefined, 1]);
 });
 
@@ -336,7 +336,7 @@ test("refuses to connect a container to an overlay that would shadow a host subn
     const host = { ...plainHost, hostSubnets: () => [subnet], linkKind: () => bridgeKind };
     const network = {
       ...request(more),
-      answer: await new OverlayDriver(plainHost, overlayFacts()).createNetwork(request(more), []),
+      driverState: await new OverlayDriver(plainHost, overlayFacts()).createNetwork(request(more), []),
     };
     return new OverlayDriver(host, overlayFacts()).join(network, endpoint);
   };
@@ -409,7 +409,7 @@ test("requires kernel ESP support only for encrypted networks", async () => {
 test("an overlay that emulates a LAN floods broadcasts to every host with an attached container", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
   const lan = request({ options: { [overlayOption.lan]: "" } });
-  const network = { ...lan, answer: await driver.createNetwork(lan, []) };
+  const network = { ...lan, driverState: await driver.createNetwork(lan, []) };
   const vtep = parseAddress("192.0.2.2");
   const planFor = (mac: string) =>
     lines(

@@ -47,7 +47,7 @@ function find(parent: string, use: ParentUse = "macvlan", given = facts): unknow
   }
 }
 
-const found: readonly (readonly [what: string, parent: string, answer: unknown])[] = [
+const found: readonly (readonly [what: string, parent: string, expected: unknown])[] = [
   ["an existing link", "eth0", { origin: "adopted", link: "eth0", mtu: 1500 }],
   ["a bridge", "br0", { origin: "adopted", link: "br0", mtu: 1500 }],
   [
@@ -110,8 +110,8 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
   ],
 ];
 
-for (const [what, parent, answer] of found)
-  test(`resolves a parent interface: ${what}`, () => assert.deepEqual(find(parent), answer));
+for (const [what, parent, expected] of found)
+  test(`resolves a parent interface: ${what}`, () => assert.deepEqual(find(parent), expected));
 
 const rejected: readonly (readonly [parent: string, use: ParentUse, refusal: RegExp])[] = [
   ["lo", "macvlan", /^INVALID_OPTION: loopback interface is not a valid macvlan parent link$/],

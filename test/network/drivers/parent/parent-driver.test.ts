@@ -29,7 +29,7 @@ const drivers = {
   ipvlan: (given: ParentFacts) => new IpvlanDriver(given),
 } as const;
 
-interface Overrides extends Partial<Omit<DriverNetwork, "answer">> {
+interface Overrides extends Partial<Omit<DriverNetwork, "driverState">> {
   readonly driver?: keyof typeof drivers;
 }
 
@@ -38,7 +38,7 @@ async function create({ driver: name = "macvlan", ...more }: Overrides, given = 
   const options = { parent: "eth0", ...more.options };
   const request = { id: idOf("net"), name: "net", internal: false, ipv4: true, ipv6: false, pools: [v4] };
   const network = { ...request, ...more, options };
-  return { driver, network: { ...network, answer: await driver.createNetwork(network) } };
+  return { driver, network: { ...network, driverState: await driver.createNetwork(network) } };
 }
 
 /** Returns an endpoint with an address in the first subnet of each family. */
@@ -191,8 +191,8 @@ test("chooses the default route based on the network's gateway, mode and interna
   };
   const routes = async (request: Overrides) => {
     const { driver, network } = await create(request);
-    const answer = await driver.join(network, endpointOf(network, false));
-    return [...answer.gateways, ...(answer.defaultOnLink ?? []), answer.disableGatewayService];
+    const result = await driver.join(network, endpointOf(network, false));
+    return [...result.gateways, ...(result.defaultOnLink ?? []), result.disableGatewayService];
   };
   assert.deepEqual(await routes({}), [false]);
   assert.deepEqual(await routes(gateways), ["192.0.2.1", false], "the gateway of the endpoint's own subnet");
@@ -283,10 +283,10 @@ test("container interfaces follow a change in the parent interface's MTU", async
   assert.equal(driver.refreshState(network), undefined);
   const mtuWith = (mtu: number) => {
     links[0] = hostLink("eth0", { mtu });
-    const answer = driver.refreshState(network);
-    assert.ok(answer !== undefined);
+    const driverState = driver.refreshState(network);
+    assert.ok(driverState !== undefined);
     const join = { sandboxId: idOf("c1"), netns: "/n/c1", ifname: "eth0", publishes: false };
-    const [link] = driver.planEndpoint({ ...network, answer }, endpointOf(network), join);
+    const [link] = driver.planEndpoint({ ...network, driverState }, endpointOf(network), join);
     return link?.object.kind === "link" ? link.object.mtu : undefined;
   };
   assert.equal(mtuWith(1300), 1300);
@@ -301,7 +301,7 @@ test("rejects joining an IPv6 network if the parent's MTU is below 1280", async 
     const { driver, network } = await create({ options, ...(ipv6 ? both : {}) }, given);
     const joinWith = (mtu: number) => {
       links[0] = hostLink("eth0", { mtu });
-      const now = { ...network, answer: driver.refreshState(network) ?? network.answer };
+      const now = { ...network, driverState: driver.refreshState(network) ?? network.driverState };
       return driver.join(now, endpointOf(network));
     };
     await joinWith(1280);

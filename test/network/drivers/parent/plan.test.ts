@@ -75,10 +75,10 @@ const plans: readonly (readonly [string, ParentState, readonly unknown[]])[] = [
   ],
 ];
 
-for (const [what, answer, objects] of plans)
+for (const [what, driverState, objects] of plans)
   test(what, () =>
     assert.deepEqual(
-      planParent(answer).map(({ object }) => object),
+      planParent(driverState).map(({ object }) => object),
       objects,
     ),
   );
@@ -123,7 +123,7 @@ const foreignIpvlan = (mode: string) =>
 
 const replacements: readonly (readonly [
   what: string,
-  answer: ParentState,
+  driverState: ParentState,
   links: readonly HostLink[],
   asked: Pick<ParentRequest, "use" | "spec">,
   addresses?: readonly string[],
@@ -187,8 +187,8 @@ const replacements: readonly (readonly [
   ["a link that is not a VLAN", created, [hostLink("eth0.10", { kind: "dummy" })], request],
 ];
 
-for (const [what, answer, links, one, addresses = []] of replacements)
+for (const [what, driverState, links, one, addresses = []] of replacements)
   test(`handles another program replacing weft's VLAN subinterface: ${what}`, () => {
     const given = parentFacts({ links: [hostLink("eth0"), ...links], addresses: { "eth0.10": addresses } });
-    assert.deepEqual(refreshParent(created, one, given), answer);
+    assert.deepEqual(refreshParent(created, one, given), driverState);
   });

@@ -11,7 +11,7 @@ const tableName = "weft-resolver";
  * Ties the DNS redirect table to the lifetime of this process. While weft is down, queries then fall through
  * to the container engine's resolver at the same address.
  */
-export function heldResolverTable(
+export function ephemeralResolverTable(
   sandbox: Id,
   table: NftTableObject,
   within: readonly Identity[],
@@ -20,12 +20,12 @@ export function heldResolverTable(
 }
 
 export function resolverTableHandler(): ResourceHandler {
-  const held = new Map<string, EphemeralTables>();
+  const loaded = new Map<string, EphemeralTables>();
   return {
     type,
     rank: resourceRanks.view,
     acquire: async ({ id, spec }) => {
-      const { netns, definition } = spec as NftTableObject; // always built by heldResolverTable
+      const { netns, definition } = spec as NftTableObject; // always built by ephemeralResolverTable
       const tables = new EphemeralTables(NetlinkSocket.openAt(netns, NETLINK_NETFILTER));
       try {
         tables.add({ ...definition, table: tableName });
@@ -33,11 +33,11 @@ export function resolverTableHandler(): ResourceHandler {
         await tables.close();
         throw error;
       }
-      held.set(id, tables);
+      loaded.set(id, tables);
     },
     release: async ({ id }) => {
-      await held.get(id)?.close();
-      held.delete(id);
+      await loaded.get(id)?.close();
+      loaded.delete(id);
     },
   };
 }

@@ -18,18 +18,18 @@ const ranks: Readonly<Record<string, number>> = {
 };
 
 /** Tracks the in-process resources a controller holds, by wrapping or stubbing the real handlers. */
-export class HeldLedger {
-  readonly #held = new Map<string, ResourceObject>();
+export class ResourceLedger {
+  readonly #acquired = new Map<string, ResourceObject>();
   /** Called before each acquisition. If it throws, the acquisition fails. */
   onAcquire: (object: ResourceObject) => void = () => {};
 
   get all(): readonly ResourceObject[] {
-    return [...this.#held.values()];
+    return [...this.#acquired.values()];
   }
 
   /** Drops all objects, as if the process had died. */
   forget(): void {
-    this.#held.clear();
+    this.#acquired.clear();
   }
 
   /** Returns a tracking handler per resource type. Each delegates to its `real` counterpart, if any. */
@@ -47,12 +47,12 @@ export class HeldLedger {
       rank,
       acquire: async (object) => {
         this.onAcquire(object);
-        if (this.#held.has(key(object))) throw new Error(`${key(object)} is held already`);
+        if (this.#acquired.has(key(object))) throw new Error(`${key(object)} is already acquired`);
         await inner?.acquire(object);
-        this.#held.set(key(object), object);
+        this.#acquired.set(key(object), object);
       },
       release: async (object) => {
-        if (!this.#held.delete(key(object))) throw new Error(`${key(object)} is not held`);
+        if (!this.#acquired.delete(key(object))) throw new Error(`${key(object)} is not acquired`);
         await inner?.release(object);
       },
     };
@@ -60,7 +60,7 @@ export class HeldLedger {
     const change: NonNullable<ResourceHandler["change"]> = async (object, previous) => {
       this.onAcquire(object);
       await inner?.change?.(object, previous);
-      this.#held.set(key(object), object);
+      this.#acquired.set(key(object), object);
     };
     return { ...handler, change };
   }
