@@ -12,7 +12,7 @@ import {
   rtnetlink,
 } from "../src/linux/kernel/netlink/index.ts";
 import { close } from "../src/linux/kernel/syscalls.ts";
-import { resolverTable } from "../src/network/cnm/resolver/resolver-table.ts";
+import { resolverTable } from "../src/network/cnm/plans/resolver/resolver-table.ts";
 import { element, hostTable } from "../src/network/drivers/firewall/table.ts";
 
 const { addAddress, addRoute, changeLink, createLink, deleteLink, setBridgePort } = rtnetlink;

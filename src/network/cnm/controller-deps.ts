@@ -25,14 +25,14 @@ import {
   ProxyService,
   RestartingProxies,
 } from "../ports/index.ts";
-import { sandboxOwner } from "./context.ts";
 import { type ControllerDeps, type ControllerOptions, nativeDriverNames } from "./controller-options.ts";
-import { engineFileHandler } from "./networks/engine-files.ts";
-import { portHandler } from "./published-ports/port-holder.ts";
+import { engineFileHandler } from "./plans/engine-files.ts";
+import { sandboxOwner } from "./plans/owners.ts";
+import { portHandler } from "./plans/ports/port-holder.ts";
+import { resolverTableHandler } from "./plans/resolver/ephemeral-resolver-table.ts";
+import { nameHandlers } from "./plans/resolver/resolver.ts";
 import { lockController, RootPaths } from "./records/root-dir.ts";
 import { schema } from "./records/schema.ts";
-import { resolverTableHandler } from "./resolver/ephemeral-resolver-table.ts";
-import { nameHandlers } from "./resolver/resolver.ts";
 import { networkRuleSets } from "./rule-sets.ts";
 
 const ownNetns = "/proc/self/ns/net";

@@ -8,9 +8,9 @@ import type { Driver, DriverOptions, OverlayFacts } from "../drivers/index.ts";
 import type { FastPathHost, FastPathUnavailable } from "../fast-path/index.ts";
 import type { AddressPoolConfig, IpamDriver } from "../ipam/index.ts";
 import type { HostPorts, PortBinding, PortSockets } from "../ports/index.ts";
-import type { ControllerEvent } from "./context.ts";
+import type { ControllerEvent } from "./context/events.ts";
 import type { ThreadStats } from "./metrics/stats.ts";
-import type { EngineDirs } from "./networks/engine-files.ts";
+import type { EngineDirs } from "./plans/engine-files.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
 
 /** The built-in network drivers. */

@@ -15,7 +15,7 @@ import {
   type ParentUser,
 } from "../drivers/index.ts";
 import type { ControllerDeps, NativeDriverName } from "./controller-options.ts";
-import { driverNetwork } from "./driver-calls.ts";
+import { driverNetwork } from "./plans/driver-views.ts";
 import type { Tables } from "./records/tables.ts";
 
 type Deps = Pick<ControllerDeps, "drivers" | "overlay" | "facts">;

@@ -1,8 +1,8 @@
 import { KeyedLock, runAll } from "../../core/index.ts";
 import type { ClusterHost, Driver } from "../drivers/index.ts";
 import type { IpamDriver } from "../ipam/index.ts";
-import type { CnmContext } from "./context.ts";
-import { findDriver, findIpamDriver } from "./find-driver.ts";
+import type { CnmContext } from "./context/context.ts";
+import { findDriver, findIpamDriver } from "./context/find-driver.ts";
 
 /** Gives the cluster leader access to this host's drivers, for managing global-scope networks. */
 export class HostDrivers {

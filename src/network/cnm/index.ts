@@ -5,33 +5,37 @@
 // core, core/store.
 
 export { offenseMinutes } from "./conntrack/connection-limit.ts";
-export type { ControllerEvent } from "./context.ts";
+export type { ControllerEvent } from "./context/events.ts";
 export { Controller, type NewSandbox } from "./controller.ts";
 export { openDeps } from "./controller-deps.ts";
 export type { ControllerDeps, ControllerOptions } from "./controller-options.ts";
 export type { DryRunStep } from "./dry-run/dry-run.ts";
-export { activeAddresses } from "./endpoints/disabled-ipv6.ts";
 export { Endpoint, type EndpointInfo } from "./endpoints/endpoint.ts";
 export type { EndpointOptions, JoinOptions } from "./endpoints/endpoint-options.ts";
-export { compareGateways } from "./endpoints/gateway.ts";
-export { handedOverLink } from "./endpoints/handover-plan.ts";
 export type { RemoteUpdate } from "./endpoints/remote-endpoints.ts";
 export type { Reservation } from "./endpoints/reserve-address.ts";
 export type { HostDrivers } from "./host-drivers.ts";
-export { checkHostname, checkName, findIgnoringCase, isName } from "./names.ts";
 export type { DefaultBridge } from "./networks/default-bridge.ts";
-export type { EngineDirs } from "./networks/engine-files.ts";
 export { Network, type NetworkStatus } from "./networks/network.ts";
 export type { NetworkOptions } from "./networks/network-options.ts";
 export type { PredefinedNetworks } from "./networks/predefined-networks.ts";
+export { compareGateways } from "./plans/default-route.ts";
+export { activeAddresses } from "./plans/disabled-ipv6.ts";
+export type { EngineDirs } from "./plans/engine-files.ts";
+export { handedOverLink } from "./plans/handover-plan.ts";
+export { serviceOf } from "./plans/policies/member.ts";
+export { awaitsEngineNames, needsEngineNames } from "./plans/resolver/engine-names.ts";
+export { searchDomains } from "./plans/sandbox-files.ts";
+export { endpointOption } from "./plans/sysctl-options.ts";
 export { dockerPlugins } from "./plugin-drivers.ts";
 export type { PolicyDenial, TrackedConnection } from "./policies/connections.ts";
 export type { Evaluation, PolicyEvaluator, ResolvedEnd } from "./policies/evaluator.ts";
 export { optionBlockerOf } from "./policies/gaps.ts";
-export { serviceOf } from "./policies/member.ts";
 export type { Policies, ScopedPolicies } from "./policies/policies.ts";
 export { bypassWarning, describeBypass, FirewallBypass } from "./published-ports/firewall-bypass.ts";
 export type { AppRecords } from "./records/app-records.ts";
+export { configuredHosts } from "./records/configured-hosts.ts";
+export { checkHostname, checkName, findIgnoringCase, isName } from "./records/names.ts";
 export type {
   ContainerLabels,
   EndpointRecord,
@@ -41,10 +45,6 @@ export type {
 } from "./records/records.ts";
 export { checkRecords, hasRecords, readAppRecords, restoreRecords } from "./records/root-dir.ts";
 export type { HostDrift } from "./recovery/drift.ts";
-export { awaitsEngineNames, needsEngineNames } from "./resolver/engine-names.ts";
 export { networkRuleSets } from "./rule-sets.ts";
-export { configuredHosts } from "./sandboxes/configured-hosts.ts";
 export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
 export { Sandbox } from "./sandboxes/sandbox.ts";
-export { searchDomains } from "./sandboxes/sandbox-files.ts";
-export { endpointOption } from "./sandboxes/sysctl-options.ts";

@@ -18,8 +18,8 @@ import {
   planMeshSourceNat,
 } from "../load-balancer/index.ts";
 import { guardNetwork, policySection } from "../policy-rules/index.ts";
-import { takenPortsTable } from "./published-ports/taken-ports.ts";
-import { resolverNatTable, resolverTable } from "./resolver/resolver-table.ts";
+import { takenPortsTable } from "./plans/ports/taken-ports.ts";
+import { resolverNatTable, resolverTable } from "./plans/resolver/resolver-table.ts";
 
 // The sample values don't matter, except that the link must exist in a new namespace.
 const link = "lo";

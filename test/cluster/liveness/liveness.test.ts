@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { shutdownNoticeTable } from "../../../src/cluster/records/node-status.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
-import { targetsOf } from "../../../src/network/cnm/balancing/service-plans.ts";
+import { targetsOf } from "../../../src/network/cnm/plans/services/service-plans.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { taskTable } from "../../../src/services/model/records.ts";
 import { front, ServiceFixture } from "../simulation/service-fixture.ts";

@@ -16,11 +16,11 @@ import {
 } from "../../../src/linux/kernel/index.ts";
 import { type ControllerDeps, nativeDriverNames } from "../../../src/network/cnm/controller-options.ts";
 import { Controller, type ControllerEvent } from "../../../src/network/cnm/index.ts";
-import { portHandler } from "../../../src/network/cnm/published-ports/port-holder.ts";
+import { portHandler } from "../../../src/network/cnm/plans/ports/port-holder.ts";
+import { resolverTableHandler } from "../../../src/network/cnm/plans/resolver/ephemeral-resolver-table.ts";
+import { nameHandlers } from "../../../src/network/cnm/plans/resolver/resolver.ts";
 import { RootPaths } from "../../../src/network/cnm/records/root-dir.ts";
 import { schema } from "../../../src/network/cnm/records/schema.ts";
-import { resolverTableHandler } from "../../../src/network/cnm/resolver/ephemeral-resolver-table.ts";
-import { nameHandlers } from "../../../src/network/cnm/resolver/resolver.ts";
 import { type NameLookup, RestartingResolver } from "../../../src/network/dns/index.ts";
 import {
   ephemeralSettings,

@@ -1,13 +1,17 @@
 import { deepEqual, type Id } from "../../../core/index.ts";
 import { hasMeshPorts, type OpenMeshPort, type VirtualService } from "../../load-balancer/index.ts";
-import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
+import { applyServices, flushMeshFlows } from "../commit/sync-backends.ts";
+import { type CnmContext, takeDown } from "../context/context.ts";
 import { programRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
-import { networkPlan } from "../plans.ts";
+import { updateChanged, updateNetworkFacts } from "../host-facts/changed-facts.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import { networkPlan } from "../plans/network-plan.ts";
+import { networkOwner } from "../plans/owners.ts";
+import { isMeshed } from "../plans/services/mesh-plan.ts";
+import { driverOf } from "../plans/view.ts";
+import { networkOf } from "../records/lookups.ts";
 import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
-import { updateChanged, updateNetworkFacts } from "../recovery/changed-facts.ts";
-import { isMeshed, isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
-import { applyServices, flushMeshFlows } from "./sync-backends.ts";
+import { isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
 
 /** An error that prevented this host from opening or reserving a service's routing mesh port. */
 export interface MeshProblem {

@@ -5,7 +5,7 @@
 
 import { deepEqual } from "../../../core/index.ts";
 import { connectionLimitObjects } from "../../drivers/index.ts";
-import type { CnmContext } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
 import { findOffenders, listSources, owns } from "./sources.ts";
 
 /** How full the conntrack table must be before we block heavy users, and before we evict their entries. */

@@ -1,7 +1,7 @@
 import { addressPart, contains, type IpAddress } from "../../../core/index.ts";
 import type { TrafficSource } from "../../drivers/index.ts";
-import type { CnmContext } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
+import type { CnmContext } from "../context/context.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
 
 /**
  * Lists traffic sources: containers first, then networks. Networks are included to account for traffic from

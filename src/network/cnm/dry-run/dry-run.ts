@@ -8,9 +8,9 @@ import {
 } from "../../../linux/kernel/index.ts";
 import type { ResourceHandler } from "../../../linux/reconciler/index.ts";
 import { ephemeralSettings, HostPorts, MemoryPortSockets } from "../../ports/index.ts";
-import type { CnmContext } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
 import type { ControllerDeps } from "../controller-options.ts";
-import { portHandler, portsType } from "../published-ports/port-holder.ts";
+import { portHandler, portsType } from "../plans/ports/port-holder.ts";
 import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./dry-run-drivers.ts";
 import { DryRunKernel, dryRunFacts } from "./dry-run-host.ts";
 

@@ -8,8 +8,10 @@ import {
 } from "../../../core/index.ts";
 import type { AddressConflict } from "../../../linux/kernel/index.ts";
 import { conflictProbeOption, type Driver, probesForConflicts } from "../../drivers/index.ts";
-import { type CnmContext, driverOf, networkOwner } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
+import type { CnmContext } from "../context/context.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import { networkOwner } from "../plans/owners.ts";
+import { driverOf } from "../plans/view.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { allocateAddress } from "./allocate-address.ts";
 import { releaseAddresses } from "./remove-endpoint.ts";

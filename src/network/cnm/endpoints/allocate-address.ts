@@ -16,8 +16,9 @@ import {
   type PoolLease,
   requestAddress,
 } from "../../ipam/index.ts";
-import { type CnmContext, driverOf, ipamDriverOf } from "../context.ts";
-import { networkPlan } from "../plans.ts";
+import { type CnmContext, ipamDriverOf } from "../context/context.ts";
+import { networkPlan } from "../plans/network-plan.ts";
+import { driverOf } from "../plans/view.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 
 /** Constraints on an endpoint's address allocation. */

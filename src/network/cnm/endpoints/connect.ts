@@ -3,33 +3,26 @@ import type { Transaction } from "../../../core/store/index.ts";
 import { isKernelError } from "../../../linux/kernel/index.ts";
 import type { Wanted } from "../../../linux/reconciler/index.ts";
 import type { Driver } from "../../drivers/index.ts";
-import { clientPlans } from "../balancing/service-plans.ts";
-import {
-  attachmentsOf,
-  type CnmContext,
-  driverOf,
-  endpointOf,
-  endpointOwner,
-  isOnHost,
-  leavesObjectsInKernel,
-  networkOf,
-  networkOwner,
-  sandboxOf,
-  sandboxOwner,
-  takeDown,
-  withLocks,
-} from "../context.ts";
-import { callDriver, driverEndpoint, driverNetwork, parseJoinResult, sandboxNetns } from "../driver-calls.ts";
-import { freeInterfaceName } from "../names.ts";
-import { endpointPlan, sandboxPlan } from "../plans.ts";
+import { type CnmContext, leavesObjectsInKernel, takeDown } from "../context/context.ts";
+import { callDriver, parseJoinResult } from "../context/driver-calls.ts";
+import { withLocks } from "../context/locks.ts";
+import { updateNetworkFacts } from "../host-facts/changed-facts.ts";
+import { inGatewayOrder } from "../plans/default-route.ts";
+import { disablesIpv6, withoutIpv6 } from "../plans/disabled-ipv6.ts";
+import { driverEndpoint, driverNetwork, sandboxNetns } from "../plans/driver-views.ts";
+import { endpointPlan } from "../plans/endpoint-plan.ts";
+import { endpointOwner, networkOwner, sandboxOwner } from "../plans/owners.ts";
+import { sandboxPlan } from "../plans/sandbox-plan.ts";
+import { clientPlans } from "../plans/services/service-plans.ts";
+import { driverOf } from "../plans/view.ts";
 import { assertEnforceable } from "../policies/gaps.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
+import { attachmentsOf, endpointOf, isOnHost, networkOf, sandboxOf } from "../records/lookups.ts";
+import { freeInterfaceName } from "../records/names.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { updateNetworkFacts } from "../recovery/changed-facts.ts";
 import { type EndpointGuard, guardEndpoint, probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { assertGatewayFree } from "./allocate-address.ts";
 import { allocateEndpoint, completeEndpoint, writeEndpoint } from "./create-endpoint.ts";
-import { disablesIpv6, withoutIpv6 } from "./disabled-ipv6.ts";
 import {
   checkJoin,
   type EndpointOptions,
@@ -39,7 +32,7 @@ import {
   rejectConfigOnly,
   withInterfaceName,
 } from "./endpoint-options.ts";
-import { inGatewayOrder, moveGateway, newGatewayRecord } from "./gateway.ts";
+import { moveGateway, newGatewayRecord } from "./gateway.ts";
 import {
   applyFirstJoin,
   deleteReplacedRemotes,

@@ -2,17 +2,13 @@ import { familyOf, type Id, type MacAddress, newId, randomMac, WeftError } from 
 import type { Transaction } from "../../../core/store/index.ts";
 import type { Driver, EndpointResult } from "../../drivers/index.ts";
 import { endpointLeases, writeLease } from "../../ipam/index.ts";
-import {
-  allocateOrWait,
-  type CnmContext,
-  driverOf,
-  endpointOwner,
-  networkOf,
-  networkOwner,
-  throwIfAborted,
-} from "../context.ts";
-import { callDriver, driverEndpoint, driverNetwork, parseEndpointResult } from "../driver-calls.ts";
-import { findIpamDriver } from "../find-driver.ts";
+import { allocateOrWait, type CnmContext, throwIfAborted } from "../context/context.ts";
+import { callDriver, parseEndpointResult } from "../context/driver-calls.ts";
+import { findIpamDriver } from "../context/find-driver.ts";
+import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
+import { endpointOwner, networkOwner } from "../plans/owners.ts";
+import { driverOf } from "../plans/view.ts";
+import { networkOf } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { allocateAddress, claimGateway, claimReserved } from "./allocate-address.ts";
 import { checkEndpoint, type EndpointOptions } from "./endpoint-options.ts";

@@ -15,11 +15,13 @@ import {
   WeftError,
 } from "../../../core/index.ts";
 import type { Driver } from "../../drivers/index.ts";
-import { attachmentsOf, type CnmContext, driverOf, throwIfAborted } from "../context.ts";
-import { checkInterfaceName, checkName } from "../names.ts";
+import { type CnmContext, throwIfAborted } from "../context/context.ts";
+import { endpointOption, interfaceSysctls } from "../plans/sysctl-options.ts";
+import { driverOf } from "../plans/view.ts";
+import { attachmentsOf } from "../records/lookups.ts";
+import { checkInterfaceName, checkName } from "../records/names.ts";
 import type { EndpointRecord, Handover, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
-import { endpointOption, interfaceSysctls } from "../sandboxes/sysctl-options.ts";
 import { inUse } from "./allocate-address.ts";
 
 /** Options for creating an endpoint. */

@@ -8,16 +8,19 @@ import {
   type MacAddress,
 } from "../../../core/index.ts";
 import type { Backend } from "../../load-balancer/index.ts";
-import { asServing, connectedSandbox } from "../balancing/service-plans.ts";
-import { admitBackend, prepareBackend, syncBackends } from "../balancing/sync-backends.ts";
-import { type CnmContext, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
-import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
-import { checkName } from "../names.ts";
-import { endpointPlan } from "../plans.ts";
+import { admitBackend, prepareBackend, syncBackends } from "../commit/sync-backends.ts";
+import type { CnmContext } from "../context/context.ts";
+import { followDisabledIpv6 } from "../host-facts/changed-facts.ts";
+import { activeAddresses } from "../plans/disabled-ipv6.ts";
+import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
+import { endpointPlan } from "../plans/endpoint-plan.ts";
+import { endpointOwner, networkOwner } from "../plans/owners.ts";
+import { asServing, connectedSandbox } from "../plans/services/service-plans.ts";
+import { driverOf } from "../plans/view.ts";
+import { endpointOf, networkOf } from "../records/lookups.ts";
+import { checkName } from "../records/names.ts";
 import type { EndpointRecord } from "../records/records.ts";
-import { followDisabledIpv6 } from "../sandboxes/follow-engine.ts";
 import { connect } from "./connect.ts";
-import { activeAddresses } from "./disabled-ipv6.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
 

@@ -1,14 +1,15 @@
 import { addressPart, deepEqual, type Id } from "../../../core/index.ts";
-import type { Changes, Wanted } from "../../../linux/reconciler/index.ts";
+import type { Changes } from "../../../linux/reconciler/index.ts";
 import { announcementType } from "../../drivers/index.ts";
-import { remoteAddresses } from "../balancing/mesh-ipv6.ts";
-import type { PlanChange } from "../balancing/service-plans.ts";
-import { syncBackends } from "../balancing/sync-backends.ts";
-import { type CnmContext, driverOf, endpointOwner, isOnHost, remoteOwner, takeDown } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
+import { syncBackends } from "../commit/sync-backends.ts";
+import { type CnmContext, takeDown } from "../context/context.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import { endpointOwner, remoteOwner } from "../plans/owners.ts";
+import { remotePlan } from "../plans/remote-plan.ts";
+import type { PlanChange } from "../plans/services/service-plans.ts";
+import { isOnHost } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, RemoteRecord } from "../records/records.ts";
 import type { Tables } from "../records/tables.ts";
-import { published } from "../resolver/resolver.ts";
 
 /** An update about an endpoint on another host. */
 export type RemoteUpdate =
@@ -159,25 +160,4 @@ export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRec
 export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]): PlanChange[] {
   const left = networks.filter((network) => !isOnHost(context, network));
   return left.flatMap((network) => context.tables.remotes.of(network)).map(({ id }) => [remoteOwner(id), []]);
-}
-
-/**
- * Plans the data path and DNS names for a remote endpoint. Empty if the endpoint no longer exists or this
- * host is not on its network.
- */
-export function remotePlan(context: CnmContext, remote: RemoteRecord | undefined): readonly Wanted[] {
-  const network = remote && context.tables.networks.get(remote.network);
-  if (remote === undefined || network === undefined || !isOnHost(context, network.id)) return [];
-  const { cluster, tables } = driverOf(context, network.driver);
-  const { entry, macAddress, vtep } = remote;
-  if (entry !== undefined) return tables?.planEntry(driverNetwork(network), entry, vtep) ?? [];
-  const routed = { ...remote, addresses: remoteAddresses(network, remote) };
-  const path =
-    (macAddress && cluster?.planRemoteEndpoint(driverNetwork(network), { ...routed, macAddress })) ?? [];
-  if (remote.silent === true || remote.names.length === 0) return path;
-  const { id, names, addresses } = remote;
-  return [
-    ...path,
-    { object: published({ of: "remote", network: network.id, endpoint: id, names, addresses }) },
-  ];
 }

@@ -1,35 +1,21 @@
 import { addressPart, type Id, runAll, WeftError } from "../../../core/index.ts";
 import type { Wanted } from "../../../linux/reconciler/index.ts";
 import { deleteLease, endpointLeases } from "../../ipam/index.ts";
-import { asServing, clientPlans } from "../balancing/service-plans.ts";
-import { syncBackends } from "../balancing/sync-backends.ts";
-import {
-  attachmentsOf,
-  type CnmContext,
-  driverOf,
-  type EndpointAttachment,
-  endpointOf,
-  endpointOwner,
-  ipamDriverOf,
-  networkOwner,
-  removedAfter,
-  sandboxOf,
-  sandboxOwner,
-  takeDown,
-  withLocks,
-} from "../context.ts";
-import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
-import { applySandbox, sandboxPlan } from "../plans.ts";
-import { applyPolicies } from "../policies/policy-plans.ts";
+import { applyPolicies, applySandbox } from "../commit/apply.ts";
+import { syncBackends } from "../commit/sync-backends.ts";
+import { type CnmContext, ipamDriverOf, removedAfter, takeDown } from "../context/context.ts";
+import { callDriver } from "../context/driver-calls.ts";
+import { withLocks } from "../context/locks.ts";
+import { inGatewayOrder } from "../plans/default-route.ts";
+import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
+import { endpointOwner, networkOwner, sandboxOwner } from "../plans/owners.ts";
+import { sandboxPlan } from "../plans/sandbox-plan.ts";
+import { asServing, clientPlans } from "../plans/services/service-plans.ts";
+import { driverOf } from "../plans/view.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
+import { attachmentsOf, type EndpointAttachment, endpointOf, sandboxOf } from "../records/lookups.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import {
-  inGatewayOrder,
-  moveGateway,
-  newGatewayRecord,
-  putGatewayPending,
-  revokeGateway,
-} from "./gateway.ts";
+import { moveGateway, newGatewayRecord, putGatewayPending, revokeGateway } from "./gateway.ts";
 import { remotesAfterLeave, unwatchRemotes } from "./remote-endpoints.ts";
 
 /**

@@ -8,7 +8,9 @@ import {
   newId,
   WeftError,
 } from "../../../core/index.ts";
-import { allocateOrWait, type CnmContext, networkOf, networkOwner } from "../context.ts";
+import { allocateOrWait, type CnmContext } from "../context/context.ts";
+import { networkOwner } from "../plans/owners.ts";
+import { networkOf } from "../records/lookups.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { allocateAddress, claimGateway, reservationKey } from "./allocate-address.ts";

@@ -8,7 +8,7 @@ import type {
   Operation,
   OpResult,
 } from "../../../linux/kernel/index.ts";
-import { DurationCounter, type Durations } from "../operations.ts";
+import { DurationCounter, type Durations } from "../context/operations.ts";
 
 /** Monotonic counters of kernel requests. */
 export interface KernelStats {

@@ -1,7 +1,7 @@
 import type { DnsStats } from "../../dns/index.ts";
 import type { ProxyStats } from "../../ports/index.ts";
-import type { CnmContext } from "../context.ts";
-import type { Durations, Verb } from "../operations.ts";
+import type { CnmContext } from "../context/context.ts";
+import type { Durations, Verb } from "../context/operations.ts";
 import type { RepairCounters } from "../recovery/self-repair.ts";
 import type { CountedKernel, KernelStats } from "./counted-kernel.ts";
 

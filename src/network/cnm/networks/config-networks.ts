@@ -1,7 +1,8 @@
 import { addressPart, newId, WeftError } from "../../../core/index.ts";
 import { type AllocatedPool, parseNetworkConfig } from "../../ipam/index.ts";
-import { type CnmContext, networkOwner } from "../context.ts";
-import { findIpamDriver } from "../find-driver.ts";
+import type { CnmContext } from "../context/context.ts";
+import { findIpamDriver } from "../context/find-driver.ts";
+import { networkOwner } from "../plans/owners.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { NetworkOptions } from "./network-options.ts";
 

@@ -9,26 +9,27 @@ import {
   releaseNetwork,
   writeLease,
 } from "../../ipam/index.ts";
+import { applyFirewallChange } from "../commit/apply.ts";
 import {
   allocateOrWait,
   type CnmContext,
-  driverOf,
   ipamDriverOf,
   leavesObjectsInKernel,
-  networkOwner,
   throwIfAborted,
-} from "../context.ts";
-import { callDriver, driverNetwork, parseNetworkResult } from "../driver-calls.ts";
+} from "../context/context.ts";
+import { callDriver, parseNetworkResult } from "../context/driver-calls.ts";
+import { findDriver, findIpamDriver } from "../context/find-driver.ts";
 import { assertHostAddressesFree, checkProbeOption } from "../endpoints/address-conflicts.ts";
-import { findDriver, findIpamDriver } from "../find-driver.ts";
-import { checkName } from "../names.ts";
-import { networkPlan } from "../plans.ts";
+import { nativeDriversLock } from "../host-facts/changed-facts.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import { networkPlan } from "../plans/network-plan.ts";
+import { networkOwner } from "../plans/owners.ts";
+import { driverOf } from "../plans/view.ts";
+import { configuredHosts } from "../records/configured-hosts.ts";
+import { checkName } from "../records/names.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import { nativeDriversLock } from "../recovery/changed-facts.ts";
-import { applyFirewallChange } from "../recovery/other-firewalls.ts";
-import { configuredHosts } from "../sandboxes/configured-hosts.ts";
 import { createConfigNetwork, withConfig } from "./config-networks.ts";
-import { finishDeletion } from "./network.ts";
+import { finishDeletion } from "./delete-network.ts";
 import { type NetworkOptions, scopeOf } from "./network-options.ts";
 
 /** Fields that only the predefined networks have. */

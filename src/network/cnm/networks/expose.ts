@@ -3,13 +3,16 @@
 import { addressPart, familyOf, hostResolver, type Id, WeftError, weftDomain } from "../../../core/index.ts";
 import { isPortTaken } from "../../../linux/kernel/index.ts";
 import { nameKey } from "../../dns/index.ts";
-import { hostPlansOn, type PlanChange } from "../balancing/service-plans.ts";
 import { enterMesh, leaveUnneededMesh, putNetwork, servicesLock } from "../balancing/set-services.ts";
-import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
-import { inNetwork } from "../policies/members.ts";
+import { type CnmContext, takeDown } from "../context/context.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import { networkOwner } from "../plans/owners.ts";
+import { inNetwork } from "../plans/policies/members.ts";
+import { hostResolverOwner, hostResolverPlan } from "../plans/resolver/host-resolver.ts";
+import { hostPlansOn, type PlanChange } from "../plans/services/service-plans.ts";
+import { driverOf } from "../plans/view.ts";
+import { networkOf } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import { hostResolverOwner, hostResolverPlan } from "../resolver/host-resolver.ts";
 
 /** Makes a network's DNS names and VIPs available to host processes. See Network.expose(). */
 export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {

@@ -1,10 +1,11 @@
 import { WeftError } from "../../../core/index.ts";
 import { parseNetworkConfig } from "../../ipam/index.ts";
-import { type CnmContext, driverOf } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
+import { driverOf } from "../plans/view.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { makeNetwork } from "./create-network.ts";
 import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf } from "./default-bridge.ts";
-import { deleteNetwork } from "./network.ts";
+import { deleteNetwork } from "./delete-network.ts";
 import type { NetworkOptions } from "./network-options.ts";
 
 export interface PredefinedNetworks {

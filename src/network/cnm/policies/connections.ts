@@ -4,10 +4,11 @@ import { type Id, type IpAddress, parseAddress } from "../../../core/index.ts";
 import { conntrack, nftables } from "../../../linux/kernel/netlink/index.ts";
 import { isOffloaded } from "../../fast-path/index.ts";
 import { denialSeconds, denialSets } from "../../policy-rules/index.ts";
-import { type CnmContext, isOnHost } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
+import { isTracked } from "../plans/policies/policy-plans.ts";
+import { isOnHost } from "../records/lookups.ts";
 import type { ConnectionTuple } from "./evaluator.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
-import { isTracked } from "./policy-plans.ts";
 import { isTrackedByHost, maxFlows, passesBridge, untrackedFlows } from "./untracked-flows.ts";
 
 /** A connection that is open or was closed within the last two minutes. */

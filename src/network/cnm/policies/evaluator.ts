@@ -18,12 +18,12 @@ import {
   portOf,
 } from "../../policy-rules/index.ts";
 import { isUnspecified } from "../../ports/index.ts";
-import type { CnmContext } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
+import type { NetworkMember } from "../plans/policies/member.ts";
+import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "../plans/policies/members.ts";
+import { engineNetworkOf } from "../plans/policies/plan-input.ts";
+import type { PolicyState } from "../plans/policies/policy-state.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import type { NetworkMember } from "./member.ts";
-import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "./members.ts";
-import { engineNetworkOf } from "./plan-input.ts";
-import type { PolicyState } from "./policy-state.ts";
 
 /** One end of a connection, resolved to a container, a cluster host or an external address. */
 export type ResolvedEnd = { readonly address: IpAddress } & (

@@ -1,14 +1,6 @@
 // Finds cases where policies cannot be enforced or don't behave as their author would expect.
 
-import {
-  addressPart,
-  contains,
-  type Id,
-  memoize,
-  messageOf,
-  sizeOf,
-  WeftError,
-} from "../../../core/index.ts";
+import { addressPart, contains, memoize, messageOf, sizeOf, WeftError } from "../../../core/index.ts";
 import { isLan } from "../../drivers/index.ts";
 import {
   allowedAddressesLabel,
@@ -20,12 +12,19 @@ import {
   type Policy,
   peersOf,
 } from "../../policy-rules/index.ts";
-import { attachmentsOf, type CnmContext, driverOf } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
+import type { CnmContext } from "../context/context.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import type { LocalMember } from "../plans/policies/member.ts";
+import {
+  extraAddressesOf,
+  localMembers,
+  type PoliciesOf,
+  recordedPolicies,
+} from "../plans/policies/members.ts";
+import { nameRulesOf } from "../plans/policies/name-rules.ts";
+import { driverOf } from "../plans/view.ts";
+import { attachmentsOf } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import type { LocalMember } from "./member.ts";
-import { extraAddressesOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
-import { nameRulesOf } from "./name-rules.ts";
 
 const messages = {
   "previous-network": (a: { network: string; policy: string }) => [
@@ -127,16 +126,6 @@ export function driverBlockerOf(context: CnmContext, driver: string): Finding | 
   if (missing !== undefined) return gap("kernel-unsupported", { advice: missing.advice });
   if (hasBridgeNetfilter(context)) return undefined;
   return gap("no-br-netfilter");
-}
-
-/** Whether a network has policies whose rules this host's kernel can't load. */
-export function isUnfiltered(context: CnmContext, id: Id): boolean {
-  const network = context.tables.networks.get(id);
-  return (
-    network !== undefined &&
-    enforced(recordedPolicies(context)(network)).length > 0 &&
-    context.facts.missingFeature("nftables policy") !== undefined
-  );
 }
 
 /** Throws FEATURE_MISSING if a network has policies that this host cannot enforce. */

@@ -12,9 +12,9 @@ import {
 import type { NftElementObject } from "../../../linux/kernel/index.ts";
 import type { NameLookup } from "../../dns/index.ts";
 import { learnedAddress } from "../../policy-rules/index.ts";
-import type { CnmContext } from "../context.ts";
-import { containerOf } from "./members.ts";
-import type { SandboxLookups } from "./policy-state.ts";
+import type { CnmContext } from "../context/context.ts";
+import { containerOf } from "../plans/policies/members.ts";
+import type { SandboxLookups } from "../plans/policies/policy-state.ts";
 
 /**
  * Limits on how many allowed IPs, names per IP, and denied names are remembered for each sandbox. When a

@@ -1,14 +1,15 @@
 import type { Id } from "../../../core/index.ts";
 import type { NameRules } from "../../dns/index.ts";
 import type { Policy } from "../../policy-rules/index.ts";
-import { type CnmContext, networkOf, sandboxOf } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
+import type { NetworkMember } from "../plans/policies/member.ts";
+import { localMembers, type PoliciesOf, recordedPolicies } from "../plans/policies/members.ts";
+import { nameRulesOf } from "../plans/policies/name-rules.ts";
+import { networkOf, sandboxOf } from "../records/lookups.ts";
 import type { PolicyRecord } from "../records/records.ts";
 import { type ConnectionList, listConnections, listDenials, type PolicyDenials } from "./connections.ts";
 import { PolicyEvaluator } from "./evaluator.ts";
 import { driverBlockerOf, listGaps, type PolicyGap } from "./gaps.ts";
-import type { NetworkMember } from "./member.ts";
-import { localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
-import { nameRulesOf } from "./name-rules.ts";
 import { policyLock, proposedPolicies, setPolicies } from "./set-policies.ts";
 import { startWatch, stopWatch } from "./watch.ts";
 

@@ -1,12 +1,12 @@
 import { createHash } from "node:crypto";
 import { deepEqual, type Id, runAll, WeftError } from "../../../core/index.ts";
 import { maxNetworks, type Policy } from "../../policy-rules/index.ts";
-import { applyServices } from "../balancing/sync-backends.ts";
-import type { CnmContext } from "../context.ts";
+import { applyPolicies } from "../commit/apply.ts";
+import { applyServices } from "../commit/sync-backends.ts";
+import type { CnmContext } from "../context/context.ts";
+import { type PoliciesOf, policyRecordOf, recordedPolicies } from "../plans/policies/members.ts";
 import type { NetworkRecord, PolicyRecord } from "../records/records.ts";
 import { reopenAddresses } from "./lookups.ts";
-import { type PoliciesOf, policyRecordOf, recordedPolicies } from "./members.ts";
-import { applyPolicies } from "./policy-plans.ts";
 import { startWatch, stopWatch } from "./watch.ts";
 
 type Scope = PolicyRecord["scope"];

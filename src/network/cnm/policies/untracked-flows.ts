@@ -6,9 +6,10 @@ import { type IpAddress, inSlices, protocolNumbers } from "../../../core/index.t
 import { type ConnectedSocket, isKernelError } from "../../../linux/kernel/index.ts";
 import type { conntrack } from "../../../linux/kernel/netlink/index.ts";
 import { containerZone } from "../../policy-rules/index.ts";
-import { awaitsNetns, type CnmContext } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
+import { inNetwork, localMembers } from "../plans/policies/members.ts";
+import { awaitsNetns } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import { inNetwork, localMembers } from "./members.ts";
 
 /** Caps each conntrack dump, because containers control how large the table gets. */
 export const maxFlows = 20_000;

@@ -1,5 +1,5 @@
 import { cacheVerdicts } from "../../policy-rules/index.ts";
-import type { CnmContext } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
 
 /** How long the cache stays off after a change. Turning it on scans conntrack, and changes come in bursts. */
 const delayMs = 1000;

@@ -1,11 +1,13 @@
 import type { Id } from "../../../core/index.ts";
 import { conntrack } from "../../../linux/kernel/netlink/index.ts";
-import { type CnmContext, isOnHost } from "../context.ts";
+import { applyPolicies } from "../commit/apply.ts";
+import type { CnmContext } from "../context/context.ts";
+import { localMembers, type PoliciesOf, recordedPolicies } from "../plans/policies/members.ts";
+import { isTracked } from "../plans/policies/policy-plans.ts";
+import { isOnHost } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { PolicyEvaluator } from "./evaluator.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
-import { localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
-import { applyPolicies, isTracked } from "./policy-plans.ts";
 import { flowKey, isTrackedByHost, passesBridge, untrackedFlows } from "./untracked-flows.ts";
 
 type Flows = readonly conntrack.UntrackedFlow[];

@@ -7,11 +7,12 @@ import { type HostFacts, judge, selectedAddresses } from "../../../linux/facts/i
 import type { MeshPort } from "../../load-balancer/index.ts";
 import { admitsAnyone } from "../../policy-rules/index.ts";
 import { isUnspecified, mergeExposed } from "../../ports/index.ts";
-import { attachmentsOf, type CnmContext, networkOf } from "../context.ts";
-import { driverNetwork } from "../driver-calls.ts";
-import { inGatewayOrder } from "../endpoints/gateway.ts";
-import { serviceOf } from "../policies/member.ts";
-import { containerOf, localMembers, recordedPolicies, remoteMembers } from "../policies/members.ts";
+import type { CnmContext } from "../context/context.ts";
+import { inGatewayOrder } from "../plans/default-route.ts";
+import { driverNetwork } from "../plans/driver-views.ts";
+import { serviceOf } from "../plans/policies/member.ts";
+import { containerOf, localMembers, recordedPolicies, remoteMembers } from "../plans/policies/members.ts";
+import { attachmentsOf, networkOf } from "../records/lookups.ts";
 import type { NetworkRecord, SandboxRecord } from "../records/records.ts";
 
 /** Published ports that one firewall would block. The patterns keep a node from adding to a suggested command. */

@@ -8,9 +8,12 @@ import {
   type PortRequest,
   type PortSpec,
 } from "../../ports/index.ts";
-import type { CnmContext, EndpointAttachment, LostPorts } from "../context.ts";
-import { inGatewayOrder } from "../endpoints/gateway.ts";
-import { applySandbox, type IngressPaths, ingressPaths, targetFamily } from "../plans.ts";
+import { applySandbox } from "../commit/apply.ts";
+import type { CnmContext } from "../context/context.ts";
+import { inGatewayOrder } from "../plans/default-route.ts";
+import { type IngressPaths, ingressPaths, targetFamily } from "../plans/ports/ports-plan.ts";
+import type { LostPorts } from "../plans/view.ts";
+import type { EndpointAttachment } from "../records/lookups.ts";
 import type { SandboxRecord } from "../records/records.ts";
 
 const unspecified: Readonly<Record<Family, IpAddress>> = {

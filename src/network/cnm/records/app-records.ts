@@ -7,7 +7,7 @@ import {
   type StoreValue,
   type Transaction,
 } from "../../../core/store/index.ts";
-import type { Operations } from "../operations.ts";
+import type { Operations } from "../context/operations.ts";
 import type { LazyStore } from "./lazy-store.ts";
 
 /** The key prefix of the record collection `name`. */

@@ -8,8 +8,8 @@ import {
   WeftError,
 } from "../../../core/index.ts";
 import type { StoreReader, Transaction } from "../../../core/store/index.ts";
-import { findIgnoringCase } from "../names.ts";
 import { CachedTable } from "./cached-table.ts";
+import { findIgnoringCase } from "./names.ts";
 import {
   EndpointRecord,
   HostServiceRecord,

@@ -8,7 +8,8 @@ import {
 } from "../../../linux/kernel/index.ts";
 import type { Drift, PlannedObject, Reconciler, SyncResult } from "../../../linux/reconciler/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
-import { type CnmContext, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
+import type { CnmContext } from "../context/context.ts";
+import { nameOfOwner, sandboxOwner, serviceOwner } from "../plans/owners.ts";
 
 /** A difference between the host's actual and desired state. */
 export type HostDrift = (Drift | MissingLinkDrift | TakenPortDrift) & {

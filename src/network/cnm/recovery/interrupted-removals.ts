@@ -1,19 +1,17 @@
 import type { Id } from "../../../core/index.ts";
 import type { Changes, SyncOptions, SyncResult, Wanted } from "../../../linux/reconciler/index.ts";
-import {
-  attachmentsOf,
-  type CnmContext,
-  type EndpointAttachment,
-  endpointOwner,
-  networkOwner,
-  sandboxOwner,
-} from "../context.ts";
-import { inGatewayOrder } from "../endpoints/gateway.ts";
+import type { CnmContext } from "../context/context.ts";
 import { finishEndpointLater } from "../endpoints/remove-endpoint.ts";
-import { finishNetworkLater } from "../networks/network.ts";
-import { endpointPlan, networkPlan, portsPlan, sandboxPlan } from "../plans.ts";
+import { finishNetworkLater } from "../networks/delete-network.ts";
+import { inGatewayOrder } from "../plans/default-route.ts";
+import { endpointPlan } from "../plans/endpoint-plan.ts";
+import { networkPlan } from "../plans/network-plan.ts";
+import { endpointOwner, networkOwner, sandboxOwner } from "../plans/owners.ts";
+import { portsPlan } from "../plans/ports/ports-plan.ts";
+import { sandboxPlan } from "../plans/sandbox-plan.ts";
+import { attachmentsOf, type EndpointAttachment } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { finishSandboxLater } from "../sandboxes/sandbox.ts";
+import { finishSandboxLater } from "../sandboxes/delete-sandbox.ts";
 
 /** Serializes full host reconciliation, which runs at startup and during repairs. */
 export const hostLock = "host";

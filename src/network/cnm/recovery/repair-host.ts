@@ -1,9 +1,12 @@
-import { type CnmContext, nameOfOwner } from "../context.ts";
-import { reclaimLostPorts } from "../published-ports/port-recovery.ts";
-import { stageChangedFacts } from "./changed-facts.ts";
+import { hostParts } from "../../drivers/index.ts";
+import { applyFirewallChange } from "../commit/apply.ts";
+import type { CnmContext } from "../context/context.ts";
+import { stageChangedFacts } from "../host-facts/changed-facts.ts";
+import { driverOwner, nameOfOwner } from "../plans/owners.ts";
 import { listUnrepaired, type Unrepaired } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
-import { applyFirewallChange, detectFirewalls } from "./other-firewalls.ts";
+import { detectFirewalls } from "./other-firewalls.ts";
+import { reclaimLostPorts } from "./port-recovery.ts";
 
 /** Reconciles the host with the records and retries failed deletions. Returns remaining problems. */
 export async function repairHost(context: CnmContext): Promise<readonly Unrepaired[]> {
@@ -31,4 +34,11 @@ export async function repairHost(context: CnmContext): Promise<readonly Unrepair
       what: nameOfOwner(context, one.what),
     })),
   ];
+}
+
+/** Removes every driver's host-wide objects. Throws kernel errors. */
+export async function removeDriverPlans({ drivers, reconciler }: CnmContext): Promise<void> {
+  const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
+  const { removed } = await reconciler.tearDown(new Map(owners.map((owner) => [owner, []])));
+  await removed;
 }

@@ -3,29 +3,28 @@ import { isKernelError } from "../../../linux/kernel/index.ts";
 import type { ReconcileStep, Wanted } from "../../../linux/reconciler/index.ts";
 import { type BuiltinAllocator, restoreLeases } from "../../ipam/index.ts";
 import { reserveMeshPorts } from "../balancing/mesh.ts";
-import { servicePlans } from "../balancing/service-plans.ts";
 import { putNetwork } from "../balancing/set-services.ts";
-import {
-  attachmentsOf,
-  type CnmContext,
-  endpointOwner,
-  networkOwner,
-  remoteOwner,
-  sandboxOwner,
-} from "../context.ts";
+import { applySandbox } from "../commit/apply.ts";
+import type { CnmContext } from "../context/context.ts";
 import { restoreGateways } from "../endpoints/gateway.ts";
-import { remotePlan } from "../endpoints/remote-endpoints.ts";
-import { applySandbox, driverPlans, endpointPlan, networkPlan, sandboxPlan } from "../plans.ts";
-import { policyChanges } from "../policies/policy-plans.ts";
-import { reservePorts } from "../published-ports/port-recovery.ts";
+import { recordChangedFacts } from "../host-facts/changed-facts.ts";
+import { recordHostResolvConf } from "../host-facts/host-resolv-conf.ts";
+import { endpointPlan } from "../plans/endpoint-plan.ts";
+import { firewallChange } from "../plans/firewall-plan.ts";
+import { driverPlans, networkPlan } from "../plans/network-plan.ts";
+import { endpointOwner, networkOwner, remoteOwner, sandboxOwner } from "../plans/owners.ts";
+import { policyChanges } from "../plans/policies/policy-plans.ts";
+import { remotePlan } from "../plans/remote-plan.ts";
+import { hostResolverOwner, hostResolverPlan } from "../plans/resolver/host-resolver.ts";
+import { listenerType } from "../plans/resolver/resolver.ts";
+import { sandboxPlan } from "../plans/sandbox-plan.ts";
+import { servicePlans } from "../plans/services/service-plans.ts";
+import { attachmentsOf } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { recordHostResolvConf } from "../resolver/host-resolv-conf.ts";
-import { hostResolverOwner, hostResolverPlan } from "../resolver/host-resolver.ts";
-import { listenerType } from "../resolver/resolver.ts";
-import { recordDeletion } from "../sandboxes/sandbox.ts";
-import { recordChangedFacts } from "./changed-facts.ts";
+import { recordDeletion } from "../sandboxes/delete-sandbox.ts";
 import { resume } from "./interrupted-removals.ts";
-import { detectFirewalls, firewallChange } from "./other-firewalls.ts";
+import { detectFirewalls } from "./other-firewalls.ts";
+import { reservePorts } from "./port-recovery.ts";
 
 /**
  * Restores host state at startup, which also covers crash recovery: loads the records, computes the plans,

@@ -2,14 +2,16 @@ import { deepEqual, type ErrorCode, isWeftError } from "../../../core/index.ts";
 import { egressMtuOf, type HostChange } from "../../../linux/facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Drift, SyncResult } from "../../../linux/reconciler/index.ts";
-import type { CnmContext, ControllerEvent } from "../context.ts";
+import { applyFirewallChange } from "../commit/apply.ts";
+import type { CnmContext } from "../context/context.ts";
+import type { ControllerEvent } from "../context/events.ts";
+import { changedNetworks, stageChangedFacts } from "../host-facts/changed-facts.ts";
+import { takenPortsOf } from "../plans/ports/taken-ports.ts";
 import { reopenAddresses } from "../policies/lookups.ts";
-import { reclaimLostPorts } from "../published-ports/port-recovery.ts";
-import { takenPortsOf } from "../published-ports/taken-ports.ts";
-import { changedNetworks, stageChangedFacts } from "./changed-facts.ts";
 import { describeDrifts, describeObject } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
-import { applyFirewallChange, detectFirewalls, haveUplinksChanged, needsUplinks } from "./other-firewalls.ts";
+import { detectFirewalls, haveUplinksChanged, needsUplinks } from "./other-firewalls.ts";
+import { reclaimLostPorts } from "./port-recovery.ts";
 
 /** Debounce delay before a repair, since external changes usually come in bursts. */
 const initialDelayMs = 50;

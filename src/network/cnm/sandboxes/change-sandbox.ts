@@ -1,38 +1,14 @@
 import type { Id } from "../../../core/index.ts";
-import { asServing, clientPlans } from "../balancing/service-plans.ts";
-import { syncBackends } from "../balancing/sync-backends.ts";
-import {
-  attachmentsOf,
-  type CnmContext,
-  endpointOwner,
-  networkOf,
-  networkOwner,
-  sandboxOf,
-  sandboxOwner,
-} from "../context.ts";
-import { checkName } from "../names.ts";
-import { endpointPlan, sandboxPlan } from "../plans.ts";
+import { syncBackends } from "../commit/sync-backends.ts";
+import type { CnmContext } from "../context/context.ts";
+import { withAllLocks } from "../context/locks.ts";
+import { endpointPlan } from "../plans/endpoint-plan.ts";
+import { endpointOwner, sandboxOwner } from "../plans/owners.ts";
+import { sandboxPlan } from "../plans/sandbox-plan.ts";
+import { asServing, clientPlans } from "../plans/services/service-plans.ts";
+import { attachmentsOf, networkOf, sandboxOf } from "../records/lookups.ts";
+import { checkName } from "../records/names.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
-
-/** Runs `work` after locking the sandbox's networks, in ID order, and then the sandbox itself. */
-export async function withAllLocks<T>(
-  context: CnmContext,
-  id: Id,
-  work: (endpoints: readonly EndpointRecord[]) => Promise<T>,
-): Promise<T> {
-  const networks = [...new Set(context.tables.endpointsIn(id).map(({ network }) => network))].sort();
-  const inner = () =>
-    context.locks.run(sandboxOwner(id), async () => {
-      const endpoints = context.tables.endpointsIn(id);
-      const unlocked = endpoints.some(({ network }) => !networks.includes(network));
-      return unlocked ? undefined : { result: await work(endpoints) };
-    });
-  const acquire = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
-    network === undefined ? inner() : context.locks.run(networkOwner(network), () => acquire(others));
-  const done = await acquire(networks);
-  // If the sandbox joined another network while we waited, retry with that network's lock too.
-  return done === undefined ? withAllLocks(context, id, work) : done.result;
-}
 
 /**
  * Replaces the records of a sandbox and all its endpoints, and reconciles the host. The caller must hold all

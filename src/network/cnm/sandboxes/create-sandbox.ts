@@ -2,7 +2,8 @@ import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } 
 import { isKernelError, type KernelError } from "../../../linux/kernel/index.ts";
 import { extraAddresses } from "../../policy-rules/index.ts";
 import { type PortSpec, parseExposed, parseExposedRange, parsePortSpecs } from "../../ports/index.ts";
-import { type CnmContext, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
+import { applySandbox } from "../commit/apply.ts";
+import { type CnmContext, throwIfAborted } from "../context/context.ts";
 import { connect } from "../endpoints/connect.ts";
 import {
   checkEndpoint,
@@ -12,12 +13,13 @@ import {
   type OtherJoin,
   withInterfaceName,
 } from "../endpoints/endpoint-options.ts";
-import { checkHostname, checkName, checkResolverToken } from "../names.ts";
-import { applySandbox } from "../plans.ts";
+import { sandboxOwner } from "../plans/owners.ts";
+import { sandboxSysctls } from "../plans/sysctl-options.ts";
+import { networkOf, sandboxOf } from "../records/lookups.ts";
+import { checkHostname, checkName, checkResolverToken } from "../records/names.ts";
 import type { ContainerLabels, HostEntry, SandboxRecord } from "../records/records.ts";
-import { deleteSandbox } from "./sandbox.ts";
+import { deleteSandbox } from "./delete-sandbox.ts";
 import { handoverFacts, type NetnsOptions, netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
-import { sandboxSysctls } from "./sysctl-options.ts";
 
 export interface SandboxOptions extends NetnsOptions {
   /** The sandbox ID. A deleted sandbox's ID may be reused. Default: a random ID. */

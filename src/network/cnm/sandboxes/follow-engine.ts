@@ -1,10 +1,12 @@
 import { addressPart, deepEqual, type Id, isIpv6 } from "../../../core/index.ts";
 import type { SandboxLink } from "../../../linux/facts/index.ts";
 import { dockerGatewayBridge } from "../../drivers/index.ts";
-import { awaitsNetns, type CnmContext, sandboxOf } from "../context.ts";
-import { ifIpv6DisabledLater, withoutIpv6 } from "../endpoints/disabled-ipv6.ts";
+import type { CnmContext } from "../context/context.ts";
+import { withAllLocks } from "../context/locks.ts";
+import { ifIpv6DisabledLater, withoutIpv6 } from "../plans/disabled-ipv6.ts";
+import { awaitsNetns, sandboxOf } from "../records/lookups.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
-import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
+import { changeSandbox } from "./change-sandbox.ts";
 import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 
 /**
@@ -41,25 +43,6 @@ function gatewayPortOf(
 ): SandboxRecord["gatewayPort"] {
   const isKnown = known !== undefined && known.addresses.length > 0 && facts.link(known.link) !== undefined;
   return isKnown ? known : facts.portsInto(netnsPath, dockerGatewayBridge)[0];
-}
-
-/** Withdraws the IPv6 addresses of those `endpoints` whose containers have disabled IPv6. Never rejects. */
-export async function followDisabledIpv6(
-  context: CnmContext,
-  endpoints: readonly EndpointRecord[],
-): Promise<void> {
-  for (const endpoint of endpoints) {
-    try {
-      const id = ifIpv6DisabledLater(context, endpoint)?.join?.sandbox;
-      if (id === undefined) continue;
-      await withAllLocks(context, id, (current) => {
-        const updated = current.map((one) => ifIpv6DisabledLater(context, one) ?? one);
-        return changeSandbox(context, sandboxOf(context, id), updated);
-      });
-    } catch (error) {
-      context.events.emit({ event: "follow-failed", what: `IPv6 of ${endpoint.name}`, error });
-    }
-  }
 }
 
 /** Removes weft's configuration from an interface before the engine moves it out of the sandbox. */

@@ -1,8 +1,9 @@
 import { type Id, WeftError } from "../../../core/index.ts";
-import { type CnmContext, sandboxOwner } from "../context.ts";
-import { disableIpv6Key } from "../endpoints/disabled-ipv6.ts";
+import type { CnmContext } from "../context/context.ts";
+import { disableIpv6Key } from "../plans/disabled-ipv6.ts";
+import { sandboxOwner } from "../plans/owners.ts";
+import type { Sysctls } from "../plans/sysctl-options.ts";
 import type { SandboxRecord } from "../records/records.ts";
-import type { Sysctls } from "./sysctl-options.ts";
 
 /** Options that select a new sandbox's network namespace. */
 export interface NetnsOptions {

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../../src/core/index.ts";
 import { MemoryKernel, noGuard } from "../../../../src/linux/kernel/index.ts";
-import { driverEndpoint, driverNetwork } from "../../../../src/network/cnm/driver-calls.ts";
 import {
   dryRunDriver,
   dryRunIpamDriver,
@@ -10,6 +9,7 @@ import {
 } from "../../../../src/network/cnm/dry-run/dry-run-drivers.ts";
 import { dryRunFacts } from "../../../../src/network/cnm/dry-run/dry-run-host.ts";
 import { withOverrides } from "../../../../src/network/cnm/dry-run/with-overrides.ts";
+import { driverEndpoint, driverNetwork } from "../../../../src/network/cnm/plans/driver-views.ts";
 import { OverlayDriver } from "../../../../src/network/drivers/index.ts";
 import { asIpamDriver, NullAllocator } from "../../../../src/network/ipam/index.ts";
 import { FixedFacts } from "../../../linux/facts/fixed-facts.ts";

@@ -11,8 +11,8 @@ import {
 } from "../../../../src/core/index.ts";
 import { hostNetns, takenPortsTableName } from "../../../../src/linux/kernel/index.ts";
 import { Reconciler } from "../../../../src/linux/reconciler/index.ts";
-import { serviceOwner } from "../../../../src/network/cnm/context.ts";
 import type { RemoteRecord, RemoteUpdate } from "../../../../src/network/cnm/index.ts";
+import { serviceOwner } from "../../../../src/network/cnm/plans/owners.ts";
 import { type Announcement, announcementType, overlayOption } from "../../../../src/network/drivers/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { onBoth, type World, withFakeHost, withLinux } from "../world.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../../src/core/index.ts";
+import { localMembers } from "../../../../src/network/cnm/plans/policies/members.ts";
 import type { ConnectionTuple } from "../../../../src/network/cnm/policies/evaluator.ts";
-import { localMembers } from "../../../../src/network/cnm/policies/members.ts";
 import { denialSeconds } from "../../../../src/network/policy-rules/index.ts";
 import { binding, idOf, onGwBridge, RecordFixture } from "./record-fixture.ts";
 

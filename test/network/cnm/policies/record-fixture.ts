@@ -9,10 +9,10 @@ import {
   parsePrefix,
 } from "../../../../src/core/index.ts";
 import type { Effect } from "../../../../src/linux/kernel/index.ts";
-import type { CnmContext } from "../../../../src/network/cnm/context.ts";
+import type { CnmContext } from "../../../../src/network/cnm/context/context.ts";
+import { recordedPolicies } from "../../../../src/network/cnm/plans/policies/members.ts";
+import { newPolicyState } from "../../../../src/network/cnm/plans/policies/policy-state.ts";
 import { PolicyEvaluator } from "../../../../src/network/cnm/policies/evaluator.ts";
-import { recordedPolicies } from "../../../../src/network/cnm/policies/members.ts";
-import { newPolicyState } from "../../../../src/network/cnm/policies/policy-state.ts";
 import type {
   NetworkRecord,
   RemoteRecord,

@@ -8,8 +8,8 @@ import {
 import type { ResourceObject } from "../../../../src/linux/reconciler/index.ts";
 import type { JournalEntry } from "../../../../src/linux/reconciler/journal.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../../../src/network/cnm/index.ts";
-import type { PortsSpec } from "../../../../src/network/cnm/published-ports/port-holder.ts";
-import type { ForwardingSpec } from "../../../../src/network/cnm/resolver/resolver.ts";
+import type { PortsSpec } from "../../../../src/network/cnm/plans/ports/port-holder.ts";
+import type { ForwardingSpec } from "../../../../src/network/cnm/plans/resolver/resolver.ts";
 import { hostLinkName } from "../../../../src/network/drivers/bridge/plan.ts";
 import { formatHostPort } from "../../../../src/network/ports/index.ts";
 import { formatSocketAddress } from "../../../../src/network/ports/port-binding.ts";

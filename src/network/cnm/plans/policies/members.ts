@@ -1,0 +1,152 @@
+// Adapts network and container records for policy evaluation.
+
+import {
+  addressPart,
+  contains,
+  type Id,
+  type IpAddress,
+  isNodeMac,
+  memoize,
+  type Prefix,
+} from "../../../../core/index.ts";
+import { hasMeshIpv6, meshIpv6Subnet } from "../../../drivers/index.ts";
+import {
+  digestsOf,
+  enforced,
+  extraAddresses,
+  type Policy,
+  type PolicyContainer,
+  type Port,
+} from "../../../policy-rules/index.ts";
+import type { CnmContext } from "../../context/context.ts";
+import type {
+  EndpointRecord,
+  NetworkRecord,
+  PolicyRecord,
+  RemoteRecord,
+  SandboxRecord,
+} from "../../records/records.ts";
+import { activeAddresses } from "../disabled-ipv6.ts";
+import { withMeshAddress } from "../services/mesh-ipv6.ts";
+import type { LocalMember, NetworkMember } from "./member.ts";
+
+/** Looks up a network's policies, either as stored or as they would be after a proposed change. */
+export type PoliciesOf = (network: NetworkRecord) => readonly Policy[];
+
+const noPolicies: readonly Policy[] = [];
+
+/** Returns a network's stored policy record, if any. */
+export function policyRecordOf(
+  { tables }: CnmContext,
+  { name, scope }: NetworkRecord,
+): PolicyRecord | undefined {
+  for (const record of tables.policies.all())
+    if (record.network === name && record.scope === scope) return record;
+  return undefined;
+}
+
+/** Returns a lookup function for the stored policies. */
+export function recordedPolicies(context: CnmContext): PoliciesOf {
+  return (network) => policyRecordOf(context, network)?.policies ?? noPolicies;
+}
+
+/** Whether an address is in one of a network's subnets. */
+export function inNetwork(network: NetworkRecord, address: IpAddress): boolean {
+  return subnetsOf(network).some((subnet) => contains(subnet, address));
+}
+
+/** Returns a network's subnets, including the routing mesh's IPv6 subnet if it has one. */
+export const subnetsOf = memoize((network: NetworkRecord): readonly Prefix[] => [
+  ...network.pools.map(({ pool }) => pool),
+  ...(hasMeshIpv6(network) ? [meshIpv6Subnet(network.id)] : []),
+]);
+
+/** Returns the hashed name and labels of a sandbox, which policy selectors match against. */
+export const containerOf = memoize(
+  ({ containerId, labels }: SandboxRecord): PolicyContainer => ({
+    labels: labels && digestsOf({ container: containerId, labels: labels.given }),
+    imageLabels: labels && digestsOf({ labels: labels.ofImage }),
+  }),
+);
+
+/**
+ * Parses a sandbox's allowed-addresses label. Returns an empty list if the label is invalid. Invalid labels
+ * are reported by gaps.ts.
+ */
+export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
+  try {
+    return extraAddresses(labels?.given ?? {});
+  } catch {
+    return [];
+  }
+}
+
+/** Memoized, so that unchanged records yield the same object and their rules aren't recomputed. */
+const localMember = memoize((endpoint: EndpointRecord) =>
+  memoize((sandbox: SandboxRecord): LocalMember => {
+    const addresses = activeAddresses(endpoint).map(({ address }) => addressPart(address));
+    return {
+      id: endpoint.id,
+      name: sandbox.containerId,
+      addresses: withMeshAddress(endpoint.network, { addresses, backend: endpoint.join?.backend }),
+      ...containerOf(sandbox),
+      local: { endpoint, sandbox },
+    };
+  }),
+);
+const remoteMember = memoize(
+  ({ id, network, names: [name = ""], addresses, backend, labels, node }: RemoteRecord): NetworkMember => ({
+    id,
+    name,
+    addresses: withMeshAddress(network, { addresses, backend }),
+    labels,
+    node,
+  }),
+);
+
+/** Returns the local containers on a network, including those being disconnected. */
+export function localMembers({ tables }: CnmContext, network: Id): readonly LocalMember[] {
+  const members = [];
+  for (const endpoint of tables.endpoints.all()) {
+    const { join } = endpoint;
+    const sandbox =
+      endpoint.network === network && join?.result !== undefined
+        ? tables.sandboxes.get(join.sandbox)
+        : undefined;
+    if (sandbox !== undefined) members.push(localMember(endpoint)(sandbox));
+  }
+  return members;
+}
+
+/** Returns the endpoint's ports that the routing mesh forwards to. */
+export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): readonly Port[] {
+  const { backend } = endpoint.join ?? {};
+  const service = backend && tables.services.get(backend.service);
+  return service?.network === endpoint.network
+    ? service.ports.map(({ protocol, port }) => ({ protocol, number: port }))
+    : [];
+}
+
+/**
+ * Returns the remote containers on a network. A container whose labels are unknown is included only if it is
+ * a service backend, since this host may forward clients to it.
+ */
+export function remoteMembers({ tables }: CnmContext, network: Id): readonly NetworkMember[] {
+  return tables.remotes
+    .of(network)
+    .filter(
+      ({ labels, backend, macAddress }) =>
+        (labels ?? backend) !== undefined && !(macAddress && isNodeMac(macAddress)),
+    )
+    .map(remoteMember);
+}
+
+/** Whether a network has policies whose rules this host's kernel can't load. */
+export function isUnfiltered(context: CnmContext, id: Id): boolean {
+  const network = context.tables.networks.get(id);
+  return (
+    network !== undefined &&
+    enforced(recordedPolicies(context)(network)).length > 0 &&
+    context.facts.missingFeature("nftables policy") !== undefined
+  );
+}

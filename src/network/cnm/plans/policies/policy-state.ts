@@ -1,0 +1,62 @@
+import type { Id, IpAddress } from "../../../../core/index.ts";
+import type { OwnerId, Wanted } from "../../../../linux/reconciler/index.ts";
+import type { PolicyPlan } from "../../../policy-rules/index.ts";
+import type { NetworkRecord } from "../../records/records.ts";
+import type { NetworkMember } from "./member.ts";
+
+/** In-memory policy and flow state. Not persisted across restarts. */
+export interface PolicyState {
+  /** The number of flow watchers per network. */
+  readonly watchers: Map<Id, number>;
+  /** Keyed by sandbox ID. */
+  readonly lookups: Map<Id, SandboxLookups>;
+  /**
+   * Recently disconnected containers, oldest first. They are kept so that lingering connections can still be
+   * attributed to them.
+   */
+  departed: readonly (LocalMembership & { readonly left: number })[];
+  /** Reconciler owner IDs of the policy rules that are currently installed. */
+  readonly owners: Set<OwnerId>;
+  planned: CachedPlans | undefined;
+  /** Incremented whenever {@link watchers} changes. */
+  revision: number;
+  /** Resolves when the policy update in progress finishes, if there is one. Never rejects. */
+  changing: Promise<void> | undefined;
+}
+
+/** The most recently computed policy plans. */
+export interface CachedPlans {
+  /** Cache key: the sum of the record and watcher revisions at planning time. */
+  readonly revision: number;
+  readonly wanted: Map<OwnerId, readonly Wanted[]>;
+  readonly byNetwork: ReadonlyMap<Id, PolicyPlan>;
+  /** Keyed by endpoint ID. */
+  readonly memberships: ReadonlyMap<Id, LocalMembership>;
+}
+
+export interface LocalMembership {
+  readonly network: NetworkRecord;
+  readonly member: NetworkMember;
+}
+
+/** A sandbox's external DNS lookups. Both maps are ordered oldest first. */
+export interface SandboxLookups {
+  /** The names that resolved to each address. */
+  readonly names: Map<IpAddress, readonly string[]>;
+  /** How often each name was denied, and when it was first denied (Unix time in ms). */
+  readonly denied: Map<string, { readonly count: number; readonly first: number }>;
+  /** The number of denials that were not recorded. */
+  lost: number;
+}
+
+export function newPolicyState(): PolicyState {
+  return {
+    watchers: new Map(),
+    lookups: new Map(),
+    departed: [],
+    owners: new Set(),
+    planned: undefined,
+    revision: 0,
+    changing: undefined,
+  };
+}
