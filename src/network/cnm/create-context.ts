@@ -57,6 +57,9 @@ export function createContext(
     else if (event.event === "removal-failed")
       for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
   });
+  const onDone = () => {
+    if (context.operations.running + context.background.size === 0) deps.onIdle?.(context);
+  };
   const context: CnmContext = {
     store: new LazyStore(deps.store, deps.clock, (error) =>
       events.emit({ event: "write-failed", what: "store", error }),
@@ -74,8 +77,11 @@ export function createContext(
     random: deps.random,
     events,
     locks: new KeyedLock(),
-    operations: new Operations(deps.clock),
-    background: new Background((what, error) => events.emit({ event: "removal-failed", what, error })),
+    operations: new Operations(deps.clock, onDone),
+    background: new Background(
+      (what, error) => events.emit({ event: "removal-failed", what, error }),
+      onDone,
+    ),
     otherFirewalls: {
       chains: [],
       uplinkBridges: [],

@@ -20,6 +20,7 @@ import { HostPolicies, PolicyFollower } from "../../../src/policy/index.ts";
 import { TaskAgent } from "../../../src/services/agent/task-agent.ts";
 import { bypassRpc } from "../../../src/services/firewall-warnings.ts";
 import { FakeHostFacts, FakeHostKernel } from "../../network/cnm/dry-run/fake-host.ts";
+import { ReplanCheck } from "../../network/cnm/replan-check.ts";
 import { ResourceLedger } from "../../network/cnm/resource-ledger.ts";
 import { fakeHostBase, type WorldBase, type WorldDeps } from "../../network/cnm/world.ts";
 import { noSecretFiles } from "../../services/agent/no-secret-files.ts";
@@ -220,6 +221,7 @@ export class MemoryHost {
 
   #openController(deps: WorldDeps, node: ClusterNode, life: DaemonLife): Promise<Controller> {
     const { drivers = [], ipamDrivers = [] } = this.#cluster.driversOf(this);
+    const replans = new ReplanCheck();
     return Controller.assemble(
       {
         ...deps,
@@ -237,8 +239,10 @@ export class MemoryHost {
         keepBridgeNetfilter: true,
         onClose: [],
         onPurge: [],
+        onIdle: (context) => life.isDead || replans.check(context),
       },
       (event) => {
+        replans.onEvent(event);
         node.handleEvent(event);
         this.#log(life, "event", event.event, "error" in event ? event.error : "");
       },

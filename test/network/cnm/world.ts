@@ -36,6 +36,7 @@ import { MemoryPortProxies } from "../ports/memory-port-proxies.ts";
 import { seededRandom, TestClock } from "./deterministic.ts";
 import { FakeHostFacts, FakeHostKernel } from "./dry-run/fake-host.ts";
 import { type HostAdmin, LinuxAdmin, MemoryAdmin } from "./host-admin.ts";
+import { ReplanCheck } from "./replan-check.ts";
 import { ResourceLedger } from "./resource-ledger.ts";
 
 const resolvConf = "nameserver 192.0.2.53\nnameserver 127.0.0.1\nsearch example.org\noptions timeout:2\n";
@@ -101,6 +102,7 @@ export class World {
     const deps = await this.#base.open();
     this.#deps = deps;
     const { kernel = (one) => one, store = (one) => one, drivers, pools } = this.#options;
+    const replans = new ReplanCheck();
     this.#controller = await Controller.assemble(
       {
         root: this.#base.root,
@@ -124,11 +126,15 @@ export class World {
         random: this.#random,
         onClose: [() => deps.close()],
         onPurge: [],
+        onIdle: replans.check,
         watchLookups: (listener) => {
           this.notifyLookup = listener;
         },
       },
-      (event) => this.events.push(event),
+      (event) => {
+        replans.onEvent(event);
+        this.events.push(event);
+      },
     );
     return this.#controller;
   }

@@ -26,10 +26,13 @@ export class Operations {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #running = new Set<Promise<unknown>>();
   readonly #counters = new Map<Verb, DurationCounter>();
+  readonly #onDone: () => void;
   #ended = false;
 
-  constructor(clock: Pick<Clock, "monotonic">) {
+  /** `onDone` is called after each operation. */
+  constructor(clock: Pick<Clock, "monotonic">, onDone = () => {}) {
     this.#clock = clock;
+    this.#onDone = onDone;
   }
 
   /** Counts and durations per operation. Operations that never ran are omitted. */
@@ -50,6 +53,7 @@ export class Operations {
       return await running;
     } finally {
       this.#running.delete(running);
+      this.#onDone();
     }
   }
 
@@ -82,8 +86,11 @@ export class Background {
   readonly #running = new Map<string, Promise<unknown>>();
   readonly #failures = new Map<string, unknown>();
   readonly #onFailure: (key: string, error: unknown) => void;
+  readonly #onDone: () => void;
 
-  constructor(onFailure: (key: string, error: unknown) => void) {
+  /** `onDone` is called after each job. */
+  constructor(onFailure: (key: string, error: unknown) => void, onDone = () => {}) {
+    this.#onDone = onDone;
     this.#onFailure = onFailure;
   }
 
@@ -101,6 +108,7 @@ export class Background {
       })
       .finally(() => {
         if (this.#running.get(key) === running) this.#running.delete(key);
+        this.#onDone();
       });
     this.#running.set(key, running);
   }

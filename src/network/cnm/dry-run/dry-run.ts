@@ -82,6 +82,7 @@ export async function dryRunDeps(deps: ControllerDeps, context: CnmContext): Pro
       onPurge: [],
       threads: {},
       watchLookups: undefined,
+      onIdle: undefined,
       subscribe: () => {},
     },
     begin: () => {
