@@ -1,7 +1,7 @@
 import type { EndpointConfig } from "../api/index.ts";
 import { deepEqual, type IpAddress, WeftError } from "../core/index.ts";
-import type { Controller, Endpoint } from "../network/cnm/index.ts";
-import type { PortBinding } from "../network/ports/index.ts";
+import { type Controller, type Endpoint, isConnected } from "../network/cnm/index.ts";
+import { type PortBinding, parsePortSpecs } from "../network/ports/index.ts";
 import { type ContainerRecord, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
@@ -63,8 +63,8 @@ export class ContainerNetworks {
     const sandbox = this.#openSandboxes.get(record.id);
     const others = record.networks.filter(({ Network }) => Network !== network.name);
     // After the host leaves a cluster, containers lose their overlay endpoints but still list the networks.
-    const isConnected = sandbox?.endpoints().some(({ networkId }) => networkId === network.id) ?? true;
-    if (isConnected && others.length < record.networks.length) {
+    const hasEndpoint = sandbox?.endpoints().some(({ networkId }) => networkId === network.id) ?? true;
+    if (hasEndpoint && others.length < record.networks.length) {
       throw new WeftError(
         "ENDPOINT_EXISTS",
         `endpoint with name ${record.name} already exists in network ${network.name}`,
@@ -129,19 +129,19 @@ export class ContainerNetworks {
     const isRenamed = name !== record.name;
     if (isRenamed) this.#registry.claim(name, id);
     try {
-      for (const endpoint of sandbox?.endpoints() ?? []) {
-        const own = aliases[this.#controller.network(endpoint.networkId).name];
-        if (own !== undefined) await endpoint.setAliases(own);
-      }
-      if (dns !== undefined) await sandbox?.setDns(dns);
-      if (machines !== undefined) await sandbox?.setConfiguredHosts(machines);
-      if (ports !== undefined) await sandbox?.setPorts(ports);
-      await sandbox?.rename(name);
-      // Setting the labels unblocks the container's traffic, so discover all its interfaces first.
-      // Every engine reports labels after the container starts, when its sysctls are in effect.
-      if (labels !== undefined) await sandbox?.followEngine();
-      if (labels !== undefined)
-        await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), { engineBindings, engineNetworks });
+      await sandbox?.update({
+        name,
+        dns,
+        aliases,
+        configuredHosts: machines,
+        ports: ports && parsePortSpecs(ports),
+        // Every engine reports labels after the container starts, when its sysctls are in effect.
+        ...(labels && {
+          followEngine: true,
+          labels: labelsByOrigin(labels, imageLabels),
+          engine: { engineBindings: engineBindings ?? [], engineNetworks },
+        }),
+      });
       if (!deepEqual(updated, record)) await this.#registry.put(updated);
     } catch (error) {
       if (isRenamed) this.#registry.unclaim(name, id);
@@ -189,10 +189,7 @@ export class ContainerNetworks {
     return this.#controller.networks().flatMap((network) =>
       network
         .endpoints()
-        .filter((endpoint) => {
-          const { join } = endpoint.record();
-          return join === undefined || join.leaving === true;
-        })
+        .filter((endpoint) => !isConnected(endpoint.record()))
         .map((endpoint) => ({ endpoint, network: network.name })),
     );
   }

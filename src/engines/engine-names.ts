@@ -61,16 +61,19 @@ export class EngineNames {
         clients.flatMap(({ scopes }) => scopes),
       );
       for (const { sandbox, scopes } of clients)
-        await sandbox.setEngineNames(namesIn(scopes, containers)).catch((error: unknown) => {
-          if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error; // the container may have exited
-        });
+        await sandbox
+          .update({ engine: { engineNames: namesIn(scopes, containers) } })
+          .catch((error: unknown) => {
+            if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error; // the container may have exited
+          });
     });
   }
 
   /** Releases the DNS queries of the container in `netns`, because its engine's API is unavailable. */
   async skip(netns: string): Promise<void> {
     const sandbox = this.#controller.sandboxes().find((one) => one.info().externalNetns === netns);
-    if (sandbox !== undefined && awaitsEngineNames(sandbox.info())) await sandbox.setEngineNames([]);
+    if (sandbox !== undefined && awaitsEngineNames(sandbox.info()))
+      await sandbox.update({ engine: { engineNames: [] } });
   }
 
   /** Returns a container's scopes in order of precedence: its project, then its engine networks. */

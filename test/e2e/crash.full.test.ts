@@ -106,7 +106,7 @@ async function assertStoreClean(host: TestHost): Promise<void> {
   const deleting = [...networks, ...endpoints, ...sandboxes].filter(({ state }) => state === "deleting");
   assert.deepEqual(deleting, []);
   assert.deepEqual(
-    endpoints.filter(({ join: joined }) => joined?.leaving === true),
+    endpoints.filter(({ state }) => state === "leaving"),
     [],
   );
 }

@@ -15,4 +15,4 @@ export {
   type Wanted,
 } from "./object.ts";
 export * from "./reconciler.ts";
-export type { ReconcilerEvent } from "./removals.ts";
+export type { Applied, ReconcilerEvent } from "./removals.ts";

@@ -435,7 +435,7 @@ function identitiesOfSteps(steps: readonly ReconcileStep[]): readonly Identity[]
 }
 
 /** The result of a teardown that failed before its first step. */
-function failedTeardown(error: unknown): Applied {
+export function failedTeardown(error: unknown): Applied {
   const removed = Promise.reject(error);
   removed.catch(() => {}); // avoids an unhandled rejection if never awaited
   return { removed };
@@ -445,7 +445,7 @@ function failedTeardown(error: unknown): Applied {
  * Builds the TEARDOWN error for a failed rollback. The caller must keep the resource's record until the
  * leftover objects have been removed.
  */
-function rollbackFailed(cause: unknown, errors: readonly unknown[]): WeftError {
+export function rollbackFailed(cause: unknown, errors: readonly unknown[]): WeftError {
   const reasons = errors.map(messageOf).join("; ");
   return new WeftError("TEARDOWN", `${messageOf(cause)}; rollback also failed: ${reasons}`, { cause });
 }

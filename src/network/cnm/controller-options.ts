@@ -8,7 +8,7 @@ import type { Driver, DriverOptions, OverlayFacts } from "../drivers/index.ts";
 import type { FastPathHost, FastPathUnavailable } from "../fast-path/index.ts";
 import type { AddressPoolConfig, IpamDriver } from "../ipam/index.ts";
 import type { HostPorts, PortBinding, PortSockets } from "../ports/index.ts";
-import type { CnmContext } from "./context/context.ts";
+import type { CommitContext } from "./commit/commit-context.ts";
 import type { ControllerEvent } from "./context/events.ts";
 import type { ThreadStats } from "./metrics/stats.ts";
 import type { EngineDirs } from "./plans/engine-files.ts";
@@ -102,7 +102,7 @@ export interface ControllerDeps {
   /** Purge hooks that remove the dependencies' files and mounts from the host. */
   readonly onPurge: readonly (() => unknown)[];
   /** Called whenever the last operation or background job ends. Tests check the plans here. */
-  readonly onIdle?: ((context: CnmContext) => void) | undefined;
+  readonly onIdle?: ((context: CommitContext) => void) | undefined;
   readonly threads?: ThreadStats;
   /** Called once to register a listener for DNS lookups by egress-restricted sandboxes. */
   readonly watchLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;

@@ -13,10 +13,10 @@ import type { HostPart } from "../drivers/index.ts";
 import { FastPath, type FastPathStatus } from "../fast-path/index.ts";
 import { BuiltinAllocator } from "../ipam/index.ts";
 import type { MeshPort, VirtualService } from "../load-balancer/index.ts";
-import { type MeshProblem, setServices } from "./balancing/set-services.ts";
-import { applyFirewallChange } from "./commit/apply.ts";
+import type { MeshProblem } from "./balancing/mesh.ts";
+import { setServices } from "./balancing/set-services.ts";
 import { ConnectionLimit } from "./conntrack/connection-limit.ts";
-import type { CnmContext } from "./context/context.ts";
+import type { RecoveryContext } from "./context/context.ts";
 import type { ControllerEvent } from "./context/events.ts";
 import type { Verb } from "./context/operations.ts";
 import { openDeps } from "./controller-deps.ts";
@@ -35,7 +35,6 @@ import { moveEngineFiles, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
 import type { EngineDirs } from "./plans/engine-files.ts";
-import { driverPlans } from "./plans/network-plan.ts";
 import { recordLookup } from "./policies/lookups.ts";
 import { Policies } from "./policies/policies.ts";
 import { maintainVerdictCache } from "./policies/verdict-cache.ts";
@@ -43,6 +42,7 @@ import { findBypasses, listBypasses, publicPortsOf } from "./published-ports/fir
 import { AppRecords } from "./records/app-records.ts";
 import { networkOf } from "./records/lookups.ts";
 import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/records.ts";
+import { isLive } from "./records/tables.ts";
 import { type HostDrift, hostDrifts, lostPortDrifts, type Unrepaired } from "./recovery/drift.ts";
 import { hostLock } from "./recovery/interrupted-removals.ts";
 import { removeDriverPlans, repairHost } from "./recovery/repair-host.ts";
@@ -87,7 +87,7 @@ export class Controller {
   readonly drivers: HostDrivers;
   /** @internal */
   readonly connectionLimit: ConnectionLimit;
-  readonly #context: CnmContext;
+  readonly #context: RecoveryContext;
   readonly #deps: ControllerDeps;
   readonly #allocator: BuiltinAllocator;
   readonly #kernel: CountedKernel;
@@ -107,7 +107,7 @@ export class Controller {
         ...deps,
         host: deps.fastPath,
         isCountingFlows: () => this.#context.policyState.watchers.size > 0,
-        updateUplinks: () => this.#run(() => applyFirewallChange(this.#context)),
+        updateUplinks: () => this.#run(async () => void (await this.#context.replan({ firewalls: true }))),
         onError: (error) => this.events.emit({ event: "follow-failed", what: "fast path", error }),
       });
     const inner = { ...deps, kernel: this.#fastPath?.invalidating(this.#kernel) ?? this.#kernel };
@@ -193,7 +193,7 @@ export class Controller {
 
   /** Returns all networks, oldest first. */
   networks(): readonly Network[] {
-    const records = [...this.#context.tables.networks.all()].filter(({ state }) => state !== "deleting");
+    const records = [...this.#context.tables.networks.all()].filter(isLive);
     return records.sort((a, b) => a.created - b.created).map((record) => new Network(this.#context, record));
   }
 
@@ -262,7 +262,7 @@ export class Controller {
    * @internal
    */
   remotes(network: Id): readonly RemoteRecord[] {
-    return this.#context.tables.remotes.of(network);
+    return this.#context.tables.remotesOn(network);
   }
 
   /**
@@ -307,10 +307,8 @@ export class Controller {
    * @internal
    */
   async planHost(part: HostPart): Promise<void> {
-    await this.#run(async () => {
-      await this.#context.reconciler.change(driverPlans(this.#context, [part]));
-      if (part === "wireguard") await applyFirewallChange(this.#context); // a relay forwards packets
-    });
+    const firewalls = part === "wireguard"; // a relay forwards packets
+    await this.#run(() => this.#context.replan({ local: [{ plan: "drivers", part }], firewalls }));
   }
 
   /**
@@ -465,7 +463,7 @@ export class Controller {
   /** Throws TEARDOWN if any records remain. The next startup needs them to retry the removal. */
   #assertPurged(): void {
     const { networks, endpoints, sandboxes } = this.#context.tables;
-    const remaining = [...networks.ids(), ...endpoints.ids(), ...sandboxes.ids()].length;
+    const remaining = networks.size + endpoints.size + sandboxes.size;
     if (remaining > 0)
       throw new WeftError(
         "TEARDOWN",

@@ -2,14 +2,16 @@ import { type Events, KeyedBatches, KeyedLock } from "../../core/index.ts";
 import { identityOf } from "../../linux/kernel/index.ts";
 import { type Changes, type Journal, Reconciler } from "../../linux/reconciler/index.ts";
 import { asIpamDriver, type BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
+import { applyPlans } from "./commit/apply.ts";
+import { commit } from "./commit/commit.ts";
+import { policyChanges } from "./commit/policy-changes.ts";
 import { StaleFlows } from "./commit/stale-flows.ts";
-import type { CnmContext } from "./context/context.ts";
+import type { CnmContext, RecoveryContext } from "./context/context.ts";
 import type { ControllerEvent } from "./context/events.ts";
 import { Background, Operations } from "./context/operations.ts";
 import type { ControllerDeps } from "./controller-options.ts";
 import { driversOf } from "./drivers.ts";
 import { nameOfOwner } from "./plans/owners.ts";
-import { policyChanges } from "./plans/policies/policy-plans.ts";
 import { newPolicyState } from "./plans/policies/policy-state.ts";
 import { LazyStore } from "./records/lazy-store.ts";
 import { RootPaths } from "./records/root-dir.ts";
@@ -22,7 +24,7 @@ export function createContext(
   journal: Journal,
   allocator: BuiltinAllocator,
   listeners: Events<ControllerEvent>,
-): CnmContext {
+): RecoveryContext {
   const paths = new RootPaths(deps.root);
   const { netnsDir, fileDir } = paths;
   const reconciler = new Reconciler({
@@ -60,7 +62,9 @@ export function createContext(
   const onDone = () => {
     if (context.operations.running + context.background.size === 0) deps.onIdle?.(context);
   };
-  const context: CnmContext = {
+  const context: RecoveryContext = {
+    commit: (changes, kind, confirm) => commit(context, changes, kind, confirm),
+    replan: (affected) => applyPlans(context, affected, "roll back"),
     store: new LazyStore(deps.store, deps.clock, (error) =>
       events.emit({ event: "write-failed", what: "store", error }),
     ),
@@ -82,13 +86,9 @@ export function createContext(
       (what, error) => events.emit({ event: "removal-failed", what, error }),
       onDone,
     ),
-    otherFirewalls: {
-      chains: [],
-      uplinkBridges: [],
-      idleBridgeNetfilter: [],
-      owners: new Set(),
-      failed: new Set(),
-    },
+    otherFirewalls: { chains: [], uplinkBridges: [], idleBridgeNetfilter: [] },
+    firewallOwners: new Map(),
+    writing: new Set(),
     keepBridgeNetfilter: deps.keepBridgeNetfilter,
     fastPathPrograms: deps.fastPathPrograms,
     engineDirs: deps.engineDirs ?? {},

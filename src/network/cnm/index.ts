@@ -35,6 +35,7 @@ export type { Policies, ScopedPolicies } from "./policies/policies.ts";
 export { bypassWarning, describeBypass, FirewallBypass } from "./published-ports/firewall-bypass.ts";
 export type { AppRecords } from "./records/app-records.ts";
 export { configuredHosts } from "./records/configured-hosts.ts";
+export { isConnected } from "./records/endpoint-state.ts";
 export { checkHostname, checkName, findIgnoringCase, isName } from "./records/names.ts";
 export type {
   ContainerLabels,

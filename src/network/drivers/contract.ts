@@ -270,9 +270,8 @@ export interface DriverChanges {
   ): Promise<JoinResult>;
   leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   /**
-   * Called when the endpoint becomes its sandbox's default gateway, and undone by
-   * `revokeExternalConnectivity`. After a crash, an imperative driver may receive a revoke without a matching
-   * program call.
+   * Tells an imperative driver that the endpoint has become its sandbox's default gateway. Undone by
+   * `revokeExternalConnectivity`. After a crash, a revoke may arrive without a matching program call.
    */
   programExternalConnectivity(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   revokeExternalConnectivity(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;

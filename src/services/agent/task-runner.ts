@@ -286,7 +286,7 @@ async function whileHealthy(
   if (task.status.state !== "running" && !mayReturn(task)) {
     context.report({ State: "starting", Message: "" });
     const isConnected = () =>
-      container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
+      container.endpoints().filter((endpoint) => endpoint.record().state === "connected").length >=
       task.container.Networks.length;
     const times = { timeoutMs: readyTimeoutMs, intervalMs: startPollMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))

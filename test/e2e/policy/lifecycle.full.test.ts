@@ -65,7 +65,7 @@ test("blocks a container's traffic until its labels are available for policy mat
       [await Promise.all(probes), await outside.ask("heard", {})],
       [probes.map(() => "timeout"), []],
     );
-    await api.sandbox.setLabels({ given: { role: "api" }, ofImage: {} });
+    await api.sandbox.update({ labels: { given: { role: "api" }, ofImage: {} } });
     const assertEnforced = async () => {
       for (const family of families) await api.agent.reach(server[family]);
       assert.deepEqual(

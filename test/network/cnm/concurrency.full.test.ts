@@ -87,7 +87,9 @@ function checkRecords(world: World): void {
   const networks = records<NetworkRecord>(world, "networks/");
   const endpoints = records<EndpointRecord>(world, "endpoints/");
   const sandboxes = records<SandboxRecord>(world, "sandboxes/");
-  for (const { state, name } of [...networks, ...endpoints]) assert.equal(state, "ready", name);
+  for (const { state, name } of networks) assert.equal(state, "ready", name);
+  for (const { state, name, join } of endpoints)
+    assert.equal(state, join ? "connected" : "disconnected", name);
   const owned = new Set<string>();
   for (const endpoint of endpoints) {
     assert.ok(networks.some(({ id }) => id === endpoint.network));

@@ -1,26 +1,12 @@
 import assert from "node:assert/strict";
 import { deepEqual } from "../../../src/core/index.ts";
 import type { OwnerId, Wanted } from "../../../src/linux/reconciler/index.ts";
-import type { CnmContext } from "../../../src/network/cnm/context/context.ts";
+import type { CommitContext } from "../../../src/network/cnm/commit/commit-context.ts";
+import { policyChanges } from "../../../src/network/cnm/commit/policy-changes.ts";
 import type { ControllerEvent } from "../../../src/network/cnm/index.ts";
-import { endpointPlan } from "../../../src/network/cnm/plans/endpoint-plan.ts";
-import { networkPlan } from "../../../src/network/cnm/plans/network-plan.ts";
-import {
-  endpointOwner,
-  nameOfOwner,
-  networkOwner,
-  remoteOwner,
-  sandboxOwner,
-} from "../../../src/network/cnm/plans/owners.ts";
-import { policyChanges } from "../../../src/network/cnm/plans/policies/policy-plans.ts";
-import { remotePlan } from "../../../src/network/cnm/plans/remote-plan.ts";
-import {
-  hostResolverOwner,
-  hostResolverPlan,
-} from "../../../src/network/cnm/plans/resolver/host-resolver.ts";
-import { sandboxPlan } from "../../../src/network/cnm/plans/sandbox-plan.ts";
-import { connectedSandbox, servicePlans } from "../../../src/network/cnm/plans/services/service-plans.ts";
-import { attachmentsOf } from "../../../src/network/cnm/records/lookups.ts";
+import { firewallPlans } from "../../../src/network/cnm/plans/firewall-plan.ts";
+import { nameOfOwner } from "../../../src/network/cnm/plans/owners.ts";
+import { allPlans, Planner } from "../../../src/network/cnm/plans/planner.ts";
 
 /**
  * Checks that the reconciler's desired state is what a restart would plan from the same records. A difference
@@ -31,7 +17,7 @@ export class ReplanCheck {
   readonly #rejected = new Set<string>();
   #checkedRevision: number | undefined;
 
-  readonly check = (context: CnmContext): void => {
+  readonly check = (context: CommitContext): void => {
     if (this.#checkedRevision === context.tables.revision) return;
     this.#checkedRevision = context.tables.revision;
     try {
@@ -48,7 +34,7 @@ export class ReplanCheck {
     if (event.event === "follow-failed") this.#rejected.add(event.what);
   }
 
-  #compare(context: CnmContext): void {
+  #compare(context: CommitContext): void {
     const { desired } = context.reconciler;
     const replanned = replan(context);
     const current = [...desired.owners()].filter((owner) => !/^(host|driver|policy):/.test(owner));
@@ -62,20 +48,14 @@ export class ReplanCheck {
   }
 }
 
-function replan(context: CnmContext): ReadonlyMap<OwnerId, readonly Wanted[]> {
-  const { networks, endpoints, sandboxes, remotes, services } = context.tables;
-  const plans = new Map([
-    ...servicePlans(context, [...services.all()]),
+function replan(context: CommitContext): ReadonlyMap<OwnerId, readonly Wanted[]> {
+  const planner = new Planner(context);
+  return new Map([
+    // The drivers' host-wide plans follow the cluster's settings, not the records.
+    ...allPlans(context)
+      .filter(({ plan }) => plan !== "drivers")
+      .flatMap((ref) => planner.plan(ref)),
+    ...firewallPlans(context),
     ...policyChanges(context, new Map()),
   ]);
-  for (const one of networks.all())
-    if (one.state !== "deleting" && !one.configOnly)
-      plans.set(networkOwner(one.id), networkPlan(context, one));
-  for (const one of sandboxes.all())
-    if (one.state !== "deleting")
-      plans.set(sandboxOwner(one.id), sandboxPlan(context, one, attachmentsOf(context, one.id)));
-  for (const one of endpoints.all())
-    if (connectedSandbox(one) !== undefined) plans.set(endpointOwner(one.id), endpointPlan(context, one));
-  for (const one of remotes.all()) plans.set(remoteOwner(one.id), remotePlan(context, one));
-  return plans.set(hostResolverOwner, hostResolverPlan(context));
 }

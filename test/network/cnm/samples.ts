@@ -62,35 +62,24 @@ export function endpointRecord(
     readonly priority?: number;
     readonly gateways?: readonly string[];
     readonly advertised?: readonly Family[];
-    readonly leaving?: true;
-    readonly state?: EndpointRecord["state"];
   } = {},
 ): EndpointRecord {
-  const { addresses = [], sandbox, order = 1, priority = 0, gateways = [], state = "ready" } = overrides;
-  const { advertised, leaving } = overrides;
-  return {
+  const { addresses = [], sandbox, order = 1, priority = 0, gateways = [], advertised } = overrides;
+  const fields = {
     id: idOf(`${network}/${name}`),
     network: idOf(network),
     name,
-    state,
     addresses: addresses.map((address) => ({ poolId: "p", address: parseInterfaceAddress(address) })),
     aliases: [],
     options: {},
-    join:
-      sandbox === undefined
-        ? undefined
-        : {
-            sandbox: idOf(sandbox),
-            ifname: `eth${order}`,
-            order,
-            priority,
-            leaving,
-            result: {
-              gateways: gateways.map(parseAddress),
-              advertised,
-              staticRoutes: [],
-              disableGatewayService: false,
-            },
-          },
   };
+  if (sandbox === undefined) return { ...fields, state: "disconnected" };
+  const result = {
+    gateways: gateways.map(parseAddress),
+    advertised,
+    staticRoutes: [],
+    disableGatewayService: false,
+  };
+  const join = { sandbox: idOf(sandbox), ifname: `eth${order}`, order, priority, result };
+  return { ...fields, state: "connected", join };
 }

@@ -15,6 +15,7 @@ import {
   unmountPrivateDir,
 } from "../../../src/linux/kernel/index.ts";
 import { type ControllerDeps, nativeDriverNames } from "../../../src/network/cnm/controller-options.ts";
+import { withOverrides } from "../../../src/network/cnm/dry-run/with-overrides.ts";
 import { Controller, type ControllerEvent } from "../../../src/network/cnm/index.ts";
 import { portHandler } from "../../../src/network/cnm/plans/ports/port-holder.ts";
 import { resolverTableHandler } from "../../../src/network/cnm/plans/resolver/ephemeral-resolver-table.ts";
@@ -107,7 +108,13 @@ export class World {
       {
         root: this.#base.root,
         hostNetnsPath: this.#base.hostNetnsPath,
-        store: store(deps.store),
+        // A crashed controller's timers still run in this process, but its deferred writes must be lost.
+        store: store(
+          withOverrides(deps.store, {
+            transact: (...args) =>
+              this.#deps === deps ? deps.store.transact(...args) : new Promise(() => {}),
+          }),
+        ),
         kernel: kernel(deps.kernel),
         facts: deps.facts,
         handlers: this.resources.handlers(deps.handlers),

@@ -113,7 +113,7 @@ class ScriptedContainer {
     const endpoint = {
       networkId,
       record: () => ({
-        state: this.isConnected ? "ready" : "creating",
+        state: this.isConnected ? "connected" : "connecting",
         addresses: [{ address: "10.0.0.5/24" }],
         join: { backend: this.backend },
       }),

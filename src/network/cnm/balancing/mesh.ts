@@ -34,31 +34,41 @@ export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean 
   );
 }
 
-/** Updates a service record and saves it in the background. The cluster resends it after a crash. */
-export function putService({ tables, store }: CnmContext, service: HostServiceRecord): void {
-  tables.services.set(service);
-  store.transactLater((transaction) => tables.services.save(transaction, service.id));
-}
-
 export interface MeshReservation {
-  /** Whether the reservations changed, so that the service's rules must be recomputed. */
-  readonly isChanged: boolean;
-  /** One error for each port that another process or sandbox is using. */
-  readonly errors: readonly WeftError[];
+  /** The records to commit, one for each service whose ports or sockets changed. */
+  readonly changed: readonly HostServiceRecord[];
+  /** One problem for each port that another process, sandbox or service is using. */
+  readonly problems: readonly MeshProblem[];
 }
 
 /**
- * Reserves a service's host ports, skipping any that are already in use. If another process took a port that
- * the service had open, the port is marked as lost but keeps its NAT rules. Idempotent.
+ * Reserves the services' host ports, skipping any that are already in use. If another process took a port that
+ * a service had open, the port is marked as lost but keeps its NAT rules. Idempotent.
  *
  * With `onlyOpen`, only previously open ports are reserved. This is used at startup, when weft's own sockets
  * (such as WireGuard's) are not bound yet.
  */
 export function reserveMeshPorts(
   context: CnmContext,
-  service: HostServiceRecord,
+  services: readonly HostServiceRecord[],
   { onlyOpen = false } = {},
 ): MeshReservation {
+  const changed = new Map<Id, HostServiceRecord>();
+  const latest = () => Array.from(context.tables.services.all(), (one) => changed.get(one.id) ?? one);
+  const problems = services.flatMap((service) => {
+    const { open, errors, isChanged } = reservePortsOf(context, service, onlyOpen, latest);
+    if (isChanged) changed.set(service.id, { ...service, open });
+    return errors.map((error) => ({ service, error }));
+  });
+  return { changed: [...changed.values()], problems };
+}
+
+function reservePortsOf(
+  context: CnmContext,
+  service: HostServiceRecord,
+  onlyOpen: boolean,
+  allServices: () => readonly HostServiceRecord[],
+) {
   const { lostPorts, events } = context;
   const { id, network } = service;
   const ports = isHostAttached(context, network) ? portsOnHost(context, service) : [];
@@ -70,7 +80,7 @@ export function reserveMeshPorts(
   for (const port of ports) {
     const wasOpen = service.open.some((one) => isSameHostPort(one, port));
     if (onlyOpen && !wasOpen) continue;
-    const conflict = wasOpen ? undefined : conflictFor(context, service, port);
+    const conflict = wasOpen ? undefined : conflictFor(allServices, service, port);
     if (conflict !== undefined) {
       errors.push(conflict);
       continue;
@@ -87,9 +97,8 @@ export function reserveMeshPorts(
   for (const [, { reason }] of newlyLost)
     events.emit({ event: "port-lost", what: serviceOwner(id), error: reason });
   const hasOpened = !deepEqual(open, service.open);
-  if (hasOpened) putService(context, { ...service, open });
   const hasOtherSockets = !deepEqual(reservedForwards(context, ports), reservedBefore);
-  return { isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
+  return { open, isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
 }
 
 /**
@@ -97,13 +106,13 @@ export function reserveMeshPorts(
  * detect this conflict in advance.
  */
 function conflictFor(
-  { tables }: CnmContext,
+  allServices: () => readonly HostServiceRecord[],
   { name }: VirtualService,
   port: OpenMeshPort,
 ): WeftError | undefined {
   const { hostAddress } = port;
   if (hostAddress === undefined) return undefined;
-  const conflict = [...tables.services.all()].find(
+  const conflict = allServices().find(
     (other) => other.name !== name && other.open.some((one) => isSameHostPort(one, port)),
   );
   if (conflict === undefined) return undefined;
@@ -139,4 +148,10 @@ function takenError({ binding, reason }: TakenPort): WeftError {
     `another process is bound to ${formatHostPort(binding)}. It receives no traffic, but connections that need weft's proxy will fail until it exits`,
     { cause: reason },
   );
+}
+
+/** An error that prevented this host from opening or reserving a service's routing mesh port. */
+export interface MeshProblem {
+  readonly service: VirtualService;
+  readonly error: unknown;
 }

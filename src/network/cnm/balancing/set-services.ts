@@ -1,23 +1,17 @@
 import { deepEqual, type Id } from "../../../core/index.ts";
 import { hasMeshPorts, type OpenMeshPort, type VirtualService } from "../../load-balancer/index.ts";
-import { applyServices, flushMeshFlows } from "../commit/sync-backends.ts";
-import { type CnmContext, takeDown } from "../context/context.ts";
-import { programRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
+import { reportIfFailed } from "../commit/apply.ts";
+import type { RecordChanges } from "../commit/save.ts";
+import { meshFlushes } from "../commit/sync-backends.ts";
+import type { CnmContext } from "../context/context.ts";
 import { updateChanged, updateNetworkFacts } from "../host-facts/changed-facts.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
-import { networkPlan } from "../plans/network-plan.ts";
 import { networkOwner } from "../plans/owners.ts";
 import { isMeshed } from "../plans/services/mesh-plan.ts";
 import { driverOf } from "../plans/view.ts";
 import { networkOf } from "../records/lookups.ts";
-import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
-import { isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
-
-/** An error that prevented this host from opening or reserving a service's routing mesh port. */
-export interface MeshProblem {
-  readonly service: VirtualService;
-  readonly error: unknown;
-}
+import type { HostServiceRecord } from "../records/records.ts";
+import { isSameHostPort, type MeshProblem, portsOnHost, reserveMeshPorts } from "./mesh.ts";
 
 /** Guards changes to services and host network attachments. Acquire it before any network lock. */
 export const servicesLock = "services";
@@ -38,8 +32,11 @@ export function setServices(
     const published = wanted.filter(hasMeshPorts);
     const left = leftByMesh(context, published);
     // Do this first, to free ports that may have moved to another service.
-    await applyServices(context, record(context, wanted));
-    for (const service of left) flushMeshFlows(context, service);
+    await commitServices(context, serviceChanges(context, wanted));
+    // Their tasks on the old network have stopped, but gossip may report that too late for the usual flush.
+    const flushes = left.flatMap((service) => meshFlushes(context, service));
+    if (flushes.length > 0)
+      context.background.start("flows of moved ports", () => context.reconciler.runEffects(flushes));
 
     const entries = new Set(published.map(({ network }) => network));
     const problems: MeshProblem[] = [];
@@ -71,12 +68,14 @@ async function openPorts(
   context: CnmContext,
   services: readonly HostServiceRecord[] = [...context.tables.services.all()],
 ): Promise<readonly MeshProblem[]> {
-  const results = services.map((service) => ({ service, ...reserveMeshPorts(context, service) }));
-  await applyServices(
-    context,
-    results.flatMap(({ service, isChanged }) => (isChanged ? [service] : [])),
-  );
-  return results.flatMap(({ service, errors }) => errors.map((error) => ({ service, error })));
+  const { changed, problems } = reserveMeshPorts(context, services);
+  await commitServices(context, { services: changed });
+  return problems;
+}
+
+/** Service records are saved in the background, because the cluster sends them again after a crash. */
+async function commitServices(context: CnmContext, changes: RecordChanges): Promise<void> {
+  reportIfFailed(context, "services", await context.commit(changes, "deferred"));
 }
 
 /**
@@ -91,8 +90,8 @@ function leftByMesh({ tables }: CnmContext, published: readonly VirtualService[]
   );
 }
 
-/** Replaces the service records and returns the services whose rules need updating. */
-function record(context: CnmContext, wanted: readonly VirtualService[]): readonly VirtualService[] {
+/** Returns the changes that replace the current service records with `wanted`. */
+function serviceChanges(context: CnmContext, wanted: readonly VirtualService[]): RecordChanges {
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
   const gone = [...services.all()].filter(({ id }) => !ids.has(id));
@@ -109,15 +108,7 @@ function record(context: CnmContext, wanted: readonly VirtualService[]): readonl
       open: portsOnHost(context, service).filter((port) => wasOpen(service, port)),
     }))
     .filter((service) => !deepEqual(services.get(service.id), service));
-  for (const { id } of gone) {
-    services.remove(id);
-    context.lostPorts.delete(id);
-    context.vipSlots.delete(id);
-    context.store.transactLater((transaction) => services.save(transaction, id));
-  }
-  for (const service of changed) putService(context, service);
-  const shrunk = wanted.filter(({ name }) => gone.some((one) => one.name === name));
-  return [...gone, ...changed, ...shrunk];
+  return { services: changed, removed: { services: gone.map(({ id }) => id) } };
 }
 
 /**
@@ -128,38 +119,17 @@ export async function enterMesh(context: CnmContext, id: Id): Promise<void> {
   if (networkOf(context, id).meshAddresses !== undefined) return;
   await updateNetworkFacts(context, id);
   await context.locks.run(networkOwner(id), async () => {
-    const previous = networkOf(context, id);
+    const network = networkOf(context, id);
+    const { cluster } = driverOf(context, network.driver);
     try {
-      const meshAddresses = await driverOf(context, previous.driver).cluster?.enterMesh(
-        driverNetwork(previous),
-      );
-      const network = await putNetwork(context, { ...previous, meshAddresses });
-      await context.reconciler.change(new Map([[networkOwner(id), networkPlan(context, network)]]));
-      await programRemotes(context, id);
+      const meshAddresses = await cluster?.enterMesh(driverNetwork(network));
+      await context.commit({ networks: [{ ...network, meshAddresses }] });
     } catch (error) {
-      await rollBackAttach(context, previous);
+      cluster?.leaveMesh(driverNetwork(network));
       throw error;
     }
   });
   await updateChanged(context, "now"); // an IPv4-only network now needs IPv6 for the mesh
-  // Add this network's tasks to ports that are already open for another network.
-  const isOpenHere = ({ network, open }: HostServiceRecord) => network === id && open.length > 0;
-  await applyServices(context, [...context.tables.services.all()].filter(isOpenHere));
-}
-
-/** Rolls back a failed {@link enterMesh}. Doesn't await the store, since the disk may be full. */
-function rollBackAttach(context: CnmContext, previous: NetworkRecord): Promise<void> {
-  const { networks } = context.tables;
-  const { id } = previous;
-  if (networks.get(id)?.meshAddresses !== undefined)
-    context.store.transactLater((transaction) =>
-      networks.change(transaction, id, (record) => ({
-        ...record,
-        meshAddresses: networks.get(id)?.meshAddresses,
-      })),
-    );
-  networks.set(previous);
-  return detachHost(context, previous);
 }
 
 /** Detaches the host from a network that no longer needs host access. Requires {@link servicesLock}. */
@@ -167,25 +137,8 @@ export function leaveUnneededMesh(context: CnmContext, id: Id): Promise<void> {
   return context.locks.run(networkOwner(id), async () => {
     const network = context.tables.networks.get(id);
     if (network?.meshAddresses === undefined || network.exposed === true || isMeshed(context, id)) return;
-    await detachHost(context, await putNetwork(context, { ...network, meshAddresses: undefined }));
+    const detached = { ...network, meshAddresses: undefined };
+    await context.commit({ networks: [detached] }, "final");
+    driverOf(context, network.driver).cluster?.leaveMesh(driverNetwork(detached));
   });
-}
-
-async function detachHost(context: CnmContext, network: NetworkRecord): Promise<void> {
-  const { id } = network;
-  await takeDown(
-    context,
-    new Map([[networkOwner(id), networkPlan(context, network)], ...remotesAfterLeave(context, [id])]),
-  );
-  driverOf(context, network.driver).cluster?.leaveMesh(driverNetwork(network));
-}
-
-/** Updates a network record in the store, then in memory. The caller must hold the network lock. */
-export async function putNetwork(
-  { store, tables }: CnmContext,
-  network: NetworkRecord,
-): Promise<NetworkRecord> {
-  await store.transact((transaction) => tables.networks.put(transaction, network));
-  tables.networks.set(network);
-  return network;
 }

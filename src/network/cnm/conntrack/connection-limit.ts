@@ -6,6 +6,7 @@
 import { deepEqual } from "../../../core/index.ts";
 import { connectionLimitObjects } from "../../drivers/index.ts";
 import type { CnmContext } from "../context/context.ts";
+import { connectionLimitOwner } from "../plans/owners.ts";
 import { findOffenders, listSources, owns } from "./sources.ts";
 
 /** How full the conntrack table must be before we block heavy users, and before we evict their entries. */
@@ -17,8 +18,6 @@ const sampleSize = 1000;
 const maxEvictions = 5000;
 /** How long to keep reporting a container or network after it was last blocked. */
 export const offenseMinutes = 10;
-
-const owner = "host:connection limit";
 
 /** Blocks containers that are filling up the host's conntrack table. */
 export class ConnectionLimit {
@@ -46,8 +45,8 @@ export class ConnectionLimit {
       for (const { name } of blocked) this.#reportUntil.set(name, now + offenseMinutes * 60_000);
       for (const [name, until] of this.#reportUntil) if (until <= now) this.#reportUntil.delete(name);
       const wanted = connectionLimitObjects(blocked).map((object) => ({ object }));
-      if (!deepEqual(wanted, reconciler.desired.wantedBy(owner))) {
-        const { removed } = await reconciler.change(new Map([[owner, wanted]]));
+      if (!deepEqual(wanted, reconciler.desired.wantedBy(connectionLimitOwner))) {
+        const { removed } = await this.#context.replan({ local: [{ plan: "connection limit", blocked }] });
         await removed;
       }
       // Evict entries too: a burst can fill the table between checks, and idle TCP entries last five days.

@@ -21,7 +21,7 @@ export function listSources({ tables, drivers, facts }: CnmContext): readonly Tr
     return { id, name: `network ${name}`, subnets: pools.map(({ pool }) => pool) };
   });
   const remotes = networks
-    .flatMap(({ id }) => tables.remotes.of(id))
+    .flatMap(({ id }) => tables.remotesOn(id))
     .map(({ addresses }) => ({ name: `remote endpoint ${addresses[0]}`, addresses }));
   return [...containers, ...remotes, ...networks];
 }

@@ -11,6 +11,7 @@ import {
   WeftError,
 } from "../../../core/index.ts";
 import type { Driver, DriverState, EndpointResult, JoinResult } from "../../drivers/index.ts";
+import type { CommitKind } from "../commit/commit.ts";
 
 /**
  * Calls a driver. Errors other than WeftError are wrapped as ABORTED if the signal was aborted, and as
@@ -135,4 +136,12 @@ function asJson(value: unknown): string {
   } catch {
     return "a value that is not JSON-serializable";
   }
+}
+
+/**
+ * Returns how to commit the record that announces a call to a driver. A plugin keeps its own state, so recovery must
+ * know about a call that a crash interrupts. The built-in drivers keep none, which saves a disk write.
+ */
+export function writeAhead({ capabilities }: Driver): CommitKind {
+  return capabilities.imperative ? "final" : "draft";
 }

@@ -1,9 +1,16 @@
-import type { Id } from "../../../core/index.ts";
-import { networkOwner, sandboxOwner } from "../plans/owners.ts";
-import type { EndpointRecord } from "../records/records.ts";
+// An operation holds the lock of every record that it commits, from the time that it reads it. To avoid deadlock,
+// locks are taken in this order: a name, networks by ID, a sandbox, an endpoint.
+
+import { deepEqual, type Id } from "../../../core/index.ts";
+import type { CommitKind, Committed } from "../commit/commit.ts";
+import { endpointOwner, networkOwner, sandboxOwner } from "../plans/owners.ts";
+import type { ConnectedEndpoint } from "../records/endpoint-state.ts";
+import { sandboxOf } from "../records/lookups.ts";
+import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+import { nameKey } from "../records/tables.ts";
 import type { CnmContext } from "./context.ts";
 
-/** Runs `work` holding the network and sandbox locks. Always lock in this order to avoid deadlock. */
+/** Runs `work` holding the network and sandbox locks. */
 export function withLocks<T>(
   context: CnmContext,
   network: Id,
@@ -17,7 +24,7 @@ export function withLocks<T>(
 export async function withAllLocks<T>(
   context: CnmContext,
   id: Id,
-  work: (endpoints: readonly EndpointRecord[]) => Promise<T>,
+  work: (endpoints: readonly ConnectedEndpoint[]) => Promise<T>,
 ): Promise<T> {
   const networks = [...new Set(context.tables.endpointsIn(id).map(({ network }) => network))].sort();
   const inner = () =>
@@ -31,4 +38,51 @@ export async function withAllLocks<T>(
   const done = await acquire(networks);
   // If the sandbox joined another network while we waited, retry with that network's lock too.
   return done === undefined ? withAllLocks(context, id, work) : done.result;
+}
+
+/** Runs `work` while nothing else can take a network or container name. */
+export function withNameLock<T>(
+  { locks }: CnmContext,
+  of: "network" | "container",
+  name: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  return locks.run(`name of ${of} ${nameKey(name)}`, work);
+}
+
+/**
+ * Commits a change to an endpoint's latest record, if there still is one. A disconnect finishes in the background
+ * without the network's lock, so anything that may overlap with it must use this.
+ */
+export function updateEndpoint(
+  context: CnmContext,
+  id: Id,
+  change: (endpoint: EndpointRecord) => EndpointRecord,
+  kind: CommitKind,
+): Promise<Committed> {
+  return context.locks.run(endpointOwner(id), () => {
+    const endpoint = context.tables.endpoints.get(id);
+    return context.commit({ endpoints: endpoint ? [change(endpoint)] : [] }, kind);
+  });
+}
+
+/** A sandbox and its connected endpoints. */
+export interface SandboxRecords {
+  readonly sandbox: SandboxRecord;
+  readonly endpoints: readonly ConnectedEndpoint[];
+}
+
+/** Commits a change to a sandbox and its endpoints atomically, with all their locks. Throws SANDBOX_NOT_FOUND. */
+export async function changeSandbox(
+  context: CnmContext,
+  id: Id,
+  change: (current: SandboxRecords) => SandboxRecords | Promise<SandboxRecords>,
+): Promise<void> {
+  const { balanced } = await withAllLocks(context, id, async (current) => {
+    const previous = { sandbox: sandboxOf(context, id), endpoints: current };
+    const next = await change(previous);
+    const { sandbox, endpoints } = deepEqual(next, previous) ? previous : next;
+    return context.commit({ sandboxes: [sandbox], endpoints });
+  });
+  await balanced;
 }

@@ -2,6 +2,7 @@ import {
   addressPart,
   type Family,
   familyOf,
+  type Id,
   type IpAddress,
   isWeftError,
   WeftError,
@@ -12,9 +13,10 @@ import type { CnmContext } from "../context/context.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
 import { networkOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
+import { endpointOf, networkOf } from "../records/lookups.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
-import { allocateAddress } from "./allocate-address.ts";
-import { releaseAddresses } from "./remove-endpoint.ts";
+import { allocateAddress, releaseAddresses } from "./allocate-address.ts";
+import type { EndpointOptions } from "./endpoint-options.ts";
 
 /**
  * How long each probe round waits for replies. RFC 5227 calls for several seconds, which is too slow for
@@ -89,7 +91,7 @@ export async function assertHostAddressesFree(
 /**
  * Detects IP conflicts that arise after an endpoint's addresses are probed but before its interface comes up.
  */
-export interface EndpointGuard {
+export interface AddressGuard {
   /** Throws ADDRESS_CONFLICT if another machine has claimed one of the addresses since the probe. */
   readonly check: () => void;
   /** Stops watching for conflicts. Call once the interface is up or the endpoint is discarded. */
@@ -97,19 +99,42 @@ export interface EndpointGuard {
 }
 
 /**
- * Defends an endpoint's addresses after a successful probe: detects new conflicts and responds to other
- * machines' probes. The kernel takes over once the interface is up, which can be slow when many endpoints
- * join concurrently. Throws KernelError.
+ * Probes an endpoint's addresses if its network has a physical link. For a new endpoint, pass its options as `given`,
+ * so that automatic addresses can be replaced. Throws ADDRESS_CONFLICT, ABORTED or KernelError.
+ *
+ * The guard then defends the addresses: it detects new conflicts and responds to other machines' probes. The kernel
+ * takes over once the interface is up, which can be slow when many endpoints join concurrently.
  */
-export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: EndpointRecord): EndpointGuard {
+export async function probeAddresses(
+  context: CnmContext,
+  id: Id,
+  given: EndpointOptions | undefined,
+  signal: AbortSignal | undefined,
+): Promise<AddressGuard | undefined> {
+  const found = endpointOf(context, id);
+  const network = networkOf(context, found.network);
+  const link = probedLink(context, network);
+  if (link === undefined) return undefined;
+  const chosen = ([4, 6] as const).filter((family) => given && given[`ipv${family}Address`] === undefined);
+  const search = {
+    network,
+    link,
+    endpoint: found,
+    chosen,
+    avoidedAddresses: given?.avoidedAddresses,
+    signal,
+  };
+  const endpoint = await withUnusedAddresses(context, search);
+  if (endpoint !== found) await context.commit({ endpoints: [endpoint] }, "draft");
+
   const { macAddress } = endpoint;
-  const guard = facts.guardAddresses(link, {
+  const guard = context.facts.guardAddresses(link, {
     addresses: [...endpoint.addresses.map(ipOf), ...linkLocalOf(endpoint)],
     ours: macAddress === undefined ? [] : [macAddress],
   });
   const check = () => {
-    const [found] = guard.conflicts();
-    if (found !== undefined) throw conflict(link, found);
+    const [first] = guard.conflicts();
+    if (first !== undefined) throw conflict(link, first);
   };
   return { check, stop: () => guard.end() };
 }

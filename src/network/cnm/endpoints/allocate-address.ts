@@ -6,6 +6,7 @@ import {
   type IpAddress,
   isWeftError,
   type MacAddress,
+  runAll,
   WeftError,
 } from "../../../core/index.ts";
 import {
@@ -140,27 +141,15 @@ export function claimGateway(
   return isFree ? { poolId: "", address } : undefined;
 }
 
-/** Throws ADDRESS_IN_USE if another endpoint took the gateway address after {@link claimGateway}. */
-export function assertGatewayFree(
-  context: CnmContext,
-  network: NetworkRecord,
-  { addresses }: Pick<EndpointRecord, "addresses">,
-): void {
-  const gateway = addresses.find(({ poolId }) => poolId === "");
-  const address = gateway && addressPart(gateway.address);
-  if (address !== undefined && ownerOf(context, network, address) !== undefined)
-    throw inUse(context, network, address);
-}
-
 /** Returns the endpoint that owns an address on the network, even if it is being deleted. */
 function ownerOf(
   { tables }: Pick<CnmContext, "tables">,
   network: NetworkRecord,
   address: IpAddress,
 ): EndpointRecord | undefined {
-  return [...tables.endpoints.all()].find(({ network: id, addresses, linkLocal = [] }) => {
+  return tables.endpointsOn(network.id).find(({ addresses, linkLocal = [] }) => {
     const all = [...addresses.map((one) => one.address), ...linkLocal];
-    return id === network.id && all.some((one) => addressPart(one) === address);
+    return all.some((one) => addressPart(one) === address);
   });
 }
 
@@ -187,4 +176,23 @@ export function inUse(
     ipamError === undefined || ipamError.details.address !== undefined ? "" : `: ${ipamError.message}`;
   const detail = use === undefined ? ipamDetail : `: ${address} ${use}`;
   return new WeftError("ADDRESS_IN_USE", `Address already in use${detail}`, { details: { address } });
+}
+
+/** Releases every address, even if some fail, then throws any errors. */
+export async function releaseAddresses(
+  context: CnmContext,
+  network: NetworkRecord,
+  addresses: readonly AddressRecord[],
+): Promise<void> {
+  const ipam = ipamDriverOf(context, network.ipamDriver);
+  await runAll(
+    "release addresses",
+    addresses
+      .filter(({ poolId }) => poolId !== "")
+      .map(
+        ({ poolId, address }) =>
+          () =>
+            ipam.releaseAddress(poolId, addressPart(address)),
+      ),
+  );
 }

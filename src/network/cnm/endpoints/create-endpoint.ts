@@ -1,18 +1,17 @@
 import { familyOf, type Id, type MacAddress, newId, randomMac, WeftError } from "../../../core/index.ts";
-import type { Transaction } from "../../../core/store/index.ts";
 import type { Driver, EndpointResult } from "../../drivers/index.ts";
-import { endpointLeases, writeLease } from "../../ipam/index.ts";
 import { allocateOrWait, type CnmContext, throwIfAborted } from "../context/context.ts";
-import { callDriver, parseEndpointResult } from "../context/driver-calls.ts";
+import { callDriver, parseEndpointResult, writeAhead } from "../context/driver-calls.ts";
 import { findIpamDriver } from "../context/find-driver.ts";
 import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
 import { endpointOwner, networkOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
-import { networkOf } from "../records/lookups.ts";
+import { isDeleted, withoutState } from "../records/endpoint-state.ts";
+import { endpointOf, endpointsUsing, networkOf } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { allocateAddress, claimGateway, claimReserved } from "./allocate-address.ts";
 import { checkEndpoint, type EndpointOptions } from "./endpoint-options.ts";
-import { discardEndpoint } from "./remove-endpoint.ts";
+import { discardIfAllocated, rollBackEndpoint } from "./remove-endpoint.ts";
 
 /**
  * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws
@@ -27,33 +26,20 @@ export function createEndpoint(
   return context.locks.run(networkOwner(networkId), async () => {
     const network = networkOf(context, networkId);
     const allocated = await allocateEndpoint(context, network, name, options);
-    const prepared = await completeEndpoint(context, network, allocated, options.signal);
-    const ready: EndpointRecord = { ...prepared.record, state: "ready" };
     try {
-      await context.store.transact((transaction) => writeEndpoint(context, transaction, network, ready));
+      const created = await createInDriver(context, allocated, options.signal);
+      await context.commit({ endpoints: [{ ...withoutState(created), state: "disconnected" }] });
     } catch (error) {
-      await prepared.discard();
+      await rollBackEndpoint(context, allocated.id, error);
       throw error;
     }
-    context.tables.setEndpoint(ready);
-    return ready;
+    return endpointOf(context, allocated.id);
   });
 }
 
 /**
- * An endpoint whose resources have been allocated. It has not been persisted yet, unless its driver has side
- * effects.
- */
-export interface PreparedEndpoint {
-  readonly record: EndpointRecord;
-  /** Discards the endpoint. Failures are reported as events. */
-  readonly discard: () => Promise<void>;
-}
-
-/**
- * Validates a new endpoint's options and allocates its name and addresses, without persisting it or calling
- * the driver. The caller must hold the network lock. The network cannot be deleted until
- * {@link completeEndpoint} or {@link discardEndpoint} is called.
+ * Validates a new endpoint's options, and allocates its name and addresses. The endpoint exists only in memory, in
+ * state `allocated`. The caller must hold the network lock.
  */
 export async function allocateEndpoint(
   context: CnmContext,
@@ -62,74 +48,62 @@ export async function allocateEndpoint(
   options: EndpointOptions,
 ): Promise<EndpointRecord> {
   throwIfAborted(options.signal);
-  const { linkLocal, wanted, macAddress } = checkEndpoint(context, network, name, options);
-  const driver = driverOf(context, network.driver);
-  await checkEndpointLimit(context, network, driver);
+  const { linkLocal, wanted, macAddress: requestedMac } = checkEndpoint(context, network, name, options);
+  await checkEndpointLimit(context, network, driverOf(context, network.driver));
   await findIpamDriver(context, network.ipamDriver);
   const id = options.id ?? newId(context.random);
   if (context.tables.endpoints.get(id) !== undefined)
     throw new WeftError("ENDPOINT_EXISTS", `endpoint ${id} already exists`);
-  const mac = macAddress ?? (await newMacAddress(context, network));
-  context.tables.claimEndpointName(network, name, id);
-  let record: EndpointRecord = {
+  const macAddress = requestedMac ?? (await newMacAddress(context, network));
+  context.tables.assertEndpointNameFree(network, name);
+
+  let endpoint: EndpointRecord = {
     id,
     network: network.id,
     name,
-    state: "creating",
+    state: "allocated",
     addresses: [],
     ...(linkLocal.length === 0 ? {} : { linkLocal }),
-    macAddress: mac,
+    macAddress,
     aliases: [...(options.aliases ?? [])],
     options: { ...options.options },
   };
+  await context.commit({ endpoints: [endpoint] }, "draft");
   try {
     for (const [family, requested] of wanted) {
-      const request = { ...options, requested, macAddress: record.macAddress };
       const take = async () =>
         claimGateway(context, network, requested) ??
         claimReserved(context, network, requested) ??
-        (await allocateAddress(context, network, family, request));
+        (await allocateAddress(context, network, family, { ...options, requested, macAddress }));
       const address = await allocateOrWait(context, take);
-      if (address !== undefined) record = { ...record, addresses: [...record.addresses, address] };
+      if (address === undefined) continue;
+      endpoint = { ...endpoint, addresses: [...endpoint.addresses, address] };
+      await context.commit({ endpoints: [endpoint] }, "draft");
     }
-    return record;
+    return endpoint;
   } catch (error) {
-    await discardEndpoint(context, network, record);
+    await discardIfAllocated(context, id);
     throw error;
   }
 }
 
 /**
- * Calls the driver's createEndpoint for an allocated endpoint, and discards the endpoint on failure. `ports`
- * are the sandbox's ports, if known. The caller must hold the network lock.
+ * Calls the driver's createEndpoint for an allocated endpoint, and returns the record with any addresses that the
+ * driver assigned. `ports` are the sandbox's ports, if known. The caller must hold the network lock.
  */
-export async function completeEndpoint(
+export async function createInDriver(
   context: CnmContext,
-  network: NetworkRecord,
   allocated: EndpointRecord,
   signal: AbortSignal | undefined,
   ports?: SandboxRecord["ports"],
-): Promise<PreparedEndpoint> {
+): Promise<EndpointRecord> {
+  const network = networkOf(context, allocated.network);
   const driver = driverOf(context, network.driver);
-  let record = allocated;
-  let called = false;
-  const discard = () => discardEndpoint(context, network, record, called);
-  try {
-    if (driver.capabilities.imperative)
-      await context.store.transact((transaction) => writeEndpoint(context, transaction, network, allocated));
-    called = true;
-    const result = await callDriver(
-      driver,
-      "createEndpoint",
-      () => driver.createEndpoint(driverNetwork(network), driverEndpoint(allocated, ports), signal),
-      signal,
-    );
-    record = { ...record, ...mergeAddresses(driver, record, parseEndpointResult(driver, result)) };
-    return { record, discard };
-  } catch (error) {
-    await discard();
-    throw error;
-  }
+  const creating: EndpointRecord = { ...withoutState(allocated), state: "creating" };
+  await context.commit({ endpoints: [creating] }, writeAhead(driver));
+  const call = () => driver.createEndpoint(driverNetwork(network), driverEndpoint(creating, ports), signal);
+  const result = parseEndpointResult(driver, await callDriver(driver, "createEndpoint", call, signal));
+  return { ...creating, ...mergeAddresses(driver, creating, result) };
 }
 
 /** Returns a random MAC address for a new endpoint, or undefined if the driver assigns it. */
@@ -146,15 +120,15 @@ export async function newMacAddress(
 
 /** Waits for pending deletions, then throws NETWORK_FULL if the network is at its endpoint limit. */
 async function checkEndpointLimit(
-  { tables, background }: CnmContext,
+  context: CnmContext,
   network: NetworkRecord,
   driver: Driver,
 ): Promise<void> {
   const limit = driver.endpointLimit?.(driverNetwork(network));
   if (limit === undefined) return;
-  for (const { id, network: networkId, state } of [...tables.endpoints.all()])
-    if (networkId === network.id && state === "deleting") await background.settled(endpointOwner(id));
-  const names = [...tables.endpointsOf(network.id).keys()];
+  for (const { id } of context.tables.endpointsOn(network.id).filter(isDeleted))
+    await context.background.settled(endpointOwner(id));
+  const names = endpointsUsing(context, network.id).map(({ name }) => name);
   if (names.length < limit) return;
   throw new WeftError(
     "NETWORK_FULL",
@@ -190,16 +164,4 @@ function mergeAddresses(
     else if (given.address !== address) fail("address", given.address, address);
   }
   return { addresses, macAddress: record.macAddress ?? result.macAddress };
-}
-
-/** Writes an endpoint's record and address leases. */
-export function writeEndpoint(
-  { tables }: CnmContext,
-  transaction: Transaction,
-  network: NetworkRecord,
-  record: EndpointRecord,
-): void {
-  tables.endpoints.put(transaction, record);
-  for (const lease of endpointLeases(network.ipamDriver, record.id, record.addresses))
-    writeLease(transaction, lease);
 }

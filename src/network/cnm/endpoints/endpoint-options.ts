@@ -18,10 +18,10 @@ import type { Driver } from "../../drivers/index.ts";
 import { type CnmContext, throwIfAborted } from "../context/context.ts";
 import { endpointOption, interfaceSysctls } from "../plans/sysctl-options.ts";
 import { driverOf } from "../plans/view.ts";
-import { attachmentsOf } from "../records/lookups.ts";
+import { attachmentsOf, endpointsUsing } from "../records/lookups.ts";
 import { checkInterfaceName, checkName } from "../records/names.ts";
 import type { EndpointRecord, Handover, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import type { Tables } from "../records/tables.ts";
+import type { ReadonlyTables } from "../records/tables.ts";
 import { inUse } from "./allocate-address.ts";
 
 /** Options for creating an endpoint. */
@@ -162,8 +162,8 @@ const linkLocalLength = { 4: 16, 6: 64 } as const;
  * Parses an endpoint's additional link-local addresses. Throws INVALID_ADDRESS, INVALID_OPTION, or
  * ADDRESS_IN_USE if another endpoint on the network uses one.
  */
-export function linkLocalAddresses(
-  tables: Tables,
+function linkLocalAddresses(
+  tables: ReadonlyTables,
   network: NetworkRecord,
   wanted: readonly string[],
 ): readonly InterfaceAddress[] {
@@ -171,8 +171,7 @@ export function linkLocalAddresses(
   if (addresses.length === 0) return addresses;
   if (new Set(addresses).size < addresses.length)
     throw new WeftError("ADDRESS_IN_USE", "Address already in use");
-  for (const id of tables.endpointsOf(network.id).values()) {
-    const others = tables.endpoints.get(id)?.linkLocal ?? [];
+  for (const { linkLocal: others = [] } of endpointsUsing({ tables }, network.id)) {
     const taken = others.find((address) => addresses.includes(address));
     if (taken !== undefined) throw inUse({ tables }, network, addressPart(taken));
   }

@@ -1,6 +1,5 @@
 import {
   addressPart,
-  deepEqual,
   familyOf,
   type Id,
   type InterfaceAddress,
@@ -8,18 +7,14 @@ import {
   type MacAddress,
 } from "../../../core/index.ts";
 import type { Backend } from "../../load-balancer/index.ts";
-import { admitBackend, prepareBackend, syncBackends } from "../commit/sync-backends.ts";
 import type { CnmContext } from "../context/context.ts";
-import { followDisabledIpv6 } from "../host-facts/changed-facts.ts";
 import { activeAddresses } from "../plans/disabled-ipv6.ts";
 import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
-import { endpointPlan } from "../plans/endpoint-plan.ts";
-import { endpointOwner, networkOwner } from "../plans/owners.ts";
-import { asServing, connectedSandbox } from "../plans/services/service-plans.ts";
 import { driverOf } from "../plans/view.ts";
+import { isConnected } from "../records/endpoint-state.ts";
 import { endpointOf, networkOf } from "../records/lookups.ts";
-import { checkName } from "../records/names.ts";
 import type { EndpointRecord } from "../records/records.ts";
+import { setAliases, setBackend } from "./change-endpoint.ts";
 import { connect } from "./connect.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
@@ -67,7 +62,7 @@ export class Endpoint {
     const record = endpointOf(this.#context, this.id);
     const network = networkOf(this.#context, record.network);
     const { id, name, macAddress, aliases } = record;
-    const join = record.join?.leaving === true ? undefined : record.join;
+    const join = isConnected(record) ? record.join : undefined;
     const addresses = activeAddresses(record).map(({ address }) => address);
     return {
       id,
@@ -107,9 +102,8 @@ export class Endpoint {
   }
 
   /** Replaces a connected endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. */
-  async setAliases(aliases: readonly string[]): Promise<void> {
-    for (const alias of aliases) checkName("alias", alias);
-    await this.#change((endpoint) => ({ ...endpoint, aliases }));
+  setAliases(aliases: readonly string[]): Promise<void> {
+    return this.#context.operations.run(async () => setAliases(this.#context, this.id, aliases));
   }
 
   /**
@@ -118,39 +112,12 @@ export class Endpoint {
    * @internal
    */
   setBackend(backend: Backend): Promise<void> {
-    return this.#change((endpoint) => admitBackend(this.#context, endpoint, backend));
-  }
-
-  #change(change: (endpoint: EndpointRecord) => EndpointRecord | Promise<EndpointRecord>): Promise<void> {
-    const context = this.#context;
-    const { operations, locks, store, tables, reconciler } = context;
-    return operations.run(async () => {
-      let synced: Promise<void> | undefined;
-      await followDisabledIpv6(context, [this.record()]); // before the addresses are published again
-      try {
-        await locks.run(networkOwner(this.networkId), async () => {
-          const previous = this.record();
-          const endpoint = await change(previous);
-          if (deepEqual(endpoint, previous)) return;
-          await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
-          tables.setEndpoint(endpoint);
-          if (connectedSandbox(endpoint) === undefined) return;
-          await prepareBackend(context, endpoint);
-          synced = syncBackends(context, [previous, endpoint].map(asServing));
-          await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
-        });
-      } finally {
-        await synced; // outside the lock, because it updates every sandbox on the network
-      }
-    });
+    return this.#context.operations.run(() => setBackend(this.#context, this.id, backend));
   }
 
   /** Disconnects the endpoint from its sandbox. Throws ENDPOINT_NOT_JOINED. */
   async leave(): Promise<void> {
-    await this.#context.operations.run(
-      () => disconnect(this.#context, { id: this.id, network: this.networkId }),
-      "endpoint leave",
-    );
+    await this.#context.operations.run(() => disconnect(this.#context, this.id), "endpoint leave");
   }
 
   /**
@@ -159,10 +126,8 @@ export class Endpoint {
    */
   async delete({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
     await this.#context.operations.run(async () => {
-      const endpoint = endpointOf(this.#context, this.id);
-      const { join } = endpoint;
-      if (force && join !== undefined && join.leaving !== true) await disconnect(this.#context, endpoint);
-      await deleteEndpoint(this.#context, endpoint);
+      if (force && isConnected(this.record())) await disconnect(this.#context, this.id);
+      await deleteEndpoint(this.#context, this.id);
     }, "endpoint delete");
   }
 }

@@ -1,242 +1,165 @@
-import { addressPart, type Id, runAll, WeftError } from "../../../core/index.ts";
-import type { Wanted } from "../../../linux/reconciler/index.ts";
-import { deleteLease, endpointLeases } from "../../ipam/index.ts";
-import { applyPolicies, applySandbox } from "../commit/apply.ts";
-import { syncBackends } from "../commit/sync-backends.ts";
-import { type CnmContext, ipamDriverOf, removedAfter, takeDown } from "../context/context.ts";
+// Removing an endpoint takes two steps. The commit marks it `leaving` or `deleting`, which withdraws its names and
+// rules. Once its interface is gone, `finishEndpoint` calls the driver and releases the addresses in the background.
+// Rollbacks and crash recovery finish in the same way.
+
+import { type Id, WeftError } from "../../../core/index.ts";
+import { leavesObjectsInKernel } from "../commit/apply.ts";
+import type { CommitKind, Committed } from "../commit/commit.ts";
+import type { RecordChanges } from "../commit/save.ts";
+import { type CnmContext, finishLater } from "../context/context.ts";
 import { callDriver } from "../context/driver-calls.ts";
-import { withLocks } from "../context/locks.ts";
-import { inGatewayOrder } from "../plans/default-route.ts";
+import { updateEndpoint, withLocks } from "../context/locks.ts";
 import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
 import { endpointOwner, networkOwner, sandboxOwner } from "../plans/owners.ts";
-import { sandboxPlan } from "../plans/sandbox-plan.ts";
-import { asServing, clientPlans } from "../plans/services/service-plans.ts";
 import { driverOf } from "../plans/view.ts";
-import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
-import { attachmentsOf, type EndpointAttachment, endpointOf, sandboxOf } from "../records/lookups.ts";
-import type { AddressRecord, EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { moveGateway, newGatewayRecord, putGatewayPending, revokeGateway } from "./gateway.ts";
-import { remotesAfterLeave, unwatchRemotes } from "./remote-endpoints.ts";
+import { rebind, sameBindings } from "../published-ports/port-bindings.ts";
+import { abandoned, type ConnectedEndpoint, isConnected, withoutState } from "../records/endpoint-state.ts";
+import { attachmentsOf, endpointOf, networkOf, sandboxOf } from "../records/lookups.ts";
+import type { EndpointRecord } from "../records/records.ts";
+import { releaseAddresses } from "./allocate-address.ts";
+import { revokeGateway, syncGateway } from "./gateway.ts";
+import { unwatchRemotes } from "./remote-endpoints.ts";
 
 /**
  * Disconnects an endpoint from its sandbox. Resolves once its DNS names are withdrawn; the interface is
  * removed in the background. A committed disconnect always completes, at the next startup if necessary.
  * Throws ENDPOINT_NOT_JOINED.
  */
-export async function disconnect(
-  context: CnmContext,
-  endpoint: Pick<EndpointRecord, "id" | "network">,
-): Promise<void> {
-  const { join } = endpointOf(context, endpoint.id);
-  if (join === undefined || join.leaving === true) throw notJoined(endpoint.id);
-  const { followed: synced } = await withLocks(context, endpoint.network, join.sandbox, async () => {
-    const record = endpointOf(context, endpoint.id);
-    if (record.join === undefined || record.join.leaving === true) throw notJoined(endpoint.id);
-    const sandbox = sandboxOf(context, record.join.sandbox);
-    const previous = inGatewayOrder(attachmentsOf(context, sandbox.id));
+export async function disconnect(context: CnmContext, id: Id): Promise<void> {
+  const { network, join } = connectedEndpoint(context, id);
+  const { balanced } = await withLocks(context, network, join.sandbox, async () => {
+    const endpoint = connectedEndpoint(context, id);
+    const sandbox = sandboxOf(context, endpoint.join.sandbox);
     const published = sandbox.bindings.length === 0 ? undefined : sandbox.bindings;
-    const leaving: EndpointRecord = { ...record, join: { ...record.join, leaving: true, published } };
-    const rest = attachmentsOf(context, sandbox.id).filter(({ endpoint }) => endpoint.id !== record.id);
-    const next = newGatewayRecord(context, previous, inGatewayOrder(rest));
-    const { sandbox: bound, undo } = await rebindWithout(context, sandbox, rest);
-    try {
-      await context.store.transact((transaction) => {
-        context.tables.endpoints.put(transaction, leaving);
-        if (next !== undefined) putGatewayPending(context, transaction, next);
-        if (bound !== sandbox) context.tables.sandboxes.put(transaction, bound);
-      });
-    } catch (error) {
-      undo();
-      await republish(context, sandbox);
-      throw error;
-    }
-    context.tables.setEndpoint(leaving);
-    if (next !== undefined) context.tables.setEndpoint(next);
-    context.tables.sandboxes.set(bound);
-    dropStaleLostPorts(context.lostPorts, bound);
-    const changes = new Map<string, readonly Wanted[]>([
-      [sandboxOwner(sandbox.id), sandboxPlan(context, bound, attachmentsOf(context, sandbox.id))],
-      [endpointOwner(record.id), []],
-      ...clientPlans(context, leaving),
-      ...remotesAfterLeave(context, [record.network]),
-    ]);
-    const takenDown = takeDown(context, changes);
-    const current = inGatewayOrder(attachmentsOf(context, sandbox.id));
-    // Notify the driver of the gateway change before calling its leave().
-    const withdrawn = takenDown
-      .then(() => moveGateway(context, previous, current))
-      .catch((error: unknown) =>
-        context.events.emit({ event: "removal-failed", what: endpointOwner(record.id), error }),
-      );
-    // A task's address must not be reused while any sandbox still load balances to it.
-    const synced = syncBackends(context, [asServing(leaving)]);
-    finishEndpointLater(context, record.id, removedAfter(Promise.all([withdrawn, synced]), takenDown));
-    await withdrawn;
-    return { followed: synced };
+    const leaving: EndpointRecord = { ...endpoint, state: "leaving", afterLeave: "disconnected", published };
+
+    // The sandbox's ports may move to another network. If they can't, disconnect anyway.
+    const others = attachmentsOf(context, sandbox.id).filter((other) => other.endpoint.id !== id);
+    const ports = await rebind(context, sandbox, others).catch((error: unknown) => {
+      context.events.emit({ event: "port-lost", what: sandboxOwner(sandbox.id), error });
+      return sameBindings(sandbox);
+    });
+
+    const committed = commitLeave(context, { endpoints: [leaving], sandboxes: [ports.sandbox] }, "final");
+    finishLater(context, endpointOwner(id), committed, () => finishEndpoint(context, id));
+    return committed.catch(ports.releaseAndThrow);
   });
-  await synced; // outside the lock, because it updates every sandbox on the network
+  await balanced;
+}
+
+function connectedEndpoint(context: CnmContext, id: Id): ConnectedEndpoint {
+  const endpoint = endpointOf(context, id);
+  if (isConnected(endpoint)) return endpoint;
+  throw new WeftError("ENDPOINT_NOT_JOINED", `endpoint ${id} is not connected to a sandbox`);
 }
 
 /**
- * Updates a sandbox's port bindings when it loses an endpoint, since its ports may move to another network.
- * If a new port cannot be allocated, emits an event and keeps the current bindings so that the disconnect can
- * proceed.
+ * Commits a change in which endpoints leave their sandbox, and tells their drivers if the default gateway moved.
+ * The caller must hold the locks. Throws only store errors.
  */
-async function rebindWithout(
+export async function commitLeave(
   context: CnmContext,
-  sandbox: SandboxRecord,
-  rest: readonly EndpointAttachment[],
-): Promise<Rebinding> {
-  try {
-    return await rebind(context, sandbox, rest);
-  } catch (error) {
-    context.events.emit({ event: "port-lost", what: sandboxOwner(sandbox.id), error });
-    return { sandbox, undo: () => {} };
+  changes: RecordChanges,
+  kind: CommitKind,
+): Promise<Committed> {
+  const committed = await context.commit(changes, kind);
+  for (const { id, join } of changes.endpoints ?? []) {
+    if (join === undefined) continue;
+    const report = (error: unknown) =>
+      context.events.emit({ event: "removal-failed", what: endpointOwner(id), error });
+    await revokeGateway(context, id).catch(report);
+    await syncGateway(context, join.sandbox).catch(report);
   }
-}
-
-/** Restores a sandbox's published ports after a failed disconnect, which may have removed some. */
-async function republish(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
-  if (sandbox.ports.length === 0) return;
-  await applySandbox(context, sandbox).catch((error: unknown) =>
-    context.events.emit({ event: "port-lost", what: sandboxOwner(sandbox.id), error }),
-  );
-}
-
-/**
- * Finishes disconnecting and/or deleting an endpoint in the background. Waits for `removed`, which resolves
- * once the interface is gone from the kernel.
- */
-export function finishEndpointLater(context: CnmContext, id: Id, removed: Promise<void>): void {
-  context.background.start(endpointOwner(id), async () => {
-    await removed;
-    await finishLeave(context, id);
-    if (context.tables.endpoints.get(id)?.state === "deleting") await finishEndpoint(context, id);
-  });
-}
-
-/** Completes a disconnect: calls the driver's leave and updates the record. */
-async function finishLeave(context: CnmContext, id: Id): Promise<void> {
-  const record = context.tables.endpoints.get(id);
-  const network = record === undefined ? undefined : context.tables.networks.get(record.network);
-  if (record?.join?.leaving !== true || network === undefined) return;
-  unwatchRemotes(context, network, id);
-  // If a crash or error left the driver treating this endpoint as the gateway, revoke that first. Let a
-  // failure abort the disconnect, since nothing would retry the call afterward.
-  if (record.join.gatewayState !== undefined) await revokeGateway(context, { endpoint: record, network });
-  const driver = driverOf(context, network.driver);
-  await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(record)));
-  // The endpoint may be deleted concurrently, so update the stored record instead of overwriting it.
-  await context.store.transact((transaction) => context.tables.endpoints.putDisconnected(transaction, id));
-  const current = context.tables.endpoints.get(id);
-  if (current !== undefined) context.tables.setEndpoint({ ...current, join: undefined });
-  await applyPolicies(context); // before another container can get the address
-}
-
-function notJoined(id: Id): WeftError {
-  return new WeftError("ENDPOINT_NOT_JOINED", `endpoint ${id} is not connected to a sandbox`);
+  return committed;
 }
 
 /**
  * Deletes a disconnected endpoint. A committed deletion always completes, at the next startup if necessary.
  * Throws ENDPOINT_NOT_FOUND or ENDPOINT_JOINED.
  */
-export function deleteEndpoint(
-  context: CnmContext,
-  endpoint: Pick<EndpointRecord, "id" | "network">,
-): Promise<void> {
-  return context.locks.run(networkOwner(endpoint.network), async () => {
-    const record = endpointOf(context, endpoint.id);
-    if (record.join !== undefined && record.join.leaving !== true) {
-      const sandbox = context.tables.sandboxes.get(record.join.sandbox);
+export function deleteEndpoint(context: CnmContext, id: Id): Promise<void> {
+  return context.locks.run(networkOwner(endpointOf(context, id).network), async () => {
+    const endpoint = endpointOf(context, id);
+    if (isConnected(endpoint)) {
+      const { sandbox } = endpoint.join;
       throw new WeftError(
         "ENDPOINT_JOINED",
-        `endpoint with name ${record.name} id ${record.id} has active containers (${sandbox?.containerId ?? record.join.sandbox})`,
+        `endpoint with name ${endpoint.name} id ${id} has active containers (${context.tables.sandboxes.get(sandbox)?.containerId ?? sandbox})`,
       );
     }
-    // A disconnect in progress may also modify the record, so update only `state`.
-    const deleted = (one: EndpointRecord): EndpointRecord => ({ ...one, state: "deleting" });
-    await context.store.transact((transaction) =>
-      context.tables.endpoints.change(transaction, record.id, deleted),
-    );
-    context.tables.setEndpoint(deleted(context.tables.endpoints.get(record.id) ?? record));
-    context.tables.freeEndpointName(record.network, record.name);
-    context.background.start(endpointOwner(record.id), () => finishEndpoint(context, record.id));
+    const deleted = (latest: EndpointRecord): EndpointRecord =>
+      latest.state === "leaving"
+        ? { ...latest, afterLeave: "deleting" }
+        : { ...withoutState(latest), state: "deleting" };
+    const committed = updateEndpoint(context, id, deleted, "final");
+    finishLater(context, endpointOwner(id), committed, () => eraseEndpoint(context, id));
+    await committed;
   });
 }
 
 /**
- * Completes the deletion of an endpoint whose interface is gone: calls the driver, deletes the record and
- * releases the addresses.
+ * Undoes a failed create or connect, starting from whatever state the endpoint reached. The caller must hold the
+ * locks. If the rollback fails too, it emits an event, and a repair or the next startup finishes it.
  */
-async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
-  const record = context.tables.endpoints.get(id);
-  const network = record === undefined ? undefined : context.tables.networks.get(record.network);
-  if (record === undefined || network === undefined) return;
-  if (record.join !== undefined) {
+export async function rollBackEndpoint(context: CnmContext, id: Id, cause: unknown): Promise<void> {
+  const endpoint = endpointOf(context, id);
+  if (endpoint.state === "allocated") return discardIfAllocated(context, id);
+  const committed = commitLeave(context, { endpoints: [abandoned(endpoint)] }, "forced");
+  finishLater(context, endpointOwner(id), committed, async () => {
+    if (leavesObjectsInKernel(cause)) throw cause; // its addresses may still be on an interface
+    await finishEndpoint(context, id);
+  });
+  await context.background.settled(endpointOwner(id));
+}
+
+/** Frees an endpoint's name and addresses if it never reached the driver. Failures are reported as events. */
+export async function discardIfAllocated(context: CnmContext, id: Id): Promise<void> {
+  const endpoint = context.tables.endpoints.get(id);
+  if (endpoint?.state !== "allocated") return;
+  await releaseAddresses(context, networkOf(context, endpoint.network), endpoint.addresses).catch(
+    (error: unknown) => context.events.emit({ event: "removal-failed", what: endpointOwner(id), error }),
+  );
+  await context.commit({ removed: { endpoints: [id] } }, "draft");
+}
+
+/** Completes a disconnect, a deletion or both. The endpoint's interface must be gone. */
+export async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
+  await finishLeave(context, id);
+  if (context.tables.endpoints.get(id)?.state === "deleting") await eraseEndpoint(context, id);
+}
+
+/** Calls the driver's leave, and moves the endpoint to its next state. */
+async function finishLeave(context: CnmContext, id: Id): Promise<void> {
+  const endpoint = context.tables.endpoints.get(id);
+  const network = endpoint && context.tables.networks.get(endpoint.network);
+  if (endpoint?.state !== "leaving" || network === undefined) return;
+  unwatchRemotes(context, network, id);
+  // If a crash or error left the driver treating this endpoint as the gateway, revoke that first. Let a
+  // failure abort the disconnect, since nothing would retry the call afterward.
+  await revokeGateway(context, id);
+  const driver = driverOf(context, network.driver);
+  await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(endpoint)));
+  const left = (latest: EndpointRecord): EndpointRecord =>
+    latest.state === "leaving" ? { ...withoutState(latest), state: latest.afterLeave } : latest;
+  const { removed } = await updateEndpoint(context, id, left, "final");
+  await removed; // its policy rules must be gone before another container gets the address
+}
+
+/** Calls the driver's deleteEndpoint, removes the record and releases the addresses. */
+async function eraseEndpoint(context: CnmContext, id: Id): Promise<void> {
+  const endpoint = context.tables.endpoints.get(id);
+  const network = endpoint && context.tables.networks.get(endpoint.network);
+  if (endpoint === undefined || network === undefined) return;
+  if (endpoint.state !== "deleting") {
     throw new WeftError(
       "ENDPOINT_JOINED",
-      `cannot release the addresses of endpoint ${record.name}: its interface was not removed`,
+      `cannot release the addresses of endpoint ${endpoint.name}: its interface was not removed`,
     );
   }
   const driver = driverOf(context, network.driver);
   await callDriver(driver, "deleteEndpoint", () =>
-    driver.deleteEndpoint(driverNetwork(network), driverEndpoint(record)),
+    driver.deleteEndpoint(driverNetwork(network), driverEndpoint(endpoint)),
   );
-  await context.store.transact((transaction) => {
-    context.tables.endpoints.delete(transaction, id);
-    for (const lease of endpointLeases(network.ipamDriver, id, record.addresses))
-      deleteLease(transaction, lease);
-  });
-  context.tables.removeEndpoint(id);
-  await releaseAddresses(context, network, record.addresses);
-}
-
-/**
- * Discards an endpoint whose creation failed. `called` is true if the driver was called. If the rollback
- * fails, the endpoint stays in state `deleting` until a repair or the next startup finishes the job.
- */
-export async function discardEndpoint(
-  context: CnmContext,
-  network: NetworkRecord,
-  record: EndpointRecord,
-  called = false,
-): Promise<void> {
-  const { tables, store, background } = context;
-  const owner = endpointOwner(record.id);
-  tables.freeEndpointName(network.id, record.name);
-  background.start(owner, async () => {
-    if (!called) {
-      await releaseAddresses(context, network, record.addresses);
-      return;
-    }
-    // If a join rollback also failed, the in-memory record still has the join.
-    const { join } = tables.endpoints.get(record.id) ?? record;
-    const deleting: EndpointRecord = { ...record, join, state: "deleting" };
-    tables.setEndpoint(deleting);
-    await store.transact((transaction) => {
-      if (tables.endpoints.isStored(transaction, record.id)) tables.endpoints.put(transaction, deleting);
-    });
-    await finishEndpoint(context, record.id);
-  });
-  await background.settled(owner);
-}
-
-/** Releases every address, even if some fail, then throws any errors. */
-export async function releaseAddresses(
-  context: CnmContext,
-  network: NetworkRecord,
-  addresses: readonly AddressRecord[],
-): Promise<void> {
-  const ipam = ipamDriverOf(context, network.ipamDriver);
-  await runAll(
-    "release addresses",
-    addresses
-      .filter(({ poolId }) => poolId !== "")
-      .map(
-        ({ poolId, address }) =>
-          () =>
-            ipam.releaseAddress(poolId, addressPart(address)),
-      ),
-  );
+  await context.commit({ removed: { endpoints: [id] } }, "final");
+  await releaseAddresses(context, network, endpoint.addresses);
 }

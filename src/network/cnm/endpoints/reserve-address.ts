@@ -13,9 +13,8 @@ import { networkOwner } from "../plans/owners.ts";
 import { networkOf } from "../records/lookups.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { probedLink, withUnusedAddresses } from "./address-conflicts.ts";
-import { allocateAddress, claimGateway, reservationKey } from "./allocate-address.ts";
+import { allocateAddress, claimGateway, releaseAddresses, reservationKey } from "./allocate-address.ts";
 import { newMacAddress } from "./create-endpoint.ts";
-import { releaseAddresses } from "./remove-endpoint.ts";
 
 /**
  * An IP address reserved for a future endpoint, which claims it by requesting it as a static IP. Reservations
@@ -87,7 +86,7 @@ async function unusedOnLink(
     id: newId(context.random),
     network: network.id,
     name: "a new endpoint",
-    state: "creating",
+    state: "allocated",
     addresses: [allocated],
     macAddress,
     aliases: [],

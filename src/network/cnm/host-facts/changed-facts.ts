@@ -1,47 +1,19 @@
 import type { Id } from "../../../core/index.ts";
-import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
-import { hasMeshIpv6 } from "../../drivers/index.ts";
 import type { CnmContext } from "../context/context.ts";
-import { withAllLocks } from "../context/locks.ts";
+import { changeSandbox } from "../context/locks.ts";
 import { ifIpv6DisabledLater } from "../plans/disabled-ipv6.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
-import { endpointPlan } from "../plans/endpoint-plan.ts";
-import { networkPlan } from "../plans/network-plan.ts";
-import { endpointOwner, networkOwner, remoteOwner } from "../plans/owners.ts";
-import { remotePlan } from "../plans/remote-plan.ts";
-import { hostPlansOn, type PlanChange } from "../plans/services/service-plans.ts";
+import { networkOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
-import { isOnHost, networkOf, sandboxOf } from "../records/lookups.ts";
+import { isConnected } from "../records/endpoint-state.ts";
+import { isOnHost } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
-import { changeSandbox } from "../sandboxes/change-sandbox.ts";
+import { isLive } from "../records/tables.ts";
 
 /**
- * Refreshes the host settings cached in records, such as a parent link's MTU, and persists any
- * changes. The desired state is not updated. Throws STORE, or KernelError if the host cannot be read.
- */
-export async function recordChangedFacts(context: CnmContext): Promise<void> {
-  await saveNetworks(context, changedNetworks(context));
-  const { tables, store } = context;
-  const endpoints = [...tables.endpoints.all()].flatMap((one) => ifIpv6DisabledLater(context, one) ?? []);
-  for (const endpoint of endpoints) {
-    await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
-    tables.setEndpoint(endpoint);
-  }
-}
-
-async function saveNetworks({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
-  if (changed.length === 0) return;
-  await store.transact((transaction) => {
-    for (const { id, driverState } of changed)
-      tables.networks.change(transaction, id, (current) => ({ ...current, driverState }));
-  });
-  for (const network of changed) tables.networks.set(network);
-}
-
-/**
- * Like {@link recordChangedFacts}, but also updates the desired state of the networks and their endpoints.
- * The host is not modified, so differences show up as drift. Networks that share a link are updated together,
- * because they must agree on its settings.
+ * Refreshes the host settings cached in records, such as a parent link's MTU, and updates the desired state. The
+ * host is not modified, so differences show up as drift. Networks that share a link are updated together, because
+ * they must agree on its settings. Throws STORE, or KernelError if the host cannot be read.
  */
 export async function stageChangedFacts(context: CnmContext): Promise<void> {
   await updateChanged(context, "later");
@@ -54,18 +26,17 @@ export async function stageChangedFacts(context: CnmContext): Promise<void> {
  * kernel could reject the new interface, for example after the parent's MTU changed. The network's own links,
  * such as a VLAN link, are updated immediately; other endpoints' links wait for the next repair.
  *
- * The caller must not hold any locks. Returns undefined if nothing changed, so the caller can skip the await.
- * Throws STORE, or KernelError if the host cannot be read.
+ * The caller must not hold any locks. Throws STORE, or KernelError if the host cannot be read.
  */
-export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> | undefined {
+export async function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> {
   const network = context.tables.networks.get(id);
-  if (network === undefined || network.configOnly || network.driverState === undefined) return undefined;
+  if (!isLive(network) || network.configOnly) return;
   const driver = driverOf(context, network.driver);
   // A multi-host network is only set up on this host when its first endpoint joins. Other networks without a
   // parent link are refreshed whenever the host's links change.
   const isFirstJoin = driver.capabilities.scope === "global" && !isOnHost(context, id);
-  if (!isFirstJoin && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
-  return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
+  if (!isFirstJoin && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return;
+  if (withChangedFacts(context, network) !== undefined) await updateChanged(context, "now");
 }
 
 /** Whether to update the networks' own links immediately or leave them to the next repair. */
@@ -98,28 +69,11 @@ async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: 
 async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: When): Promise<boolean> {
   const changed = changedNetworks(context);
   if (changed.some(({ id }) => !locked.has(id))) return false;
-  const withOtherMeshIpv6 = changed.filter(
-    (one) => hasMeshIpv6(one) !== hasMeshIpv6(networkOf(context, one.id)),
-  );
-  await saveNetworks(context, changed);
-  const networkPlans = (): readonly [OwnerId, readonly Wanted[]][] =>
-    changed.map((network) => [networkOwner(network.id), networkPlan(context, network)]);
-  const endpointPlans = (): readonly [OwnerId, readonly Wanted[]][] =>
-    changed
-      .flatMap(({ id }) => joinedEndpoints(context, id))
-      .map((endpoint) => [endpointOwner(endpoint.id), endpointPlan(context, endpoint)]);
-  // These depend on whether the bridge carries IPv6 for the routing mesh.
-  const meshPlans = (): readonly PlanChange[] =>
-    withOtherMeshIpv6.flatMap(({ id }) => [
-      ...context.tables.remotes.of(id).map((one) => [remoteOwner(one.id), remotePlan(context, one)] as const),
-      ...hostPlansOn(context, id),
-    ]);
-  await context.reconciler.stageAfterPending(
-    () => new Map([...networkPlans(), ...endpointPlans(), ...meshPlans()]),
-  );
+  const { affected } = await context.commit({ networks: changed }, "observed");
+  if (when === "later") return true;
+  const local = affected.local?.filter(({ plan }) => plan !== "endpoint") ?? [];
   // Safe to ignore: the failure is later detected as drift, and the join reports its own error.
-  if (when === "now")
-    await context.reconciler.change(new Map([...networkPlans(), ...meshPlans()])).catch(() => {});
+  await context.replan({ ...affected, local }).catch(() => {});
   return true;
 }
 
@@ -136,29 +90,19 @@ function withChangedFacts(context: CnmContext, network: NetworkRecord): NetworkR
   return driverState === undefined ? undefined : { ...network, driverState };
 }
 
-function joinedEndpoints({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
-  return [...tables.endpoints.all()].filter(
-    (endpoint) =>
-      endpoint.network === network &&
-      endpoint.state !== "deleting" &&
-      endpoint.join?.result !== undefined &&
-      endpoint.join.leaving !== true,
-  );
-}
-
 /** Withdraws the IPv6 addresses of those `endpoints` whose containers have disabled IPv6. Never rejects. */
 export async function followDisabledIpv6(
   context: CnmContext,
   endpoints: readonly EndpointRecord[],
 ): Promise<void> {
-  for (const endpoint of endpoints) {
+  for (const endpoint of endpoints.filter(isConnected)) {
     try {
-      const id = ifIpv6DisabledLater(context, endpoint)?.join?.sandbox;
+      const id = ifIpv6DisabledLater(context, endpoint)?.join.sandbox;
       if (id === undefined) continue;
-      await withAllLocks(context, id, (current) => {
-        const updated = current.map((one) => ifIpv6DisabledLater(context, one) ?? one);
-        return changeSandbox(context, sandboxOf(context, id), updated);
-      });
+      await changeSandbox(context, id, (current) => ({
+        ...current,
+        endpoints: current.endpoints.map((one) => ifIpv6DisabledLater(context, one) ?? one),
+      }));
     } catch (error) {
       context.events.emit({ event: "follow-failed", what: `IPv6 of ${endpoint.name}`, error });
     }

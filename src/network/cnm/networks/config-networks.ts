@@ -2,6 +2,7 @@ import { addressPart, newId, WeftError } from "../../../core/index.ts";
 import { type AllocatedPool, parseNetworkConfig } from "../../ipam/index.ts";
 import type { CnmContext } from "../context/context.ts";
 import { findIpamDriver } from "../context/find-driver.ts";
+import { withNameLock } from "../context/locks.ts";
 import { networkOwner } from "../plans/owners.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { NetworkOptions } from "./network-options.ts";
@@ -20,7 +21,6 @@ export async function createConfigNetwork(
   options: NetworkOptions,
 ): Promise<NetworkRecord> {
   rejectOperatorFields(options);
-  const { tables, store } = context;
   const { ipv4 = true, ipv6 = false, ipam = {} } = options;
   const subnets = ipam.subnets ?? [];
   parseNetworkConfig({ enableIpv4: ipv4, enableIpv6: ipv6, subnets });
@@ -43,14 +43,10 @@ export async function createConfigNetwork(
     ipamOptions: { ...ipam.options },
     pools: [],
   };
-  tables.claimNetworkName(name, network.id);
-  try {
-    await store.transact((transaction) => tables.networks.put(transaction, network));
-  } catch (error) {
-    tables.freeNetworkName(name);
-    throw error;
-  }
-  tables.networks.set(network);
+  await withNameLock(context, "network", name, async () => {
+    context.tables.assertNetworkNameFree(name);
+    await context.commit({ networks: [network] });
+  });
   return network;
 }
 

@@ -1,35 +1,29 @@
 import { type Family, newId, type Prefix, WeftError } from "../../../core/index.ts";
 import { type UsedPrefixes, usedPrefixes } from "../../../linux/facts/index.ts";
 import { bridgeOption, type Driver } from "../../drivers/index.ts";
-import {
-  type AllocatedPool,
-  allocateNetwork,
-  networkLeases,
-  parseNetworkConfig,
-  releaseNetwork,
-  writeLease,
-} from "../../ipam/index.ts";
-import { applyFirewallChange } from "../commit/apply.ts";
+import { type AllocatedPool, allocateNetwork, parseNetworkConfig, releaseNetwork } from "../../ipam/index.ts";
+import { leavesObjectsInKernel } from "../commit/apply.ts";
 import {
   allocateOrWait,
   type CnmContext,
+  finishLater,
   ipamDriverOf,
-  leavesObjectsInKernel,
   throwIfAborted,
 } from "../context/context.ts";
 import { callDriver, parseNetworkResult } from "../context/driver-calls.ts";
 import { findDriver, findIpamDriver } from "../context/find-driver.ts";
+import { withNameLock } from "../context/locks.ts";
 import { assertHostAddressesFree, checkProbeOption } from "../endpoints/address-conflicts.ts";
 import { nativeDriversLock } from "../host-facts/changed-facts.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
-import { networkPlan } from "../plans/network-plan.ts";
 import { networkOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
 import { configuredHosts } from "../records/configured-hosts.ts";
+import { networkOf } from "../records/lookups.ts";
 import { checkName } from "../records/names.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { createConfigNetwork, withConfig } from "./config-networks.ts";
-import { finishDeletion } from "./delete-network.ts";
+import { finishNetwork } from "./delete-network.ts";
 import { type NetworkOptions, scopeOf } from "./network-options.ts";
 
 /** Fields that only the predefined networks have. */
@@ -76,15 +70,12 @@ export async function makeNetwork(
       `network ${name} needs a parent interface to reach other nodes. Set the parent=INTERFACE option on it or on its configuration network`,
     );
   const internal = isIsolated || draft.internal;
-  context.tables.claimNetworkName(name, draft.id);
-  try {
-    return await context.locks.run(networkOwner(draft.id), () =>
+  return withNameLock(context, "network", name, async () => {
+    context.tables.assertNetworkNameFree(name);
+    return context.locks.run(networkOwner(draft.id), () =>
       build(context, driver, { ...draft, internal }, { ...options, skipGateway }),
     );
-  } catch (error) {
-    context.tables.freeNetworkName(name);
-    throw error;
-  }
+  });
 }
 
 /**
@@ -113,7 +104,7 @@ function draftNetwork(
     id: options.id ?? newId(context.random),
     name,
     driver: driver.name,
-    state: "creating",
+    state: "draft",
     created: context.clock.now(),
     attachable: options.attachable ?? false,
     configOnly: false,
@@ -139,27 +130,19 @@ async function build(
 ): Promise<NetworkRecord> {
   const pools =
     options.pools ?? (driver.capabilities.needsAddresses ? await allocate(context, draft, options) : []);
-  let network: NetworkRecord = { ...draft, pools };
-  let recorded = false;
+  const allocated: NetworkRecord = { ...draft, pools };
   try {
-    if (driver.capabilities.imperative) {
-      await commit(context, network);
-      recorded = true;
-    }
-    network = await callCreateNetwork(context, driver, network, options.signal);
+    // Recovery must know about a call to a plugin, in case a crash interrupts it.
+    if (driver.capabilities.imperative) await context.commit({ networks: [allocated] }, "final");
+    const network = await callCreateNetwork(context, driver, allocated, options.signal);
     await assertHostAddressesFree(context, driver, network, options.signal);
-    await commit(context, network);
-    recorded = true;
-    await context.reconciler.change(new Map([[networkOwner(network.id), networkPlan(context, network)]]));
+    await context.commit({ networks: [{ ...network, state: "creating" }] });
+    await context.commit({ networks: [{ ...network, state: "ready" }] }, "deferred");
   } catch (error) {
-    await undoCreation(context, driver, network, recorded, error);
+    await rollBackNetwork(context, allocated, error);
     throw error;
   }
-  const ready: NetworkRecord = { ...network, state: "ready" };
-  context.tables.networks.set(ready);
-  context.store.transactLater((transaction) => context.tables.networks.putReady(transaction, ready.id));
-  await applyFirewallChange(context);
-  return ready;
+  return networkOf(context, draft.id);
 }
 
 /**
@@ -187,7 +170,7 @@ function callCreateNetwork(
       signal,
     );
     const created = { ...network, driverState: parseNetworkResult(driver, result) };
-    context.tables.networks.set(created);
+    await context.commit({ networks: [created] }, "draft");
     return created;
   };
   if (driver.capabilities.imperative) return create();
@@ -277,37 +260,27 @@ export async function freeSubnet(
   return pool;
 }
 
-function commit({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
-  return store.transact((transaction) => {
-    tables.networks.put(transaction, network);
-    for (const lease of networkLeases(network.ipamDriver, network.id, network.pools))
-      writeLease(transaction, lease);
-  });
-}
-
 /**
  * Rolls back a failed network creation. The caller gets the original error, so rollback failures are reported
  * as events and retried on the next repair or startup.
  */
-async function undoCreation(
-  context: CnmContext,
-  driver: Driver,
-  network: NetworkRecord,
-  recorded: boolean,
-  cause: unknown,
-): Promise<void> {
-  const { tables, store, background } = context;
-  const owner = networkOwner(network.id);
-  const deleting: NetworkRecord = { ...network, state: "deleting" };
-  background.start(owner, async () => {
-    if (recorded) {
-      tables.networks.set(deleting);
-      await store.transact((transaction) => tables.networks.put(transaction, deleting));
-    }
-    // Keep the subnets allocated while objects remain in the kernel. A repair or restart removes them.
-    if (leavesObjectsInKernel(cause)) throw cause;
-    if (recorded || !driver.capabilities.imperative) await finishDeletion(context, deleting, recorded);
-    else await releaseNetwork(ipamDriverOf(context, network.ipamDriver), network.pools);
-  });
-  await background.settled(owner);
+async function rollBackNetwork(context: CnmContext, allocated: NetworkRecord, cause: unknown): Promise<void> {
+  const { id, driver, ipamDriver, pools } = allocated;
+  const network = context.tables.networks.get(id);
+  if (network === undefined && driverOf(context, driver).capabilities.imperative) {
+    // The plugin was never called.
+    context.background.start(networkOwner(id), () =>
+      releaseNetwork(ipamDriverOf(context, ipamDriver), pools),
+    );
+  } else {
+    const committed = context.commit(
+      { networks: [{ ...(network ?? allocated), state: "deleting" }] },
+      "forced",
+    );
+    finishLater(context, networkOwner(id), committed, async () => {
+      if (leavesObjectsInKernel(cause)) throw cause; // its subnets may still be on an interface
+      await finishNetwork(context, id);
+    });
+  }
+  await context.background.settled(networkOwner(id));
 }

@@ -3,13 +3,11 @@
 import { addressPart, familyOf, hostResolver, type Id, WeftError, weftDomain } from "../../../core/index.ts";
 import { isPortTaken } from "../../../linux/kernel/index.ts";
 import { nameKey } from "../../dns/index.ts";
-import { enterMesh, leaveUnneededMesh, putNetwork, servicesLock } from "../balancing/set-services.ts";
-import { type CnmContext, takeDown } from "../context/context.ts";
+import { enterMesh, leaveUnneededMesh, servicesLock } from "../balancing/set-services.ts";
+import type { CnmContext } from "../context/context.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
 import { networkOwner } from "../plans/owners.ts";
 import { inNetwork } from "../plans/policies/members.ts";
-import { hostResolverOwner, hostResolverPlan } from "../plans/resolver/host-resolver.ts";
-import { hostPlansOn, type PlanChange } from "../plans/services/service-plans.ts";
 import { driverOf } from "../plans/view.ts";
 import { networkOf } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
@@ -24,7 +22,9 @@ export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
     // The host must join an overlay network to get its bridge and learn about remote endpoints.
     if (driverOf(context, network.driver).cluster !== undefined) await enterMesh(context, id);
     try {
-      await locks.run(networkOwner(id), () => recordAndApply(context, networkOf(context, id)));
+      await locks.run(networkOwner(id), async () =>
+        context.commit({ networks: [{ ...networkOf(context, id), exposed: true }] }),
+      );
     } catch (error) {
       await leaveUnneededMesh(context, id).catch(() => {}); // retried on the next service update
       throw isPortTaken(error) ? portTaken(error) : error;
@@ -36,10 +36,9 @@ export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
 export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
   const { locks } = context;
   return locks.run(servicesLock, async () => {
-    const { removed } = await locks.run(networkOwner(id), async () => {
-      await putNetwork(context, { ...networkOf(context, id), exposed: undefined });
-      return takeDown(context, new Map(exposurePlans(context, id)));
-    });
+    const { removed } = await locks.run(networkOwner(id), async () =>
+      context.commit({ networks: [{ ...networkOf(context, id), exposed: undefined }] }, "final"),
+    );
     await leaveUnneededMesh(context, id);
     await removed;
   });
@@ -49,30 +48,11 @@ export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
 export function ensureHostResolver(context: CnmContext): Promise<void> {
   return context.locks.run(servicesLock, async () => {
     try {
-      await context.reconciler.change(new Map([[hostResolverOwner, hostResolverPlan(context)]]));
+      await context.replan({ local: [{ plan: "host resolver" }] });
     } catch (error) {
       throw isPortTaken(error) ? portTaken(error) : error;
     }
   });
-}
-
-/** Recomputes the host resolver and service rules after a network is exposed or unexposed. */
-export function exposurePlans(context: CnmContext, network: Id): PlanChange[] {
-  return [[hostResolverOwner, hostResolverPlan(context)], ...hostPlansOn(context, network)];
-}
-
-async function recordAndApply(context: CnmContext, previous: NetworkRecord): Promise<void> {
-  const { tables, store, reconciler } = context;
-  const { id } = previous;
-  await putNetwork(context, { ...previous, exposed: true });
-  try {
-    await reconciler.change(new Map(exposurePlans(context, id)));
-  } catch (error) {
-    tables.networks.set(previous);
-    store.transactLater((transaction) => tables.networks.save(transaction, id)); // deferred: the disk may be full
-    await takeDown(context, new Map(exposurePlans(context, id))); // a concurrent change may have used the exposed record
-    throw error;
-  }
 }
 
 /** Rejects networks that the host cannot reach, since resolving their names would be useless. */

@@ -10,8 +10,9 @@ import { type Reservation, reserveAddress } from "../endpoints/reserve-address.t
 import { driverNetwork } from "../plans/driver-views.ts";
 import type { EngineDirs } from "../plans/engine-files.ts";
 import { networkPlan } from "../plans/network-plan.ts";
-import { networkOwner } from "../plans/owners.ts";
+import { plansFor } from "../plans/planner.ts";
 import { driverOf } from "../plans/view.ts";
+import { isConnected, isVisible } from "../records/endpoint-state.ts";
 import { networkOf } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { deleteNetwork } from "./delete-network.ts";
@@ -91,10 +92,7 @@ export class Network {
 
   /** Whether any sandbox is connected to the network. @internal */
   get joined(): boolean {
-    return this.endpoints().some(({ id }) => {
-      const join = this.#context.tables.endpoints.get(id)?.join;
-      return join !== undefined && join.leaving !== true;
-    });
+    return this.#context.tables.endpointsOn(this.id).some(isConnected);
   }
 
   /**
@@ -127,11 +125,8 @@ export class Network {
 
   /** Returns the network's endpoints. */
   endpoints(): readonly Endpoint[] {
-    const { tables } = this.#context;
-    return [...tables.endpointsOf(this.id).values()].flatMap((id) => {
-      const record = tables.endpoints.get(id);
-      return record === undefined ? [] : [new Endpoint(this.#context, record)];
-    });
+    const records = this.#context.tables.endpointsOn(this.id).filter(isVisible);
+    return records.map((record) => new Endpoint(this.#context, record));
   }
 
   /**
@@ -168,12 +163,7 @@ export async function moveEngineFiles(context: CnmContext, dirs: EngineDirs): Pr
   const previous = context.engineDirs;
   context.engineDirs = dirs;
   try {
-    const networks = [...context.tables.networks.all()].filter(
-      ({ state, configOnly }) => state === "ready" && !configOnly,
-    );
-    await context.reconciler.change(
-      new Map(networks.map((one) => [networkOwner(one.id), networkPlan(context, one)])),
-    );
+    await context.replan({ local: plansFor("network", context.tables.networks.all()) });
   } catch (error) {
     context.engineDirs = previous;
     throw error;

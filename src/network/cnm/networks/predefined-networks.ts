@@ -2,6 +2,7 @@ import { WeftError } from "../../../core/index.ts";
 import { parseNetworkConfig } from "../../ipam/index.ts";
 import type { CnmContext } from "../context/context.ts";
 import { driverOf } from "../plans/view.ts";
+import { endpointsUsing } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { makeNetwork } from "./create-network.ts";
 import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf } from "./default-bridge.ts";
@@ -64,13 +65,11 @@ function check(context: CnmContext, { options = {}, ipv6 = false, ipam }: Networ
   parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets: ipam?.subnets ?? [] });
 }
 
-function assertUnused({ tables }: CnmContext, network: NetworkRecord, changed: readonly string[]): void {
-  const endpoints = [...tables.endpointsOf(network.id)];
-  if (endpoints.length === 0) return;
-  const names = endpoints.map(([name, id]) => {
-    const sandbox = tables.endpoints.get(id)?.join?.sandbox;
-    return sandbox === undefined ? name : (tables.sandboxes.get(sandbox)?.containerId ?? name);
-  });
+function assertUnused(context: CnmContext, network: NetworkRecord, changed: readonly string[]): void {
+  const names = endpointsUsing(context, network.id).map(
+    ({ name, join }) => (join && context.tables.sandboxes.get(join.sandbox)?.containerId) ?? name,
+  );
+  if (names.length === 0) return;
   const list =
     names.length > 10 ? `${names.slice(0, 10).join(", ")} and ${names.length - 10} more` : names.join(", ");
   throw new WeftError(

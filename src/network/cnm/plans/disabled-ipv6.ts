@@ -3,9 +3,10 @@
 
 import { familyOf } from "../../../core/index.ts";
 import { unlessErrno } from "../../../linux/kernel/index.ts";
-import type { CnmContext } from "../context/context.ts";
+import type { ConnectedEndpoint } from "../records/endpoint-state.ts";
 import type { AddressRecord, EndpointRecord, JoinRecord, SandboxRecord } from "../records/records.ts";
 import { endpointOption, interfaceSysctls } from "./sysctl-options.ts";
+import type { PlanView } from "./view.ts";
 
 export function disableIpv6Key(link: string): string {
   return `net/ipv6/conf/${link}/disable_ipv6`;
@@ -13,14 +14,14 @@ export function disableIpv6Key(link: string): string {
 
 /** Whether the user disabled IPv6 on an endpoint's interface. The most specific sysctl wins. */
 export function disablesIpv6(
-  context: CnmContext,
+  view: PlanView,
   { sysctls, externalNetns, handover }: SandboxRecord,
   { options, join }: EndpointRecord,
 ): boolean {
   if (handover) {
     // The engine also applies the endpoint's sysctls, so the interface has the final value once it exists.
     if (externalNetns === undefined || !join?.ifname) return false;
-    return Number(sysctlIn(context, externalNetns, disableIpv6Key(join.ifname)) ?? 0) !== 0;
+    return Number(sysctlIn(view, externalNetns, disableIpv6Key(join.ifname)) ?? 0) !== 0;
   }
   const key = disableIpv6Key("default");
   const own = interfaceSysctls(options[endpointOption.sysctls] ?? "").findLast(
@@ -30,11 +31,11 @@ export function disablesIpv6(
   const inherited =
     externalNetns === undefined
       ? (sysctls[key] ?? sysctls[disableIpv6Key("all")])
-      : sysctlIn(context, externalNetns, key);
+      : sysctlIn(view, externalNetns, key);
   return Number(own?.value ?? inherited ?? 0) !== 0;
 }
 
-function sysctlIn({ facts }: CnmContext, netnsPath: string, key: string): string | undefined {
+function sysctlIn({ facts }: PlanView, netnsPath: string, key: string): string | undefined {
   return unlessErrno(["ENOENT", "EINVAL"], () => facts.sysctl(key, netnsPath)); // the container has exited
 }
 
@@ -43,20 +44,20 @@ function sysctlIn({ facts }: CnmContext, netnsPath: string, key: string): string
  * runtimes and older Docker versions apply a container's sysctls only after connecting it.
  */
 export function ifIpv6DisabledLater(
-  context: CnmContext,
-  endpoint: EndpointRecord,
-): EndpointRecord | undefined {
+  view: PlanView,
+  endpoint: ConnectedEndpoint,
+): ConnectedEndpoint | undefined {
   const { join, addresses } = endpoint;
-  if (join?.result === undefined || join.leaving || join.isIpv6Disabled) return undefined;
-  const sandbox = context.tables.sandboxes.get(join.sandbox);
+  if (join.isIpv6Disabled) return undefined;
+  const sandbox = view.tables.sandboxes.get(join.sandbox);
   const isDualStack = addresses.length > 1;
   if (!isDualStack || sandbox?.externalNetns === undefined || sandbox.state === "deleting") return undefined;
-  return disablesIpv6(context, sandbox, endpoint) ? { ...endpoint, join: withoutIpv6(join) } : undefined;
+  return disablesIpv6(view, sandbox, endpoint) ? { ...endpoint, join: withoutIpv6(join) } : undefined;
 }
 
 /** Marks a join as IPv4-only and removes its IPv6 routes. */
 export function withoutIpv6(join: JoinRecord): JoinRecord {
-  const result = join.result && {
+  const result = {
     ...join.result,
     gateways: join.result.gateways.filter((gateway) => familyOf(gateway) === 4),
     staticRoutes: join.result.staticRoutes.filter(({ destination }) => familyOf(destination) === 4),

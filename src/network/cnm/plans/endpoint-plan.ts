@@ -2,8 +2,7 @@ import { familyOf, WeftError } from "../../../core/index.ts";
 import { identityOf, type KernelObject, type NetnsRef } from "../../../linux/kernel/index.ts";
 import type { Wanted } from "../../../linux/reconciler/index.ts";
 import type { JoinResult } from "../../drivers/index.ts";
-import type { CnmContext } from "../context/context.ts";
-import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+import type { EndpointRecord } from "../records/records.ts";
 import { publishedNames, tableEntries } from "./announcements.ts";
 import { activeAddresses, disableIpv6Key } from "./disabled-ipv6.ts";
 import { driverEndpoint, driverJoin, driverNetwork } from "./driver-views.ts";
@@ -11,24 +10,23 @@ import { handoverPlan } from "./handover-plan.ts";
 import { withFastPath } from "./network-plan.ts";
 import { withMeshInterface } from "./services/mesh-ipv6.ts";
 import { endpointOption, interfaceSysctls } from "./sysctl-options.ts";
-import { driverOf } from "./view.ts";
+import { driverOf, type PlanView } from "./view.ts";
 
 /**
- * Plans an endpoint's interface, static routes and DNS names in `sandbox`. Throws driver errors, or INTERNAL
- * if a record is missing.
+ * Plans everything that a connected endpoint needs: its interface, static routes, DNS names and announcement.
+ * Throws driver errors, or INTERNAL if a record is missing.
  */
-export function endpointPlan(
-  context: CnmContext,
-  endpoint: EndpointRecord,
-  sandbox = sandboxOfEndpoint(context, endpoint),
-): readonly Wanted[] {
+export function endpointPlan(view: PlanView, endpoint: EndpointRecord): readonly Wanted[] {
   const { join } = endpoint;
-  const network = context.tables.networks.get(endpoint.network);
+  if (join === undefined) return [];
+  const [network, sandbox] = [
+    view.tables.networks.get(endpoint.network),
+    view.tables.sandboxes.get(join.sandbox),
+  ];
   if (network === undefined || sandbox === undefined)
     throw new WeftError("INTERNAL", `endpoint ${endpoint.name}: its network or sandbox has no record`);
-  if (join?.result === undefined) return [];
-  const driver = driverOf(context, network.driver);
-  const joined = driverJoin(context.paths, sandbox, join);
+  const driver = driverOf(view, network.driver);
+  const joined = driverJoin(view.paths, sandbox, join);
   const { result } = join;
   const planAt = (netns: NetnsRef, ifname: string) =>
     driver.planEndpoint(
@@ -45,15 +43,11 @@ export function endpointPlan(
   const routes = ifname === "" ? [] : staticRoutes(netns, ifname, result);
   const names = driver.capabilities.names ? publishedNames(driver, network, endpoint, sandbox) : [];
   return [
-    ...withFastPath(context, withMeshInterface(interfaces, network, endpoint, netns), network),
+    ...withFastPath(view, withMeshInterface(interfaces, network, endpoint, netns), network),
     ...routes,
     ...names,
     ...tableEntries(driver, network, endpoint),
   ];
-}
-
-function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): SandboxRecord | undefined {
-  return join === undefined ? undefined : tables.sandboxes.get(join.sandbox);
 }
 
 /**

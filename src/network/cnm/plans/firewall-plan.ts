@@ -2,7 +2,8 @@ import { hostNetns } from "../../../linux/kernel/index.ts";
 import type { Changes, OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
 import { planDockerBridges, planUplinkBridges } from "../../drivers/index.ts";
 import { planUplink } from "../../fast-path/index.ts";
-import type { CnmContext } from "../context/context.ts";
+import { isLive } from "../records/tables.ts";
+import type { PlanView } from "./view.ts";
 
 /** Owner ID prefix for host-wide objects shared by all networks. */
 const hostOwners = "host:";
@@ -19,34 +20,34 @@ const hostOwners = "host:";
  * - bridge-nf-call-iptables=0, unless another firewall might need this sysctl enabled. weft does not need
  *   it to isolate networks.
  */
-export function firewallChange(context: CnmContext): Changes {
-  const { chains, uplinkBridges, idleBridgeNetfilter, owners } = context.otherFirewalls;
-  const change = new Map<OwnerId, readonly Wanted[]>([...owners].map((owner) => [owner, []]));
-  if (!forwards(context)) return change;
+export function firewallPlans(view: PlanView): Changes {
+  const { chains, uplinkBridges, idleBridgeNetfilter } = view.otherFirewalls;
+  const plans = new Map<OwnerId, readonly Wanted[]>();
+  if (!forwards(view)) return plans;
   for (const { family, table, acceptIn: chain } of chains) {
     if (chain === undefined) continue;
-    change.set(`${hostOwners}${family} ${table} ${chain}`, [
+    plans.set(`${hostOwners}${family} ${table} ${chain}`, [
       { object: { kind: "accept-rule", netns: hostNetns, family, table, chain } },
     ]);
   }
-  if (uplinkBridges.length > 0) change.set(`${hostOwners}uplink bridges`, planUplinkBridges(uplinkBridges));
-  const programs = context.fastPathPrograms;
+  if (uplinkBridges.length > 0) plans.set(`${hostOwners}uplink bridges`, planUplinkBridges(uplinkBridges));
+  const programs = view.fastPathPrograms;
   if (programs !== undefined)
-    for (const link of context.facts.ethernetUplinks())
-      change.set(`${hostOwners}fast path on ${link}`, planUplink(programs, link));
+    for (const link of view.facts.ethernetUplinks())
+      plans.set(`${hostOwners}fast path on ${link}`, planUplink(programs, link));
   const open = [...new Set(chains.flatMap(({ openDockerBridges = [] }) => openDockerBridges))];
-  if (open.length > 0) change.set(`${hostOwners}Docker's bridges`, planDockerBridges(open));
+  if (open.length > 0) plans.set(`${hostOwners}Docker's bridges`, planDockerBridges(open));
   const sysctls = idleBridgeNetfilter.map(
     (key): Wanted => ({ object: { kind: "sysctl", netns: hostNetns, key, value: "0", isTuning: true } }),
   );
-  if (sysctls.length > 0) change.set(`${hostOwners}br_netfilter`, sysctls);
-  return change;
+  if (sysctls.length > 0) plans.set(`${hostOwners}br_netfilter`, sysctls);
+  return plans;
 }
 
 /** Whether the host forwards traffic for any network or acts as a WireGuard relay. */
-function forwards({ tables, drivers, cluster }: CnmContext): boolean {
-  for (const { state, driver } of tables.networks.all())
-    if (state !== "deleting" && drivers.get(driver)?.capabilities.forwards === true) return true;
+function forwards({ tables, drivers, cluster }: PlanView): boolean {
+  for (const network of tables.networks.all())
+    if (isLive(network) && drivers.get(network.driver)?.capabilities.forwards === true) return true;
   const wireguard = cluster?.wireguard();
   return wireguard?.relays.some(({ number }) => number === wireguard.number) ?? false;
 }

@@ -1,7 +1,12 @@
 import type { Id } from "../../../core/index.ts";
-import type { OwnerId } from "../../../linux/reconciler/index.ts";
+import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
 import type { HostPart } from "../../drivers/index.ts";
-import type { CnmContext } from "../context/context.ts";
+import type { PlanView } from "./view.ts";
+
+/** An owner and all the objects that it needs. */
+export type OwnedPlan = readonly [OwnerId, readonly Wanted[]];
+
+export const connectionLimitOwner: OwnerId = "host:connection limit";
 
 /** Owner ID for a network's kernel objects. */
 export function networkOwner(id: Id): OwnerId {
@@ -42,7 +47,7 @@ export function driverOwner(name: string, part: HostPart): OwnerId {
  * Converts a reconciler owner ID to a display name: `network front`, `container web`, or `web on front` for
  * an endpoint. Other strings are returned unchanged.
  */
-export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: OwnerId): string {
+export function nameOfOwner({ tables }: Pick<PlanView, "tables">, owner: OwnerId): string {
   const [kind, id] = owner.split(":") as [string, Id]; // owner IDs embed the record ID
   if (kind === "network") return `network ${tables.networks.get(id)?.name ?? id}`;
   if (kind === "service") return `service ${tables.services.get(id)?.name ?? id}`;

@@ -1,7 +1,6 @@
 import { defaultPrefix } from "../../../core/index.ts";
 import type { KernelObject, NetnsRef } from "../../../linux/kernel/index.ts";
 import type { ResourceObject, Wanted } from "../../../linux/reconciler/index.ts";
-import type { CnmContext } from "../context/context.ts";
 import { awaitsNetns, type EndpointAttachment } from "../records/lookups.ts";
 import type { SandboxRecord } from "../records/records.ts";
 import { gatewayFor, inGatewayOrder } from "./default-route.ts";
@@ -9,17 +8,18 @@ import { sandboxNetns } from "./driver-views.ts";
 import { activeBindings, portsPlan } from "./ports/ports-plan.ts";
 import { resolverPlan } from "./resolver/resolver.ts";
 import { hostnameFile, hostsFile, resolvConfFile } from "./sandbox-files.ts";
+import type { PlanView } from "./view.ts";
 
 /**
  * Computes a sandbox's desired state, excluding its endpoints: the namespace, files, default routes, resolver
  * and published ports. `attachments` must be in join order.
  */
 export function sandboxPlan(
-  context: CnmContext,
+  view: PlanView,
   sandbox: SandboxRecord,
   attachments: readonly EndpointAttachment[],
 ): readonly Wanted[] {
-  const { paths, drivers, lostPorts } = context;
+  const { paths, drivers, lostPorts } = view;
   const netns = sandboxNetns(paths, sandbox);
   const ordered = inGatewayOrder(attachments);
   const named = ordered.filter(({ network }) => drivers.get(network.driver)?.capabilities.names === true);
@@ -48,10 +48,10 @@ export function sandboxPlan(
       { kind: "up", netns, link: "lo" },
       ...sysctlsPlan(netns, sandbox),
       ...defaultRoutes(netns, ordered, sandbox.externalNetns === undefined ? 0 : externalMetric),
-      ...resolverPlan(context, sandbox, netns, attachments, searched),
+      ...resolverPlan(view, sandbox, netns, attachments, searched),
     );
   }
-  const ports = portsPlan(context, sandbox, activeBindings(lostPorts, sandbox), ordered);
+  const ports = portsPlan(view, sandbox, activeBindings(lostPorts, sandbox), ordered);
   return [...objects.map((object) => ({ object })), ...ports];
 }
 

@@ -1,8 +1,32 @@
-import { type Id, WeftError } from "../../../core/index.ts";
-import type { ForeignChain } from "../../../linux/facts/index.ts";
-import type { OwnerId } from "../../../linux/reconciler/index.ts";
-import type { Driver } from "../../drivers/index.ts";
-import type { TakenPort } from "../../ports/index.ts";
+import { type Id, type IpAddress, WeftError } from "../../../core/index.ts";
+import type { ForeignChain, HostFacts } from "../../../linux/facts/index.ts";
+import type { TcPrograms } from "../../../linux/kernel/index.ts";
+import type { Driver, OverlayFacts } from "../../drivers/index.ts";
+import type { VipSlots } from "../../load-balancer/index.ts";
+import type { HostPorts, TakenPort } from "../../ports/index.ts";
+import type { StaleFlows } from "../commit/stale-flows.ts";
+import type { RootPaths } from "../records/root-dir.ts";
+import type { ReadonlyTables } from "../records/tables.ts";
+import type { EngineDirs } from "./engine-files.ts";
+
+/** Everything that a plan may depend on: the records and the host's facts. Planners can change none of it. */
+export interface PlanView {
+  readonly tables: ReadonlyTables;
+  readonly drivers: ReadonlyMap<string, Driver>;
+  readonly facts: HostFacts;
+  readonly paths: RootPaths;
+  readonly cluster: Pick<OverlayFacts, "wireguard"> | undefined;
+  readonly otherFirewalls: Readonly<OtherFirewalls>;
+  /** Undefined unless the fast path is in use. */
+  readonly fastPathPrograms: TcPrograms | undefined;
+  readonly engineDirs: EngineDirs;
+  readonly hostPorts: Pick<HostPorts, "has">;
+  readonly lostPorts: LostPorts;
+  readonly staleFlows: Pick<StaleFlows, "has">;
+  /** Slot assignments by service. Not stored, because a restart can safely reorder the slots. */
+  readonly vipSlots: ReadonlyMap<Id, ServiceSlots>;
+  readonly policyState: { readonly watchers: ReadonlyMap<Id, number> };
+}
 
 /** The last detected state of third-party firewalls. */
 export interface OtherFirewalls {
@@ -12,23 +36,16 @@ export interface OtherFirewalls {
   uplinkBridges: readonly string[];
   /** br_netfilter sysctls that weft may disable because no other firewall needs them. */
   idleBridgeNetfilter: readonly string[];
-  /** Reconciler owner IDs of the rules and sysctls that weft maintains because of other firewalls. */
-  readonly owners: Set<OwnerId>;
-  /** Owner IDs whose last firewall update failed, so that each failure is reported only once. */
-  readonly failed: Set<OwnerId>;
 }
 
 /**
  * Published ports that could not be rebound after a restart, keyed by sandbox or service ID and then by host
  * port. Their NAT rules stay in place, and weft rebinds each port once it is free.
  */
-export type LostPorts = Map<Id, ReadonlyMap<string, TakenPort>>;
+export type LostPorts = ReadonlyMap<Id, ReadonlyMap<string, TakenPort>>;
 
 /** Looks up a network driver. Throws DRIVER_NOT_FOUND. */
-export function driverOf(
-  { drivers }: { readonly drivers: ReadonlyMap<string, Driver> },
-  name: string,
-): Driver {
+export function driverOf({ drivers }: Pick<PlanView, "drivers">, name: string): Driver {
   return drivers.get(name) ?? throwUnknown("driver", name, drivers);
 }
 
@@ -47,3 +64,6 @@ export function throwUnknown(
     { cause },
   );
 }
+
+/** The backends of each of a service's VIPs, in slot order. */
+export type ServiceSlots = ReadonlyMap<IpAddress, VipSlots>;

@@ -82,7 +82,7 @@ export class PolicyEvaluator {
     const add = (end: ResolvedEnd) => this.#ends.set(end.address, end);
     for (const { address } of context.facts.hostAddresses()) add({ address, kind: "host" });
     for (const network of context.tables.networks.all()) {
-      for (const { addresses, node, macAddress } of context.tables.remotes.of(network.id))
+      for (const { addresses, node, macAddress } of context.tables.remotesOn(network.id))
         for (const address of macAddress !== undefined && isNodeMac(macAddress) ? addresses : [])
           add({ address, kind: "host", node });
       for (const member of [...remoteMembers(context, network.id), ...localMembers(context, network.id)]) {

@@ -25,6 +25,7 @@ import { nameRulesOf } from "../plans/policies/name-rules.ts";
 import { driverOf } from "../plans/view.ts";
 import { attachmentsOf } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
+import { isLive } from "../records/tables.ts";
 
 const messages = {
   "previous-network": (a: { network: string; policy: string }) => [
@@ -142,7 +143,7 @@ export function assertEnforceable(context: CnmContext, network: NetworkRecord): 
 export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly PolicyGap[] {
   return [...context.tables.networks.all()].flatMap((network): readonly PolicyGap[] => {
     const policies = policiesOf(network);
-    if (network.state === "deleting") return [];
+    if (!isLive(network)) return [];
     if (policies.length === 0) return previousPolicies(context, network);
     const blocker = blockerOf(context, network);
     if (blocker !== undefined) return [{ network: network.name, level: "problem", ...blocker }];

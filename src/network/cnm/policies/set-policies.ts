@@ -1,8 +1,6 @@
 import { createHash } from "node:crypto";
 import { deepEqual, type Id, runAll, WeftError } from "../../../core/index.ts";
 import { maxNetworks, type Policy } from "../../policy-rules/index.ts";
-import { applyPolicies } from "../commit/apply.ts";
-import { applyServices } from "../commit/sync-backends.ts";
 import type { CnmContext } from "../context/context.ts";
 import { type PoliciesOf, policyRecordOf, recordedPolicies } from "../plans/policies/members.ts";
 import type { NetworkRecord, PolicyRecord } from "../records/records.ts";
@@ -48,15 +46,10 @@ async function replacePolicies(
       watched.push(network);
       await startWatch(context, network, policiesOf);
     }
-    await record(context, previous, records);
-    await applyPolicies(context).catch(async (error: unknown) => {
-      await record(context, records, previous);
-      throw error;
-    });
+    const gone = previous.filter(({ id }) => !records.some((record) => record.id === id));
+    const changes = { policies: records, removed: { policies: gone.map(({ id }) => id) } };
+    await context.commit(changes, "atomic", ({ removed }) => removed); // until the old rules are gone too
     await reopenAddresses(context);
-    // A host that can't enforce a network's policies closes its routing mesh ports instead.
-    if (context.facts.missingFeature("nftables policy") !== undefined)
-      await applyServices(context, [...context.tables.services.all()]);
   } finally {
     await runAll(
       "update policies",
@@ -96,21 +89,4 @@ function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]
       ? previous
       : { id, scope, network, number: previous?.number ?? freeNumber(), policies };
   });
-}
-
-async function record(
-  { store, tables }: CnmContext,
-  previous: readonly PolicyRecord[],
-  records: readonly PolicyRecord[],
-): Promise<void> {
-  const [gone, added] = [
-    previous.filter((one) => !records.includes(one)),
-    records.filter((one) => !previous.includes(one)),
-  ];
-  await store.transact((transaction) => {
-    for (const { id } of gone) tables.policies.delete(transaction, id);
-    for (const one of added) tables.policies.put(transaction, one);
-  });
-  for (const { id } of gone) tables.policies.remove(id);
-  for (const one of added) tables.policies.set(one);
 }

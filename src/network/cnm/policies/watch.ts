@@ -1,6 +1,5 @@
 import type { Id } from "../../../core/index.ts";
 import { conntrack } from "../../../linux/kernel/netlink/index.ts";
-import { applyPolicies } from "../commit/apply.ts";
 import type { CnmContext } from "../context/context.ts";
 import { localMembers, type PoliciesOf, recordedPolicies } from "../plans/policies/members.ts";
 import { isTracked } from "../plans/policies/policy-plans.ts";
@@ -55,6 +54,12 @@ export async function stopWatch(context: CnmContext, network: NetworkRecord): Pr
     await replaceFlows(context, await bridgedFlows(context, network), []);
 }
 
+/** Applies the policy rules after the watchers have changed. Throws kernel errors. */
+async function applyPolicies(context: CnmContext): Promise<void> {
+  const { removed } = await context.replan({ local: [{ plan: "policies" }] });
+  await removed;
+}
+
 function countWatcher({ policyState }: CnmContext, network: Id, delta: 1 | -1): void {
   const count = (policyState.watchers.get(network) ?? 0) + delta;
   if (count === 0) policyState.watchers.delete(network);
@@ -69,7 +74,7 @@ function managesFlows(context: CnmContext, network: NetworkRecord): boolean {
 
 /** Returns the host's conntrack entries for a network's bridged traffic. */
 async function bridgedFlows(context: CnmContext, network: NetworkRecord): Promise<conntrack.Flow[]> {
-  const members = [...localMembers(context, network.id), ...context.tables.remotes.of(network.id)];
+  const members = [...localMembers(context, network.id), ...context.tables.remotesOn(network.id)];
   const hints = { addresses: members.flatMap(({ addresses }) => addresses), ports: [] };
   return (await context.facts.trackedFlows(hints)).filter(passesBridge(context, network));
 }

@@ -99,7 +99,7 @@ export function publicPortsOf(
     hostPorts === undefined ? [] : { ...port, hostAddress, hostPort: hostPorts.first },
   );
   const { state, bindings, engineBindings = [] } = sandbox;
-  return (state === "creating" ? requested : [...bindings, ...engineBindings])
+  return (state === "draft" ? requested : [...bindings, ...engineBindings])
     .filter((port) => admitsAnyone(recordedPolicies(context)(network), containerOf(sandbox), port))
     .flatMap(({ hostAddress: at, ...port }): MeshPort[] =>
       (at === undefined ? ([4, 6] as const) : [familyOf(at)])

@@ -8,9 +8,9 @@ import {
   type PortRequest,
   type PortSpec,
 } from "../../ports/index.ts";
-import { applySandbox } from "../commit/apply.ts";
 import type { CnmContext } from "../context/context.ts";
 import { inGatewayOrder } from "../plans/default-route.ts";
+import { sandboxOwner } from "../plans/owners.ts";
 import { type IngressPaths, ingressPaths, targetFamily } from "../plans/ports/ports-plan.ts";
 import type { LostPorts } from "../plans/view.ts";
 import type { EndpointAttachment } from "../records/lookups.ts";
@@ -24,8 +24,13 @@ const unspecified: Readonly<Record<Family, IpAddress>> = {
 /** A sandbox's record with new port bindings. */
 export interface Rebinding {
   readonly sandbox: SandboxRecord;
-  /** Releases the newly allocated ports. Call this if the record cannot be written. */
-  readonly undo: () => void;
+  /** Releases the new ports and republishes the old ones. Call this with the error if the commit fails. */
+  readonly releaseAndThrow: (error: unknown) => Promise<never>;
+}
+
+/** Keeps a sandbox's bindings as they are. */
+export function sameBindings(sandbox: SandboxRecord): Rebinding {
+  return { sandbox, releaseAndThrow: (error) => Promise.reject(error) };
 }
 
 /**
@@ -38,31 +43,35 @@ export async function rebind(
   sandbox: SandboxRecord,
   attachments: readonly EndpointAttachment[],
 ): Promise<Rebinding> {
-  if (sandbox.ports.length === 0) return { sandbox, undo: () => {} };
+  if (sandbox.ports.length === 0) return sameBindings(sandbox);
+  const { hostPorts, lostPorts } = context;
   const paths = ingressPaths(context, inGatewayOrder(attachments));
-  const requests = portRequests(sandbox, paths);
-  const { kept, missing } = matchBindings(requests, sandbox.bindings);
-  await unpublishBlockingPorts(context, sandbox, kept, missing);
-  const taken =
-    missing.length === 0
-      ? []
-      : context.hostPorts.allocate(sandbox.id, missing, (hostPort) =>
-          isLostByAnother(context.lostPorts, sandbox.id, hostPort),
-        );
-  const bindings = [...kept, ...taken];
-  return {
-    sandbox: sameBindings(bindings, sandbox.bindings) ? sandbox : { ...sandbox, bindings },
-    undo: () => context.hostPorts.releaseAllocated(sandbox.id, taken),
+  const { kept, missing } = matchBindings(portRequests(sandbox, paths), sandbox.bindings);
+  let added: readonly PortBinding[] = [];
+  const releaseAndThrow = async (error: unknown) => {
+    hostPorts.releaseAllocated(sandbox.id, added);
+    const { removed } = await context.commit({ sandboxes: [sandbox] }, "forced");
+    removed.catch((cause: unknown) =>
+      context.events.emit({ event: "port-lost", what: sandboxOwner(sandbox.id), error: cause }),
+    );
+    throw error;
   };
-}
-
-/** Stops trying to reclaim host ports that the sandbox no longer publishes. */
-export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: SandboxRecord): void {
-  const lost = lostPorts.get(id);
-  if (lost === undefined) return;
-  const remaining = [...lost].filter(([, { binding }]) => bindings.includes(binding));
-  if (remaining.length === 0) lostPorts.delete(id);
-  else lostPorts.set(id, new Map(remaining));
+  try {
+    // A port that moves to another host address must be unpublished first.
+    if (blocksNewPorts(sandbox, kept, missing))
+      await context.commit({ sandboxes: [{ ...sandbox, bindings: kept }] }, "draft");
+    if (missing.length > 0)
+      added = hostPorts.allocate(sandbox.id, missing, (hostPort) =>
+        isLostByAnother(lostPorts, sandbox.id, hostPort),
+      );
+  } catch (error) {
+    return releaseAndThrow(error);
+  }
+  const bindings = [...kept, ...added];
+  return {
+    sandbox: hasSameHostPorts(bindings, sandbox.bindings) ? sandbox : { ...sandbox, bindings },
+    releaseAndThrow,
+  };
 }
 
 /** Whether a sandbox or service other than `requester` is waiting to reclaim this host port. */
@@ -134,23 +143,16 @@ function hostAddressesFor(
   return families.filter(serves).map((family) => unspecified[family]);
 }
 
-/**
- * Unpublishes old bindings that conflict with the sandbox's new ones, as when a port moves to another host
- * address. If the new allocation then fails, the caller must republish them.
- */
-async function unpublishBlockingPorts(
-  context: CnmContext,
-  sandbox: SandboxRecord,
+/** Whether a binding that the sandbox no longer needs is in the way of a new one. */
+function blocksNewPorts(
+  { bindings }: SandboxRecord,
   kept: readonly PortBinding[],
   missing: readonly PortRequest[],
-): Promise<void> {
-  if (missing.length === 0 || sandbox.bindings.length === 0) return;
+): boolean {
   const keptSet = new Set(kept);
-  const isBlocked = sandbox.bindings.some(
+  return bindings.some(
     (binding) => !keptSet.has(binding) && missing.some(({ spec }) => allowsHostPort(spec, binding)),
   );
-  if (!isBlocked) return;
-  await applySandbox(context, { ...sandbox, bindings: kept });
 }
 
 /** Bindings not yet matched to a request, keyed by container port and then host port. */
@@ -220,7 +222,7 @@ function allowsHostPort({ protocol, hostPorts }: PortSpec, binding: PortBinding)
   return hostPorts.first <= binding.hostPort && binding.hostPort <= hostPorts.last;
 }
 
-function sameBindings(a: readonly PortBinding[], b: readonly PortBinding[]): boolean {
+function hasSameHostPorts(a: readonly PortBinding[], b: readonly PortBinding[]): boolean {
   if (a.length !== b.length) return false;
   const keys = new Set(b.map(formatHostPort));
   return a.every((binding) => keys.has(formatHostPort(binding)));

@@ -2,14 +2,42 @@ import type { z } from "zod";
 import type { Id } from "../../../core/index.ts";
 import { type StoreReader, Table, type Transaction } from "../../../core/store/index.ts";
 
-/** A store table with an in-memory copy used for planning. The store is the source of truth. */
+/** Finds in-memory records by key. A record can have any number of keys. */
+export class Index<R extends { readonly id: Id }> {
+  readonly #keysOf: (record: R) => readonly string[];
+  readonly #records = new Map<string, Map<Id, R>>();
+
+  constructor(keysOf: (record: R) => readonly string[]) {
+    this.#keysOf = keysOf;
+  }
+
+  /** Returns the records with this key, in the order that they got it. */
+  get(key: string): readonly R[] {
+    return [...(this.#records.get(key)?.values() ?? [])];
+  }
+
+  update(id: Id, before: R | undefined, after: R | undefined): void {
+    const keys = after === undefined ? [] : this.#keysOf(after);
+    for (const key of before === undefined ? [] : this.#keysOf(before)) {
+      if (keys.includes(key)) continue;
+      this.#records.get(key)?.delete(id);
+      if (this.#records.get(key)?.size === 0) this.#records.delete(key);
+    }
+    if (after === undefined) return;
+    for (const key of keys) this.#records.set(key, (this.#records.get(key) ?? new Map()).set(id, after));
+  }
+}
+
+/** A store table with an indexed in-memory copy, which operations and planners read. */
 export class CachedTable<R extends { readonly id: Id }> {
   readonly #stored: Table<R>;
+  readonly #indexes: readonly Index<R>[];
   readonly #records = new Map<Id, R>();
   #revision = 0;
 
-  constructor(name: string, schema: z.ZodType<R>) {
+  constructor(name: string, schema: z.ZodType<R>, indexes: readonly Index<R>[] = []) {
     this.#stored = new Table(name, schema);
+    this.#indexes = indexes;
   }
 
   /** Loads all records from the store. Throws STORE if one fails schema validation. */
@@ -34,47 +62,26 @@ export class CachedTable<R extends { readonly id: Id }> {
     return this.#records.values();
   }
 
-  ids(): Iterable<Id> {
-    return this.#records.keys();
-  }
-
-  /**
-   * Writes a record in a transaction. Call {@link set} after the commit to make it visible. Throws
-   * INVALID_OPTION for a record that {@link load} would reject.
-   */
-  put(transaction: Transaction, record: R): void {
-    this.#stored.put(transaction, record.id, record);
-  }
-
   /** Whether the record exists in the given store or transaction. */
   isStored(reader: StoreReader, id: Id): boolean {
     return this.#stored.has(reader, id);
   }
 
-  /** Updates a record in a transaction. A no-op if it is missing or `change` returns undefined. */
-  change(transaction: Transaction, id: Id, change: (record: R) => R | undefined): void {
-    const record = this.#stored.get(transaction, id);
-    const changed = record === undefined ? undefined : change(record);
-    if (changed !== undefined) this.put(transaction, changed);
+  /** Writes or deletes a stored record. Throws INVALID_OPTION for one that {@link load} would reject. */
+  write(transaction: Transaction, id: Id, record: R | undefined): void {
+    if (record === undefined) this.#stored.delete(transaction, id);
+    else this.#stored.put(transaction, id, record);
   }
 
-  delete(transaction: Transaction, id: Id): void {
-    this.#stored.delete(transaction, id);
-  }
-
-  /** Persists a record's current in-memory state. Use for deferred writes, which may be reordered. */
-  save(transaction: Transaction, id: Id): void {
-    const record = this.get(id);
-    if (record === undefined) this.delete(transaction, id);
-    else this.put(transaction, record);
-  }
-
+  /** Adds or replaces a record in memory. */
   set(record: R): void {
+    for (const index of this.#indexes) index.update(record.id, this.get(record.id), record);
     this.#records.set(record.id, record);
     this.#revision++;
   }
 
   remove(id: Id): void {
+    for (const index of this.#indexes) index.update(id, this.get(id), undefined);
     this.#records.delete(id);
     this.#revision++;
   }

@@ -23,7 +23,7 @@ export class LazyStore implements Store {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #onError: (error: unknown) => void;
-  #pending: Write[] = [];
+  #pending = new Set<Write>();
   #timer: AbortController | undefined;
   #delayMs = delayMs;
   #failing = false;
@@ -57,7 +57,7 @@ export class LazyStore implements Store {
 
   /** Like {@link Store.transact}, but also commits deferred writes. They are requeued on failure. */
   async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
-    const noneDeferred = this.#pending.length === 0;
+    const noneDeferred = this.#pending.size === 0;
     try {
       return await this.#withDeferred(work);
     } catch (error) {
@@ -68,8 +68,8 @@ export class LazyStore implements Store {
   }
 
   async #withDeferred<T>(work: (transaction: Transaction) => T): Promise<T> {
-    const batch = this.#pending;
-    this.#pending = [];
+    const batch = [...this.#pending];
+    this.#pending.clear();
     const failed = new Map<Write, unknown>();
     try {
       const result = await this.#store.transact((transaction) => {
@@ -80,7 +80,7 @@ export class LazyStore implements Store {
       this.#failing = false;
       return result;
     } catch (error) {
-      this.#pending = [...batch.filter((write) => !failed.has(write)), ...this.#pending];
+      this.#pending = new Set([...batch.filter((write) => !failed.has(write)), ...this.#pending]);
       for (const cause of failed.values()) this.#onError(cause);
       if (failed.size > 0) return this.#withDeferred(work);
       this.#startTimer();
@@ -99,28 +99,28 @@ export class LazyStore implements Store {
   /**
    * Queues a write for a later transaction. A crash can lose it, so use this only for work that a restart can
    * redo. The callback must read current values when it runs, because on a full disk, newer transactions may
-   * commit first.
+   * commit first. Queuing the same callback again has no effect until it has run.
    */
   transactLater(write: Write): void {
-    this.#pending.push(write);
+    this.#pending.add(write);
     this.#startTimer();
   }
 
   /** Commits all deferred writes. Resolves once they are durable. */
   async flush(): Promise<void> {
-    if (this.#pending.length > 0) await this.#withDeferred(() => {});
+    if (this.#pending.size > 0) await this.#withDeferred(() => {});
   }
 
   /** Flushes and closes the store. Deferred writes that fail are reported and lost, as in a crash. */
   async close(): Promise<void> {
     await this.flush().catch((error: unknown) => this.#failed(error));
-    this.#pending = [];
+    this.#pending.clear();
     this.#timer?.abort();
     await this.#store.close();
   }
 
   #startTimer(): void {
-    if (this.#timer !== undefined || this.#pending.length === 0) return;
+    if (this.#timer !== undefined || this.#pending.size === 0) return;
     const timer = new AbortController();
     this.#timer = timer;
     this.#clock.sleep(this.#delayMs, timer.signal).then(

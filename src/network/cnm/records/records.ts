@@ -16,14 +16,14 @@ import { LabelDigests, Policy } from "../../policy-rules/index.ts";
 import { PortBinding, PortSpec } from "../../ports/index.ts";
 
 /**
- * The state of a record:
+ * The state of a network or sandbox:
  *
+ * - `draft`: it has no kernel objects yet, and usually exists only in memory. Recovery deletes it.
  * - `creating`: the record and its allocations are written, but some kernel objects may be missing.
  * - `ready`: all kernel objects exist.
  * - `deleting`: users no longer see the object and its name is free, but its addresses are still in use.
  */
-const LifeState = z.enum(["creating", "ready", "deleting"]);
-export type LifeState = z.infer<typeof LifeState>;
+const LifeState = z.enum(["draft", "creating", "ready", "deleting"]);
 
 /** Default bridge settings, keyed as in Docker's daemon.json. */
 const BridgeSettings = mapOf(z.union([z.string(), z.number(), z.boolean()]));
@@ -99,16 +99,12 @@ const JoinRecord = recordOf({
   priority: z.number(),
   /** Sandbox-private aliases for other containers on the network. */
   links: arrayOf(LinkRecord).optional(),
-  /** The result of the driver's join call. Unset until that call returns. */
-  result: JoinResult.optional(),
+  /** The result of the driver's join call. */
+  result: JoinResult,
   /** Set if the container disabled IPv6, so the endpoint's IPv6 address is unused. */
   isIpv6Disabled: z.literal(true).optional(),
   /** Set while the sandbox is a service backend. */
   backend: withoutLimits(Backend).optional(),
-  /** Set while the endpoint is being disconnected. Its interface may still exist. */
-  leaving: z.literal(true).optional(),
-  /** The sandbox's port bindings at the start of the disconnect. */
-  published: arrayOf(PortBinding).optional(),
   /**
    * Whether a stateful driver, such as a plugin, has been notified that this endpoint is the default gateway.
    * `pending` means the call may or may not have been made, and `programmed` means it succeeded.
@@ -124,20 +120,37 @@ const AddressRecord = recordOf({
 });
 export type AddressRecord = z.infer<typeof AddressRecord>;
 
-/** A stored endpoint, which attaches one sandbox to a network. */
-export const EndpointRecord = recordOf({
+const endpointFields = {
   id: IdText,
   network: IdText,
   name: z.string(),
-  state: LifeState,
   addresses: arrayOf(AddressRecord),
   /** Additional link-local addresses. */
   linkLocal: arrayOf(InterfaceAddressText).optional(),
   macAddress: MacText.optional(),
   aliases: arrayOf(z.string()),
   options: mapOf(z.string()),
-  join: JoinRecord.optional(),
-});
+};
+
+/** A stored endpoint, which attaches one sandbox to a network. endpoint-state.ts explains the states. */
+export const EndpointRecord = z.discriminatedUnion("state", [
+  recordOf({
+    ...endpointFields,
+    state: z.enum(["allocated", "creating", "disconnected", "deleting"]),
+    join: z.undefined().optional(),
+  }),
+  recordOf({ ...endpointFields, state: z.enum(["connecting", "connected"]), join: JoinRecord }),
+  recordOf({
+    ...endpointFields,
+    state: z.enum(["joining", "leaving"]),
+    /** Unset if the driver's join call hasn't returned. */
+    join: JoinRecord.optional(),
+    /** The state that follows `leaving`. A failed join leaves too. */
+    afterLeave: z.enum(["disconnected", "deleting"]),
+    /** The sandbox's port bindings at the start of a disconnect. */
+    published: arrayOf(PortBinding).optional(),
+  }),
+]);
 export type EndpointRecord = z.infer<typeof EndpointRecord>;
 
 /** An endpoint announced by another host. Persisted so that connections survive a daemon restart. */
@@ -251,6 +264,8 @@ export const SandboxRecord = recordOf({
   engineBindings: arrayOf(PortBinding).optional(),
   /** Names of the engine-managed networks that the container is also on. */
   engineNetworks: arrayOf(z.string()).optional(),
+  /** The image name that the container engine reported. For display only. */
+  engineImage: z.string().optional(),
   /** The names in the container's Compose project and engine networks. Unset until the engine reports them. */
   engineNames: arrayOf(recordOf({ name: z.string(), addresses: arrayOf(AddressText) })).optional(),
   /** The port that the resolver listens on at 127.0.0.11 inside the sandbox. */

@@ -1,14 +1,15 @@
 import type { Id } from "../../../core/index.ts";
-import type { Changes, SyncOptions, SyncResult, Wanted } from "../../../linux/reconciler/index.ts";
-import type { CnmContext } from "../context/context.ts";
-import { finishEndpointLater } from "../endpoints/remove-endpoint.ts";
-import { finishNetworkLater } from "../networks/delete-network.ts";
+import type { Applied, Changes, SyncOptions, SyncResult, Wanted } from "../../../linux/reconciler/index.ts";
+import { finishLater, type RecoveryContext } from "../context/context.ts";
+import { finishEndpoint } from "../endpoints/remove-endpoint.ts";
+import { finishNetwork } from "../networks/delete-network.ts";
 import { inGatewayOrder } from "../plans/default-route.ts";
 import { endpointPlan } from "../plans/endpoint-plan.ts";
 import { networkPlan } from "../plans/network-plan.ts";
 import { endpointOwner, networkOwner, sandboxOwner } from "../plans/owners.ts";
 import { portsPlan } from "../plans/ports/ports-plan.ts";
 import { sandboxPlan } from "../plans/sandbox-plan.ts";
+import { isDeleted } from "../records/endpoint-state.ts";
 import { attachmentsOf, type EndpointAttachment } from "../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { finishSandboxLater } from "../sandboxes/delete-sandbox.ts";
@@ -22,8 +23,8 @@ interface InterruptedRemoval {
   readonly owners: readonly string[];
   /** The desired state before the removal started, which lists the objects to tear down. */
   readonly wanted: Changes;
-  /** Finishes the removal in the background once `removed` resolves. */
-  readonly finish: (removed: Promise<void>) => void;
+  /** Finishes the removal in the background once the objects are gone. */
+  readonly finish: (tornDown: Promise<Applied>) => void;
 }
 
 /** The result of a host sync that also resumed interrupted removals. */
@@ -37,7 +38,7 @@ export interface Resumed extends SyncResult {
  * background. The caller must hold {@link hostLock}.
  */
 export async function resume(
-  context: CnmContext,
+  context: RecoveryContext,
   options: Pick<SyncOptions, "repeatEffectsOf"> = {},
 ): Promise<Resumed> {
   const removals = interruptedRemovals(context).filter(({ owners }) =>
@@ -50,19 +51,19 @@ export async function resume(
     context.events.emit({ event: "states-lost" });
   for (const [i, { finish }] of removals.entries()) {
     const applied = synced.tornDown[i];
-    if (applied !== undefined) finish(applied.removed);
+    if (applied !== undefined) finish(Promise.resolve(applied));
   }
   return { ...synced, pending: removals.flatMap(({ owners }) => owners) };
 }
 
 /** Lists interrupted removals in the order they must finish: endpoints before their network. */
-function interruptedRemovals(context: CnmContext): readonly InterruptedRemoval[] {
+function interruptedRemovals(context: RecoveryContext): readonly InterruptedRemoval[] {
   const { networks, endpoints, sandboxes } = context.tables;
   const separate: EndpointRecord[] = [];
   const bySandbox = new Map<Id, EndpointRecord[]>();
   for (const sandbox of sandboxes.all()) if (sandbox.state === "deleting") bySandbox.set(sandbox.id, []);
   for (const endpoint of endpoints.all()) {
-    if (endpoint.state !== "deleting" && endpoint.join?.leaving !== true) continue;
+    if (endpoint.state !== "deleting" && endpoint.state !== "leaving") continue;
     const group = endpoint.join === undefined ? separate : (bySandbox.get(endpoint.join.sandbox) ?? separate);
     group.push(endpoint);
   }
@@ -78,7 +79,7 @@ function interruptedRemovals(context: CnmContext): readonly InterruptedRemoval[]
   ];
 }
 
-function endpointRemoval(context: CnmContext, endpoint: EndpointRecord): InterruptedRemoval {
+function endpointRemoval(context: RecoveryContext, endpoint: EndpointRecord): InterruptedRemoval {
   const owner = endpointOwner(endpoint.id);
   const wanted = [
     ...planOrEmpty(() => endpointPlan(context, endpoint)),
@@ -87,30 +88,30 @@ function endpointRemoval(context: CnmContext, endpoint: EndpointRecord): Interru
   return {
     owners: [owner],
     wanted: new Map([[owner, wanted]]),
-    finish: (removed) => finishEndpointLater(context, endpoint.id, removed),
+    finish: (tornDown) => finishLater(context, owner, tornDown, () => finishEndpoint(context, endpoint.id)),
   };
 }
 
 /** Recomputes the port publishing objects that the sandbox had while this endpoint was connected. */
-function publishedBefore(context: CnmContext, endpoint: EndpointRecord): readonly Wanted[] {
-  const { join } = endpoint;
+function publishedBefore(context: RecoveryContext, endpoint: EndpointRecord): readonly Wanted[] {
+  if (endpoint.state !== "leaving") return [];
+  const { join, published } = endpoint;
   const network = context.tables.networks.get(endpoint.network);
   const sandbox = join === undefined ? undefined : context.tables.sandboxes.get(join.sandbox);
-  if (join?.published === undefined || network === undefined || sandbox === undefined) return [];
+  if (published === undefined || network === undefined || sandbox === undefined) return [];
   const attachments = inGatewayOrder([...attachmentsOf(context, sandbox.id), { endpoint, network }]);
-  return portsPlan(context, sandbox, join.published, attachments);
+  return portsPlan(context, sandbox, published, attachments);
 }
 
 function sandboxRemoval(
-  context: CnmContext,
+  context: RecoveryContext,
   sandbox: SandboxRecord,
   endpoints: readonly EndpointRecord[],
 ): InterruptedRemoval {
   const attachments = endpoints.flatMap((endpoint): EndpointAttachment[] => {
     const network = context.tables.networks.get(endpoint.network);
-    return network === undefined || endpoint.state !== "deleting" ? [] : [{ endpoint, network }];
+    return network === undefined || !isDeleted(endpoint) ? [] : [{ endpoint, network }];
   });
-  const ids = endpoints.map(({ id }) => id);
   const wanted = new Map([
     [sandboxOwner(sandbox.id), planOrEmpty(() => sandboxPlan(context, sandbox, attachments))],
   ]);
@@ -122,16 +123,16 @@ function sandboxRemoval(
   return {
     owners: [...wanted.keys()],
     wanted,
-    finish: (removed) => finishSandboxLater(context, sandbox.id, ids, removed),
+    finish: (tornDown) => finishSandboxLater(context, sandbox.id, endpoints, tornDown),
   };
 }
 
-function networkRemoval(context: CnmContext, network: NetworkRecord): InterruptedRemoval {
+function networkRemoval(context: RecoveryContext, network: NetworkRecord): InterruptedRemoval {
   const owner = networkOwner(network.id);
   return {
     owners: [owner],
     wanted: new Map([[owner, planOrEmpty(() => networkPlan(context, network))]]),
-    finish: (removed) => finishNetworkLater(context, network.id, removed),
+    finish: (tornDown) => finishLater(context, owner, tornDown, () => finishNetwork(context, network.id)),
   };
 }
 

@@ -1,6 +1,5 @@
 import { formatHostPort, type TakenPort } from "../../ports/index.ts";
 import { reclaimMeshPorts } from "../balancing/set-services.ts";
-import { applySandbox } from "../commit/apply.ts";
 import type { CnmContext } from "../context/context.ts";
 import { sandboxOwner, serviceOwner } from "../plans/owners.ts";
 import type { SandboxRecord } from "../records/records.ts";
@@ -58,7 +57,7 @@ export async function reclaimLostPorts(context: CnmContext): Promise<readonly Un
       try {
         const lost = reserveRecordedPorts(context, sandbox);
         unavailable.push(...lost.map(({ reason }) => ({ what: sandboxOwner(id), error: reason })));
-        if (lost.length < before.size) await applySandbox(context, sandbox);
+        if (lost.length < before.size) await context.replan({ local: [{ plan: "sandbox", id }] });
       } catch (error) {
         unavailable.push({ what: sandboxOwner(id), error });
         context.hostPorts.release(

@@ -1,6 +1,5 @@
 import { hostParts } from "../../drivers/index.ts";
-import { applyFirewallChange } from "../commit/apply.ts";
-import type { CnmContext } from "../context/context.ts";
+import type { RecoveryContext } from "../context/context.ts";
 import { stageChangedFacts } from "../host-facts/changed-facts.ts";
 import { driverOwner, nameOfOwner } from "../plans/owners.ts";
 import { listUnrepaired, type Unrepaired } from "./drift.ts";
@@ -9,12 +8,12 @@ import { detectFirewalls } from "./other-firewalls.ts";
 import { reclaimLostPorts } from "./port-recovery.ts";
 
 /** Reconciles the host with the records and retries failed deletions. Returns remaining problems. */
-export async function repairHost(context: CnmContext): Promise<readonly Unrepaired[]> {
+export async function repairHost(context: RecoveryContext): Promise<readonly Unrepaired[]> {
   const { background, locks, operations } = context;
   const [lost, synced] = await operations.run(async () => {
     await stageChangedFacts(context);
     detectFirewalls(context);
-    await applyFirewallChange(context);
+    await context.replan({ firewalls: true });
     return locks.run(hostLock, async () => [await reclaimLostPorts(context), await resume(context)] as const);
   }, "repair");
   const { removed, pending } = synced;
@@ -37,7 +36,7 @@ export async function repairHost(context: CnmContext): Promise<readonly Unrepair
 }
 
 /** Removes every driver's host-wide objects. Throws kernel errors. */
-export async function removeDriverPlans({ drivers, reconciler }: CnmContext): Promise<void> {
+export async function removeDriverPlans({ drivers, reconciler }: RecoveryContext): Promise<void> {
   const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
   const { removed } = await reconciler.tearDown(new Map(owners.map((owner) => [owner, []])));
   await removed;

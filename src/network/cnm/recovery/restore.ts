@@ -1,49 +1,57 @@
 import { WeftError } from "../../../core/index.ts";
 import { isKernelError } from "../../../linux/kernel/index.ts";
-import type { ReconcileStep, Wanted } from "../../../linux/reconciler/index.ts";
+import type { OwnerId, ReconcileStep } from "../../../linux/reconciler/index.ts";
 import { type BuiltinAllocator, restoreLeases } from "../../ipam/index.ts";
 import { reserveMeshPorts } from "../balancing/mesh.ts";
-import { putNetwork } from "../balancing/set-services.ts";
-import { applySandbox } from "../commit/apply.ts";
-import type { CnmContext } from "../context/context.ts";
-import { restoreGateways } from "../endpoints/gateway.ts";
-import { recordChangedFacts } from "../host-facts/changed-facts.ts";
-import { recordHostResolvConf } from "../host-facts/host-resolv-conf.ts";
-import { endpointPlan } from "../plans/endpoint-plan.ts";
-import { firewallChange } from "../plans/firewall-plan.ts";
-import { driverPlans, networkPlan } from "../plans/network-plan.ts";
-import { endpointOwner, networkOwner, remoteOwner, sandboxOwner } from "../plans/owners.ts";
-import { policyChanges } from "../plans/policies/policy-plans.ts";
-import { remotePlan } from "../plans/remote-plan.ts";
-import { hostResolverOwner, hostResolverPlan } from "../plans/resolver/host-resolver.ts";
+import { policyChanges } from "../commit/policy-changes.ts";
+import type { RecordChanges } from "../commit/save.ts";
+import type { RecoveryContext } from "../context/context.ts";
+import { gatewayCalls, syncGateway } from "../endpoints/gateway.ts";
+import { changedNetworks } from "../host-facts/changed-facts.ts";
+import { withNewResolvConf } from "../host-facts/host-resolv-conf.ts";
+import { ifIpv6DisabledLater } from "../plans/disabled-ipv6.ts";
+import { firewallPlans } from "../plans/firewall-plan.ts";
+import { endpointOwner, networkOwner, type OwnedPlan, sandboxOwner } from "../plans/owners.ts";
+import { allPlans, Planner, plansFor } from "../plans/planner.ts";
 import { listenerType } from "../plans/resolver/resolver.ts";
-import { sandboxPlan } from "../plans/sandbox-plan.ts";
-import { servicePlans } from "../plans/services/service-plans.ts";
+import { abandoned, isConnected, markedConnected } from "../records/endpoint-state.ts";
 import { attachmentsOf } from "../records/lookups.ts";
-import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
-import { recordDeletion } from "../sandboxes/delete-sandbox.ts";
+import type { SandboxRecord } from "../records/records.ts";
+import { isLive } from "../records/tables.ts";
+import { sandboxDeletion } from "../sandboxes/delete-sandbox.ts";
 import { resume } from "./interrupted-removals.ts";
 import { detectFirewalls } from "./other-firewalls.ts";
 import { reservePorts } from "./port-recovery.ts";
 
 /**
- * Restores host state at startup, which also covers crash recovery: loads the records, computes the plans,
- * diffs them against the kernel, applies the differences, and finishes interrupted deletions. Individual
- * failures are reported as events and don't abort the restore.
+ * Restores host state at startup, which also covers crash recovery. The records say what should exist, so nothing
+ * is replayed. Individual failures are reported as events and don't abort the restore.
  */
-export async function restore(context: CnmContext, allocator: BuiltinAllocator): Promise<void> {
-  context.tables.load(context.store);
+export async function restore(context: RecoveryContext, allocator: BuiltinAllocator): Promise<void> {
+  const { tables } = context;
+  tables.load(context.store);
   requireDrivers(context);
   restorePools(context, allocator);
-  await undoInterruptedCalls(context);
-  await deleteLostSandboxes(context);
-  recordHostResolvConf(context);
+
+  // Decide the fate of unfinished work: whatever can't be completed is marked for removal.
+  await context.commit(interruptedCalls(context), "startup");
+  for (const sandbox of [...tables.sandboxes.all()])
+    if (sandbox.state === "draft" || (isLive(sandbox) && hasLostNetns(context, sandbox)))
+      await context.commit(sandboxDeletion(sandbox, tables.endpointsIn(sandbox.id)), "startup");
+
+  // Catch up with what changed on the host while weft was down.
+  await context.commit({ sandboxes: withNewResolvConf(context) }, "startup");
   reservePorts(context);
-  for (const service of context.tables.services.all()) reserveMeshPorts(context, service, { onlyOpen: true });
+  const { changed: services } = reserveMeshPorts(context, [...tables.services.all()], { onlyOpen: true });
+  await context.commit({ services }, "startup");
   tryDetectFirewalls(context);
   await recordChangedFacts(context).catch((error: unknown) => reportFailure(context, "host facts", error));
-  const creating = stageAll(context);
-  const { failures } = await resume(context, { repeatEffectsOf: creating });
+
+  // Plan everything, apply the differences to the kernel, and finish the removals.
+  stageAll(context);
+  const { failures } = await resume(context, {
+    repeatEffectsOf: new Set(unfinishedCreations(context).keys()),
+  });
   const failed = new Set<string>();
   for (const { step, error } of failures) {
     for (const owner of context.reconciler.desired.get(step.identity)?.owners.keys() ?? []) failed.add(owner);
@@ -54,17 +62,17 @@ export async function restore(context: CnmContext, allocator: BuiltinAllocator):
         reportFailure(context, step.identity, cause),
       );
   }
-  markReady(context, failed);
-  restoreGateways(context, ({ endpoint }, error) =>
-    reportFailure(context, endpointOwner(endpoint.id), error),
-  );
+  // What failed stays unfinished, and is retried at the next startup.
+  for (const [owner, finished] of unfinishedCreations(context))
+    if (!failed.has(owner)) await context.commit(finished, "deferred");
+  restoreGateways(context);
 }
 
 /**
  * Throws DRIVER_NOT_FOUND if a network's driver is missing. Without the driver the network can't be planned,
  * and its objects would be deleted as orphans. Plugins don't have to be running yet.
  */
-function requireDrivers(context: CnmContext): void {
+function requireDrivers(context: RecoveryContext): void {
   const { drivers, ipamDrivers, plugins } = context;
   for (const { name, driver, ipamDriver, configOnly } of context.tables.networks.all()) {
     if (configOnly) continue;
@@ -83,7 +91,7 @@ function requireDrivers(context: CnmContext): void {
   }
 }
 
-function restorePools(context: CnmContext, allocator: BuiltinAllocator): void {
+function restorePools(context: RecoveryContext, allocator: BuiltinAllocator): void {
   const poolIds: string[] = [];
   for (const { ipamDriver, pools } of context.tables.networks.all()) {
     if (ipamDriver === allocator.name) poolIds.push(...pools.map(({ poolId }) => poolId));
@@ -91,46 +99,23 @@ function restorePools(context: CnmContext, allocator: BuiltinAllocator): void {
   restoreLeases(allocator, context.store, poolIds);
 }
 
-/**
- * Marks networks and endpoints for deletion if weft crashed during a call to their driver, since it is
- * unknown whether the call succeeded.
- */
-async function undoInterruptedCalls(context: CnmContext): Promise<void> {
-  for (const network of [...context.tables.networks.all()]) {
-    if (network.state === "creating" && network.driverState === undefined) {
-      context.tables.freeNetworkName(network.name);
-      await putNetwork(context, { ...network, state: "deleting" });
-    }
-  }
-  for (const endpoint of [...context.tables.endpoints.all()]) {
-    const { join, state } = endpoint;
-    // The crash may have happened before the sandbox was persisted.
-    const joined = join?.result !== undefined && context.tables.sandboxes.get(join.sandbox) !== undefined;
-    const joining = join !== undefined && !joined && join.leaving !== true;
-    // An endpoint that existed before the interrupted join is kept.
-    const creating = state === "creating" && join?.result === undefined;
-    if (!joining && !creating) continue;
-    if (creating) context.tables.freeEndpointName(endpoint.network, endpoint.name);
-    await setEndpoint(context, {
-      ...endpoint,
-      state: creating ? "deleting" : state,
-      join: join === undefined ? undefined : { ...join, leaving: true },
-    });
-  }
+/** Returns the records that undo the driver calls that a crash interrupted, since they may or may not have worked. */
+function interruptedCalls({ tables }: RecoveryContext): RecordChanges {
+  const drafts = [...tables.networks.all()].filter(({ state }) => state === "draft");
+  return {
+    networks: drafts.map((network) => ({ ...network, state: "deleting" })),
+    endpoints: [...tables.endpoints.all()].map(abandoned),
+  };
 }
 
 /**
- * Schedules deletion of sandboxes whose namespace is gone and cannot be recreated, because it was externally
- * owned or contained a plugin's link. This happens after a reboot, or when a container engine removes a
- * namespace while weft is down.
+ * Whether a sandbox's namespace is gone and cannot be recreated, because it was externally owned or contained a
+ * plugin's link. This happens after a reboot, or when a container engine removes a namespace while weft is down.
  */
-async function deleteLostSandboxes(context: CnmContext): Promise<void> {
-  for (const sandbox of [...context.tables.sandboxes.all()])
-    if (sandbox.state !== "deleting" && hasLostNetns(context, sandbox))
-      await recordDeletion(context, sandbox, context.tables.endpointsIn(sandbox.id));
-}
-
-function hasLostNetns(context: CnmContext, { id, externalNetns, externalIdentity }: SandboxRecord): boolean {
+function hasLostNetns(
+  context: RecoveryContext,
+  { id, externalNetns, externalIdentity }: SandboxRecord,
+): boolean {
   const hasPluginLink = attachmentsOf(context, id).some(
     ({ network }) => context.drivers.get(network.driver)?.capabilities.imperative,
   );
@@ -144,7 +129,7 @@ function hasLostNetns(context: CnmContext, { id, externalNetns, externalIdentity
 }
 
 /** Detects other firewalls. Failure is not fatal, because weft's own rules don't depend on them. */
-function tryDetectFirewalls(context: CnmContext): void {
+function tryDetectFirewalls(context: RecoveryContext): void {
   try {
     detectFirewalls(context);
   } catch (error) {
@@ -152,80 +137,71 @@ function tryDetectFirewalls(context: CnmContext): void {
   }
 }
 
-/** Rebuilds the desired state from the records. Returns the owners whose creation was interrupted. */
-function stageAll(context: CnmContext): Set<string> {
-  const creating = new Set<string>();
-  const stage = (owner: string, plan: () => readonly Wanted[], state: string) => {
+/** Refreshes the host settings cached in records. Throws KernelError if the host cannot be read. */
+async function recordChangedFacts(context: RecoveryContext): Promise<void> {
+  await context.commit({ networks: changedNetworks(context) }, "startup");
+  const connected = [...context.tables.endpoints.all()].filter(isConnected);
+  await context.commit(
+    { endpoints: connected.flatMap((one) => ifIpv6DisabledLater(context, one) ?? []) },
+    "startup",
+  );
+}
+
+/** Rebuilds the desired state from the records. A plan that can't be computed or staged is reported and skipped. */
+function stageAll(context: RecoveryContext): void {
+  const attempt = (what: string, work: () => void) => {
     try {
-      context.reconciler.stage(new Map([[owner, plan()]]));
-      if (state === "creating") creating.add(owner);
+      work();
     } catch (error) {
-      reportFailure(context, owner, error);
+      reportFailure(context, what, error);
     }
   };
-  for (const [owner, wanted] of firewallChange(context)) {
-    context.otherFirewalls.owners.add(owner);
-    stage(owner, () => wanted, "ready");
-  }
-  for (const [owner, wanted] of driverPlans(context)) stage(owner, () => wanted, "ready");
-  const { networks, endpoints, sandboxes, remotes, services } = context.tables;
-  for (const network of networks.all()) {
-    if (network.state !== "deleting" && !network.configOnly)
-      stage(networkOwner(network.id), () => networkPlan(context, network), network.state);
-  }
-  for (const sandbox of sandboxes.all()) {
-    if (sandbox.state === "deleting") continue;
-    const plan = () => sandboxPlan(context, sandbox, attachmentsOf(context, sandbox.id));
-    stage(sandboxOwner(sandbox.id), plan, sandbox.state);
-  }
-  for (const endpoint of endpoints.all()) {
-    if (
-      endpoint.state === "deleting" ||
-      endpoint.join?.result === undefined ||
-      endpoint.join.leaving === true
-    )
-      continue;
-    stage(endpointOwner(endpoint.id), () => endpointPlan(context, endpoint), endpoint.state);
-  }
-  for (const remote of remotes.all())
-    stage(remoteOwner(remote.id), () => remotePlan(context, remote), "ready");
-  for (const [owner, wanted] of servicePlans(context, [...services.all()]))
-    stage(owner, () => wanted, "ready");
-  stage(hostResolverOwner, () => hostResolverPlan(context), "ready");
-  for (const [owner, wanted] of policyChanges(context, new Map())) stage(owner, () => wanted, "ready");
-  return creating;
+  const stage = (plans: Iterable<OwnedPlan>) => {
+    for (const plan of plans) attempt(plan[0], () => context.reconciler.stage(new Map([plan])));
+  };
+  const firewalls = firewallPlans(context);
+  for (const owner of firewalls.keys()) context.firewallOwners.set(owner, "applied");
+  stage(firewalls);
+  const planner = new Planner(context);
+  for (const ref of allPlans(context))
+    attempt("id" in ref ? `${ref.plan}:${ref.id}` : ref.plan, () => stage(planner.plan(ref)));
+  for (const [service, slots] of planner.vipSlots) context.vipSlots.set(service, slots);
+  stage(policyChanges(context, new Map()));
 }
 
-/** Marks restored records as ready. Failed ones stay `creating` and are retried at next startup. */
-function markReady(context: CnmContext, failed: ReadonlySet<string>): void {
-  const { networks, endpoints, sandboxes } = context.tables;
-  for (const record of [...networks.all()]) {
-    if (record.state !== "creating" || failed.has(networkOwner(record.id))) continue;
-    const ready: NetworkRecord = { ...record, state: "ready" };
-    networks.set(ready);
-    context.store.transactLater((transaction) => networks.putReady(transaction, ready.id));
-  }
-  for (const record of [...endpoints.all()]) {
-    if (record.state !== "creating" || record.join?.leaving === true) continue;
-    if (failed.has(endpointOwner(record.id))) continue;
-    const ready: EndpointRecord = { ...record, state: "ready" };
-    context.tables.setEndpoint(ready);
-    context.store.transactLater((transaction) => endpoints.putReady(transaction, ready.id));
-  }
-  for (const record of [...sandboxes.all()]) {
-    if (record.state !== "creating" || failed.has(sandboxOwner(record.id))) continue;
-    const ready = { ...record, state: "ready" as const };
-    sandboxes.set(ready);
-    context.store.transactLater((transaction) => sandboxes.putReady(transaction, ready.id));
+/** Returns the owners whose kernel objects may be incomplete, each with the record that marks it complete. */
+function unfinishedCreations({ tables }: RecoveryContext): ReadonlyMap<OwnerId, RecordChanges> {
+  const found = new Map<OwnerId, RecordChanges>();
+  for (const one of tables.networks.all())
+    if (one.state === "creating") found.set(networkOwner(one.id), { networks: [{ ...one, state: "ready" }] });
+  for (const one of tables.sandboxes.all())
+    if (one.state === "creating")
+      found.set(sandboxOwner(one.id), { sandboxes: [{ ...one, state: "ready" }] });
+  for (const one of tables.endpoints.all())
+    if (one.state === "connecting") found.set(endpointOwner(one.id), { endpoints: [markedConnected(one)] });
+  return found;
+}
+
+/** Retries the gateway calls that a crash interrupted, in the background so that a slow plugin can't delay startup. */
+function restoreGateways(context: RecoveryContext): void {
+  for (const { id } of context.tables.sandboxes.all()) {
+    if (gatewayCalls(context, id).toRevoke.length === 0) continue;
+    const leaving = [...context.tables.endpoints.all()].filter(
+      ({ state, join }) => state === "leaving" && join?.sandbox === id,
+    );
+    // Take the lock now. An operation that got it first could deadlock waiting for this background job.
+    const restored = context.locks.run(sandboxOwner(id), async () => {
+      // The previous gateway must be revoked before the new one is programmed.
+      for (const endpoint of leaving) await context.background.settled(endpointOwner(endpoint.id));
+      await syncGateway(context, id).catch((error: unknown) =>
+        reportFailure(context, sandboxOwner(id), error),
+      );
+    });
+    context.background.start(sandboxOwner(id), () => restored);
   }
 }
 
-async function setEndpoint({ store, tables }: CnmContext, record: EndpointRecord): Promise<void> {
-  await store.transact((transaction) => tables.endpoints.put(transaction, record));
-  tables.setEndpoint(record);
-}
-
-function reportFailure(context: CnmContext, what: string, error: unknown): void {
+function reportFailure(context: RecoveryContext, what: string, error: unknown): void {
   context.events.emit({ event: "restore-failed", what, error });
 }
 
@@ -237,7 +213,7 @@ const maxAttempts = 32;
  * weft was down. Returns undefined for any other failure.
  */
 function sandboxWithoutPort(
-  context: CnmContext,
+  context: RecoveryContext,
   step: ReconcileStep,
   error: unknown,
 ): SandboxRecord | undefined {
@@ -248,14 +224,13 @@ function sandboxWithoutPort(
 }
 
 /** Moves a sandbox's resolver to the next free port. Throws the last error if all attempts fail. */
-async function moveResolver(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
+async function moveResolver(context: RecoveryContext, sandbox: SandboxRecord): Promise<void> {
   let moved = sandbox;
   for (let attempt = 1; ; attempt++) {
     moved = { ...moved, dnsPort: moved.dnsPort + 1 };
     try {
-      await context.store.transact((transaction) => context.tables.sandboxes.put(transaction, moved));
-      context.tables.sandboxes.set(moved);
-      await applySandbox(context, moved);
+      await context.commit({ sandboxes: [moved] }, "startup");
+      await context.replan({ local: plansFor("sandbox", [moved]) });
       return;
     } catch (error) {
       if (attempt === maxAttempts || !isKernelError(error, "EADDRINUSE")) throw error;

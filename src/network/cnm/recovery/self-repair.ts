@@ -2,8 +2,7 @@ import { deepEqual, type ErrorCode, isWeftError } from "../../../core/index.ts";
 import { egressMtuOf, type HostChange } from "../../../linux/facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Drift, SyncResult } from "../../../linux/reconciler/index.ts";
-import { applyFirewallChange } from "../commit/apply.ts";
-import type { CnmContext } from "../context/context.ts";
+import type { RecoveryContext } from "../context/context.ts";
 import type { ControllerEvent } from "../context/events.ts";
 import { changedNetworks, stageChangedFacts } from "../host-facts/changed-facts.ts";
 import { takenPortsOf } from "../plans/ports/taken-ports.ts";
@@ -51,7 +50,7 @@ export interface RepairCounters {
  * Rules and links back off independently, so a conflict over one does not delay the other.
  */
 export class SelfRepair {
-  readonly #context: CnmContext;
+  readonly #context: RecoveryContext;
   readonly #stopped = new AbortController();
   readonly #rules: RepairLoop;
   readonly #uplinks: RepairLoop;
@@ -66,7 +65,7 @@ export class SelfRepair {
   #repairs = 0;
   #repairedObjects = 0;
 
-  constructor(context: CnmContext) {
+  constructor(context: RecoveryContext) {
     this.#context = context;
     const { signal } = this.#stopped;
     this.#rules = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#repairRules());
@@ -146,7 +145,7 @@ export class SelfRepair {
    */
   async #repairRules(): Promise<boolean> {
     detectFirewalls(this.#context);
-    await applyFirewallChange(this.#context);
+    await this.#context.replan({ firewalls: true });
     const { repaired, failures } = await this.#context.reconciler.syncRules();
     if (repaired.length > 0) await reopenAddresses(this.#context); // new tables are empty
     const by = this.#lastProcess;
@@ -217,7 +216,7 @@ export class SelfRepair {
 
 /** Runs a repair after a delay, backing off each time there was something to fix. */
 class RepairLoop {
-  readonly #context: CnmContext;
+  readonly #context: RecoveryContext;
   readonly #stopped: AbortSignal;
   readonly #maxDelayMs: number;
   /** Returns whether anything had to be repaired. */
@@ -228,7 +227,12 @@ class RepairLoop {
   #delayMs = initialDelayMs;
   #lastRepair = Number.NEGATIVE_INFINITY;
 
-  constructor(context: CnmContext, stopped: AbortSignal, maxDelayMs: number, repair: () => Promise<boolean>) {
+  constructor(
+    context: RecoveryContext,
+    stopped: AbortSignal,
+    maxDelayMs: number,
+    repair: () => Promise<boolean>,
+  ) {
     this.#context = context;
     this.#stopped = stopped;
     this.#maxDelayMs = maxDelayMs;

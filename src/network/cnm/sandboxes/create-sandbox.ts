@@ -1,9 +1,18 @@
-import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } from "../../../core/index.ts";
+import {
+  addressPart,
+  type Id,
+  type IpAddress,
+  isWeftError,
+  newId,
+  parseAddress,
+  WeftError,
+} from "../../../core/index.ts";
 import { isKernelError, type KernelError } from "../../../linux/kernel/index.ts";
 import { extraAddresses } from "../../policy-rules/index.ts";
 import { type PortSpec, parseExposed, parseExposedRange, parsePortSpecs } from "../../ports/index.ts";
-import { applySandbox } from "../commit/apply.ts";
+import type { CommitKind } from "../commit/commit.ts";
 import { type CnmContext, throwIfAborted } from "../context/context.ts";
+import { withNameLock } from "../context/locks.ts";
 import { connect } from "../endpoints/connect.ts";
 import {
   checkEndpoint,
@@ -43,7 +52,7 @@ export interface SandboxOptions extends NetnsOptions {
   readonly publishAll?: boolean;
   /**
    * Labels for policy selectors. Default: none. With `unknown`, policies block the sandbox's traffic until
-   * Sandbox.setLabels() is called.
+   * Sandbox.update() sets them.
    */
   readonly labels?: ContainerLabels | "unknown";
   readonly signal?: AbortSignal;
@@ -67,59 +76,44 @@ export async function createSandbox(
   options: SandboxOptions,
   endpoints: readonly InitialEndpoint[],
 ): Promise<SandboxRecord> {
-  const { tables, store, locks } = context;
   try {
     throwIfAborted(options.signal);
     checkName("container", containerId);
     await waitForPreviousSandboxes(context, options);
-    const draft = draftSandbox(context, containerId, options);
-    const { id } = draft;
-    tables.claimContainer(containerId, id);
-    tables.sandboxes.set(draft); // register now so that no other sandbox can claim the namespace
+    // The draft reserves the name and the namespace.
+    const { id } = await withNameLock(context, "container", containerId, async () => {
+      const draft = draftSandbox(context, containerId, options);
+      context.tables.assertContainerNameFree(containerId);
+      await context.commit({ sandboxes: [draft] }, "draft");
+      return draft;
+    });
+    const setState = (state: SandboxRecord["state"], kind: CommitKind) =>
+      context.locks.run(sandboxOwner(id), async () =>
+        context.commit({ sandboxes: [{ ...sandboxOf(context, id), state }] }, kind),
+      );
     try {
       for (const { network, name = containerId, ...rest } of endpoints)
         await connect(context, { network, sandbox: id, endpoint: { ...rest, name }, join: rest });
-      if (endpoints.length === 0)
-        await locks.run(sandboxOwner(id), async () => {
-          await store.transact((transaction) => tables.sandboxes.put(transaction, draft));
-          await applySandbox(context, draft);
-        });
+      if (endpoints.length === 0) await setState("creating", "atomic");
     } catch (error) {
-      await undoCreation(context, draft);
+      await rollBackSandbox(context, id);
       throw error;
     }
-    // Take the lock, because a concurrent connect also writes this record.
-    return await locks.run(sandboxOwner(id), async () => {
-      const ready: SandboxRecord = { ...sandboxOf(context, id), state: "ready" };
-      tables.sandboxes.set(ready);
-      store.transactLater((transaction) => tables.sandboxes.putReady(transaction, id));
-      return ready;
-    });
+    await setState("ready", "deferred");
+    return sandboxOf(context, id);
   } catch (error) {
     throw explainKernelError(error, options);
   }
 }
 
-/**
- * Rolls back a failed sandbox creation. If the sandbox was never persisted, it is just dropped from memory.
- * Failures are reported as events.
- */
-async function undoCreation(context: CnmContext, { id, containerId }: SandboxRecord): Promise<void> {
-  const { tables, background, locks } = context;
-  try {
-    const isDone = await locks.run(sandboxOwner(id), async () => {
-      const current = tables.sandboxes.get(id);
-      if (current === undefined || current.state === "deleting") return true; // another caller deleted it
-      if (tables.sandboxes.isStored(context.store, id) || tables.endpointsIn(id).length > 0) return false;
-      tables.freeContainer(containerId, id);
-      tables.sandboxes.remove(id);
-      return true;
-    });
-    if (!isDone) await deleteSandbox(context, id, { isRollback: true });
-  } catch (error) {
-    context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
-  }
-  await background.settled(sandboxOwner(id));
+/** Deletes a sandbox whose creation failed. Failures are reported as events. */
+async function rollBackSandbox(context: CnmContext, id: Id): Promise<void> {
+  await deleteSandbox(context, id, "forced").catch((error: unknown) => {
+    if (!isWeftError(error, "SANDBOX_NOT_FOUND"))
+      // another caller may have deleted it
+      context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
+  });
+  await context.background.settled(sandboxOwner(id));
 }
 
 /**
@@ -176,7 +170,7 @@ export function draftSandbox(
   return {
     id: id ?? newId(context.random),
     containerId,
-    state: "creating",
+    state: "draft",
     hostname,
     domainName,
     hostNetns,

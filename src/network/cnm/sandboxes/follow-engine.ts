@@ -1,12 +1,12 @@
-import { addressPart, deepEqual, type Id, isIpv6 } from "../../../core/index.ts";
+import { addressPart, type Id, isIpv6 } from "../../../core/index.ts";
 import type { SandboxLink } from "../../../linux/facts/index.ts";
 import { dockerGatewayBridge } from "../../drivers/index.ts";
 import type { CnmContext } from "../context/context.ts";
-import { withAllLocks } from "../context/locks.ts";
+import { changeSandbox, type SandboxRecords } from "../context/locks.ts";
 import { ifIpv6DisabledLater, withoutIpv6 } from "../plans/disabled-ipv6.ts";
-import { awaitsNetns, sandboxOf } from "../records/lookups.ts";
-import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
-import { changeSandbox } from "./change-sandbox.ts";
+import type { ConnectedEndpoint } from "../records/endpoint-state.ts";
+import { awaitsNetns } from "../records/lookups.ts";
+import type { SandboxRecord } from "../records/records.ts";
 import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 
 /**
@@ -15,20 +15,30 @@ import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
  * container's sysctls disable it. Returns true when all interfaces are present.
  * Throws SANDBOX_NOT_FOUND or a kernel error.
  */
-export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
-  return withAllLocks(context, id, async (previous) => {
-    const sandbox = sandboxOf(context, id);
-    const { externalNetns: netnsPath = "", sysctls } = sandbox;
-    const links = context.facts.sandboxLinks(netnsPath);
-    if (links === undefined) return false;
-    const isNew = awaitsNetns(sandbox);
-    if (isNew) await waitForPreviousSandboxes(context, { netnsPath });
-    const facts = isNew && netnsFacts(context, { netnsPath }, sysctls);
-    const found = { ...sandbox, ...facts, gatewayPort: gatewayPortOf(context, sandbox, netnsPath) };
-    const endpoints = previous.map((one) => ifIpv6DisabledLater(context, one) ?? withInterface(one, links));
-    if (!deepEqual([found, endpoints], [sandbox, previous])) await changeSandbox(context, found, endpoints);
-    return endpoints.every(({ join }) => join?.ifname !== "");
+export async function followEngine(context: CnmContext, id: Id): Promise<boolean> {
+  let found: SandboxRecords | undefined;
+  await changeSandbox(context, id, async (current) => {
+    found = await withEngineChanges(context, current);
+    return found ?? current;
   });
+  return found?.endpoints.every(({ join }) => join.ifname !== "") ?? false;
+}
+
+/** Returns the records with what the engine has set up so far, or undefined if the namespace doesn't exist yet. */
+export async function withEngineChanges(
+  context: CnmContext,
+  { sandbox, endpoints }: SandboxRecords,
+): Promise<SandboxRecords | undefined> {
+  const { externalNetns: netnsPath = "", sysctls } = sandbox;
+  const links = context.facts.sandboxLinks(netnsPath);
+  if (links === undefined) return undefined;
+  const isNew = awaitsNetns(sandbox);
+  if (isNew) await waitForPreviousSandboxes(context, { netnsPath });
+  const facts = isNew && netnsFacts(context, { netnsPath }, sysctls);
+  return {
+    sandbox: { ...sandbox, ...facts, gatewayPort: gatewayPortOf(context, sandbox, netnsPath) },
+    endpoints: endpoints.map((one) => ifIpv6DisabledLater(context, one) ?? withInterface(one, links)),
+  };
 }
 
 /**
@@ -47,21 +57,21 @@ function gatewayPortOf(
 
 /** Removes weft's configuration from an interface before the engine moves it out of the sandbox. */
 export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Promise<void> {
-  return withAllLocks(context, id, (previous) => {
-    const endpoints = previous.map((one) =>
-      one.id === endpoint && one.join !== undefined ? { ...one, join: { ...one.join, ifname: "" } } : one,
-    );
-    return changeSandbox(context, sandboxOf(context, id), endpoints);
-  });
+  return changeSandbox(context, id, ({ sandbox, endpoints }) => ({
+    sandbox,
+    endpoints: endpoints.map((one) =>
+      one.id === endpoint ? { ...one, join: { ...one.join, ifname: "" } } : one,
+    ),
+  }));
 }
 
 /**
  * Records the endpoint's interface name once it appears. The engine assigns all addresses before bringing a
  * link up, so a missing IPv6 address means that the container has IPv6 disabled.
  */
-function withInterface(endpoint: EndpointRecord, links: readonly SandboxLink[]): EndpointRecord {
+function withInterface(endpoint: ConnectedEndpoint, links: readonly SandboxLink[]): ConnectedEndpoint {
   const { join } = endpoint;
-  if (join?.handover === undefined || join.ifname !== "") return endpoint;
+  if (join.handover === undefined || join.ifname !== "") return endpoint;
   const own = endpoint.addresses.map(({ address }) => addressPart(address));
   const link = links.find(({ addresses }) => addresses.some((address) => own.includes(address)));
   if (link === undefined) return endpoint;

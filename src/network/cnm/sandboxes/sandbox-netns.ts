@@ -42,7 +42,7 @@ export async function waitForPreviousSandboxes(
       ? []
       : [...tables.sandboxes.all()].filter(({ externalIdentity }) => externalIdentity === identity);
   for (const sandbox of previous === undefined ? inNamespace : [previous, ...inNamespace]) {
-    if (sandbox.state !== "deleting") continue; // draftSandbox() or claimContainer() reports this conflict
+    if (sandbox.state !== "deleting") continue; // draftSandbox() reports this conflict
     await background.settled(sandboxOwner(sandbox.id));
     if (tables.sandboxes.get(sandbox.id) === undefined) continue;
     throw new WeftError(

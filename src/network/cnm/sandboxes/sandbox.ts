@@ -1,16 +1,15 @@
-import { deepEqual, type Id, type IpAddress, parseAddress } from "../../../core/index.ts";
+import type { Id } from "../../../core/index.ts";
 import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
 import type { CnmContext } from "../context/context.ts";
-import { withAllLocks } from "../context/locks.ts";
 import { connect } from "../endpoints/connect.ts";
 import { Endpoint } from "../endpoints/endpoint.ts";
 import type { EndpointOptions, JoinOptions } from "../endpoints/endpoint-options.ts";
 import { reachablePorts } from "../plans/ports/ports-plan.ts";
 import { sandboxOf } from "../records/lookups.ts";
-import type { ContainerLabels, SandboxRecord } from "../records/records.ts";
-import { changeSandbox, renameSandbox } from "./change-sandbox.ts";
+import type { SandboxRecord } from "../records/records.ts";
 import { deleteSandbox } from "./delete-sandbox.ts";
 import { followEngine, releaseInterface } from "./follow-engine.ts";
+import { type SandboxUpdate, updateSandbox } from "./update-sandbox.ts";
 
 /** A file that the container runtime mounts into the container. */
 export interface SandboxFile {
@@ -75,47 +74,12 @@ export class Sandbox {
 
   /** Renames the sandbox and its endpoints. Throws INVALID_NAME, SANDBOX_EXISTS or ENDPOINT_EXISTS. */
   rename(containerId: string): Promise<void> {
-    return this.#context.operations.run(() => renameSandbox(this.#context, this.id, containerId));
+    return this.update({ name: containerId });
   }
 
   /** Replaces the sandbox's DNS servers. Throws INVALID_ADDRESS. */
-  async setDns(servers: readonly string[]): Promise<void> {
-    await this.#change({ dns: servers.map(parseAddress) });
-  }
-
-  /**
-   * Records the engine's `--dns` and `--add-host` addresses so that subnet allocation avoids them.
-   * @internal
-   */
-  async setConfiguredHosts(configuredHosts: readonly IpAddress[]): Promise<void> {
-    if (!deepEqual(configuredHosts, this.info().configuredHosts ?? []))
-      await this.#change({ configuredHosts });
-  }
-
-  /**
-   * Sets the names from the container's engine, which take precedence over names on weft networks.
-   * @internal
-   */
-  async setEngineNames(engineNames: NonNullable<SandboxRecord["engineNames"]>): Promise<void> {
-    if (!deepEqual(engineNames, this.info().engineNames)) await this.#change({ engineNames });
-  }
-
-  /** Sets the labels for policy selectors, and records any engine-managed ports and networks. @internal */
-  async setLabels(
-    labels: ContainerLabels,
-    {
-      engineBindings = [],
-      engineNetworks = [],
-    }: Pick<SandboxRecord, "engineBindings" | "engineNetworks"> = {},
-  ): Promise<void> {
-    const previous = this.info();
-    if (
-      !deepEqual(
-        [labels, engineBindings, engineNetworks],
-        [previous.labels, previous.engineBindings ?? [], previous.engineNetworks ?? []],
-      )
-    )
-      await this.#change({ labels, engineBindings, engineNetworks });
+  setDns(servers: readonly string[]): Promise<void> {
+    return this.update({ dns: servers });
   }
 
   /**
@@ -123,16 +87,12 @@ export class Sandbox {
    * supports port publishing. Throws INVALID_PORT.
    */
   async setPorts(ports: readonly string[]): Promise<void> {
-    await this.#change({ ports: parsePortSpecs(ports) });
+    await this.update({ ports: parsePortSpecs(ports) });
   }
 
-  #change(fields: Partial<SandboxRecord>): Promise<void> {
-    const context = this.#context;
-    return context.operations.run(() =>
-      withAllLocks(context, this.id, (endpoints) =>
-        changeSandbox(context, { ...this.info(), ...fields }, endpoints),
-      ),
-    );
+  /** Makes several changes at once, all or nothing. Throws the errors of {@link updateSandbox}. @internal */
+  update(update: SandboxUpdate): Promise<void> {
+    return this.#context.operations.run(() => updateSandbox(this.#context, this.id, update));
   }
 
   /**

@@ -47,12 +47,18 @@ for (const [driver, [linkAt, handedOver]] of Object.entries(drivers))
       },
     ];
     const planFor = (ifname: string) => {
-      const join = { sandbox: id, ifname, order: 1, priority: 0 };
+      const join = {
+        sandbox: id,
+        ifname,
+        order: 1,
+        priority: 0,
+        result: { gateways: [], staticRoutes: [], disableGatewayService: false },
+      };
       const endpoint: EndpointRecord = {
         id,
         network: id,
         name: "web",
-        state: "ready",
+        state: "connected",
         addresses: [],
         aliases: [],
         options: {},

@@ -101,7 +101,7 @@ test("reports whether a policy allows a container's DNS lookup", () => {
     member,
     left: 0,
   }));
-  fixture.tables.removeEndpoint(idOf("db-app"));
+  fixture.tables.endpoints.remove(idOf("db-app"));
   assert.equal(evaluate(fixture, "203.0.113.1", "10.1.0.2"), "db:80 denied");
   fixture.now = denialSeconds * 1000;
   assert.equal(evaluate(fixture, "203.0.113.1", "10.1.0.2"), "external:80 allowed");

@@ -190,7 +190,7 @@ policyTest(
 );
 
 policyTest("reports containers where a policy does not apply as intended", async ({ world, set, create }) => {
-  await (await create("docked")).setLabels({ given: {}, ofImage: {} }, { engineNetworks: ["own"] });
+  await (await create("docked")).update({ engine: { engineNetworks: ["own"] } });
   await create("waiting", { labels: "unknown" });
   await create("poser", { labels: { given: {}, ofImage: { role: "api", other: "1" } } });
   await create("vpn", {

@@ -71,8 +71,8 @@ export class RecordFixture {
         ["macvlan", {}],
       ]),
       paths: { netns: (id: Id) => id },
+      replan: async () => ({}),
       reconciler: {
-        change: async () => ({}),
         runEffects: async (effects: Effect[]) => this.effects.push(...effects),
       },
     } as unknown as CnmContext; // no other fields are read
@@ -86,7 +86,6 @@ export class RecordFixture {
       ...more,
     });
     this.tables.networks.set(network);
-    this.tables.claimNetworkName(name, network.id);
     return network;
   }
 
@@ -112,9 +111,8 @@ export class RecordFixture {
         staticRoutes: [],
         disableGatewayService: false,
       };
-      this.tables.claimEndpointName(this.tables.findNetwork(network), name, id);
-      this.tables.setEndpoint({
-        ...{ id, network: idOf(network), name, state: "ready", aliases: [], options: {} },
+      this.tables.endpoints.set({
+        ...{ id, network: idOf(network), name, state: "connected", aliases: [], options: {} },
         addresses: [{ poolId: "", address: parseInterfaceAddress(`${address}/24`) }],
         macAddress: parseMac("02:00:00:00:00:02"),
         join: { sandbox: sandbox.id, ifname: "eth0", order, priority: 0, result },

@@ -19,17 +19,23 @@ test("updating a record preserves fields written by a newer version", async () =
   const store = new MemoryStore();
   const newer = { ...networkRecord("net", { state: "creating" }), policy: "strict" };
   await store.transact((transaction) => transaction.put(`networks/${newer.id}`, newer));
-  await store.transact((transaction) => new Tables().networks.putReady(transaction, newer.id));
+  const { networks } = new Tables();
+  networks.load(store);
+  const loaded = networks.get(newer.id) ?? assert.fail();
+  await store.transact((transaction) =>
+    networks.write(transaction, loaded.id, { ...loaded, state: "ready" }),
+  );
   assert.deepEqual(store.get(`networks/${newer.id}`), { ...newer, state: "ready" });
 });
 
 test("loads a stored endpoint even if its backend weight is out of range", async () => {
   const store = new MemoryStore();
   const endpoint = endpointRecord("net", "task", { sandbox: "box" });
+  assert.ok(endpoint.state === "connected");
   const backend = { service: idOf("web"), weight: 1000 };
   const tables = new Tables();
   await store.transact((transaction) =>
-    tables.endpoints.put(transaction, { ...endpoint, join: endpoint.join && { ...endpoint.join, backend } }),
+    tables.endpoints.write(transaction, endpoint.id, { ...endpoint, join: { ...endpoint.join, backend } }),
   );
   tables.load(store);
   assert.deepEqual(tables.endpoints.get(endpoint.id)?.join?.backend, backend);

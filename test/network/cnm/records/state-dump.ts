@@ -224,9 +224,9 @@ function networkLine({ name, driver, state, pools, configOnly, configFrom }: Net
 
 function endpointLine({ name, network, state, addresses, join }: EndpointRecord): string {
   const where = join === undefined ? [] : [`in ${join.sandbox} as ${join.ifname || "nothing"}`];
-  const leaving = join?.leaving === true ? ["leaving"] : [];
   const own = addresses.map(({ address }) => address);
-  return [`record endpoint ${network} ${name} ${state}`, ...own, ...where, ...leaving].join(", ");
+  const progress = state === "connected" || state === "disconnected" ? "ready" : state;
+  return [`record endpoint ${network} ${name} ${progress}`, ...own, ...where].join(", ");
 }
 
 function resourceLines(world: World): string[] {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../../../src/core/index.ts";
 import { MemoryStore } from "../../../../src/core/store/index.ts";
+import type { EndpointRecord } from "../../../../src/network/cnm/index.ts";
 import { Tables } from "../../../../src/network/cnm/records/tables.ts";
 import { endpointRecord, idOf, networkRecord, sandboxRecord } from "../samples.ts";
 
@@ -15,9 +16,9 @@ async function loaded(
   const store = new MemoryStore();
   const writer = new Tables();
   await store.transact((transaction) => {
-    for (const one of networks) writer.networks.put(transaction, one);
-    for (const one of endpoints) writer.endpoints.put(transaction, one);
-    for (const one of sandboxes) writer.sandboxes.put(transaction, one);
+    for (const one of networks) writer.networks.write(transaction, one.id, one);
+    for (const one of endpoints) writer.endpoints.write(transaction, one.id, one);
+    for (const one of sandboxes) writer.sandboxes.write(transaction, one.id, one);
   });
   const tables = new Tables();
   tables.load(store);
@@ -51,90 +52,74 @@ test("rejects an ambiguous ID prefix, ignoring networks that are being deleted",
 test("lookups skip networks, endpoints and sandboxes that are being deleted", async () => {
   const tables = await loaded(
     [networkRecord("n1", { state: "deleting" }), networkRecord("n2")],
-    [endpointRecord("n2", "e1", { state: "deleting" })],
+    [{ ...endpointRecord("n2", "e1"), state: "deleting", join: undefined }],
     [sandboxRecord("c1", { state: "deleting" })],
   );
   for (const text of ["n1", idOf("n1")])
     assert.throws(() => tables.findNetwork(text), hasCode("NETWORK_NOT_FOUND"));
   assert.throws(() => tables.findSandbox("c1"), hasCode("SANDBOX_NOT_FOUND"));
   assert.throws(() => tables.findEndpoint(networkRecord("n2"), "e1"), hasCode("ENDPOINT_NOT_FOUND"));
-  tables.claimNetworkName("n1", idOf("other"));
-  tables.claimContainer("c1", idOf("other"));
-  tables.claimEndpointName(networkRecord("n2"), "e1", idOf("other"));
+  tables.assertNetworkNameFree("n1");
+  tables.assertContainerNameFree("c1");
+  tables.assertEndpointNameFree(networkRecord("n2"), "e1");
 });
 
-test("a network, container or endpoint name cannot be reused until it is released", async () => {
-  const tables = await loaded([networkRecord("n1")], [endpointRecord("n1", "e1")], [sandboxRecord("c1")]);
-  const network = networkRecord("n1");
-  assert.throws(() => tables.claimNetworkName("n1", idOf("x")), hasCode("NETWORK_EXISTS"));
-  assert.throws(() => tables.claimContainer("c1", idOf("x")), hasCode("SANDBOX_EXISTS"));
-  assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), hasCode("ENDPOINT_EXISTS"));
-  tables.freeContainer("c1", idOf("x"));
-  assert.throws(
-    () => tables.claimContainer("c1", idOf("x")),
-    hasCode("SANDBOX_EXISTS"),
-    "only the owner can free it",
-  );
-  tables.freeNetworkName("n1");
-  tables.freeContainer("c1", idOf("c1"));
-  tables.freeEndpointName(network.id, "e1");
-  tables.claimNetworkName("n1", idOf("x"));
-  tables.claimContainer("c1", idOf("x"));
-  tables.claimEndpointName(network, "e1", idOf("x"));
+test("a network, container or endpoint name is in use for as long as a record has it", async () => {
+  const [network, endpoint, sandbox] = [networkRecord("n1"), endpointRecord("n1", "e1"), sandboxRecord("c1")];
+  const tables = await loaded([network], [endpoint], [sandbox]);
+  assert.throws(() => tables.assertNetworkNameFree("n1"), hasCode("NETWORK_EXISTS"));
+  assert.throws(() => tables.assertContainerNameFree("c1"), hasCode("SANDBOX_EXISTS"));
+  assert.throws(() => tables.assertEndpointNameFree(network, "e1"), hasCode("ENDPOINT_EXISTS"));
+  tables.networks.remove(network.id);
+  tables.sandboxes.set({ ...sandbox, containerId: "c2" });
+  tables.endpoints.set({ ...endpoint, state: "leaving", afterLeave: "deleting" });
+  tables.assertNetworkNameFree("n1");
+  tables.assertContainerNameFree("c1");
+  tables.assertEndpointNameFree(network, "e1");
+  assert.throws(() => tables.assertContainerNameFree("c2"), hasCode("SANDBOX_EXISTS"));
+});
+
+test("erasing a deleted sandbox doesn't free a name that another one has taken since", async () => {
+  const deleted = sandboxRecord("c1", { id: idOf("old"), state: "deleting" });
+  const tables = await loaded([], [], [deleted, sandboxRecord("c1")]);
+  tables.sandboxes.remove(deleted.id);
+  assert.equal(tables.findSandbox("c1").id, idOf("c1"));
 });
 
 test("rejects names that differ only in case, since DNS is case-insensitive", async () => {
   const tables = await loaded([networkRecord("Net")], [endpointRecord("Net", "E1")], [sandboxRecord("FOO")]);
   const network = networkRecord("Net");
   assert.throws(
-    () => tables.claimNetworkName("net", idOf("x")),
+    () => tables.assertNetworkNameFree("net"),
     /^WeftError: network .* net already exists \(as Net\)$/,
   );
   assert.throws(
-    () => tables.claimContainer("foo", idOf("x")),
+    () => tables.assertContainerNameFree("foo"),
     /^WeftError: .* container foo already exists \(as FOO\)$/,
   );
-  assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), hasCode("ENDPOINT_EXISTS"));
+  assert.throws(() => tables.assertEndpointNameFree(network, "e1"), hasCode("ENDPOINT_EXISTS"));
   assert.throws(() => tables.findSandbox("foo"), hasCode("SANDBOX_NOT_FOUND"));
 });
 
 test("lists a container's active endpoints in the order they were connected", async () => {
-  const endpoints = [
+  const endpoints: readonly EndpointRecord[] = [
     endpointRecord("n1", "third", { sandbox: "c1", order: 3 }),
     endpointRecord("n2", "first", { sandbox: "c1", order: 1 }),
-    endpointRecord("n3", "leaver", { sandbox: "c1", order: 2, leaving: true }),
+    {
+      ...endpointRecord("n3", "leaver", { sandbox: "c1", order: 2 }),
+      state: "leaving",
+      afterLeave: "disconnected",
+    },
     endpointRecord("n4", "elsewhere", { sandbox: "c2" }),
   ];
   const tables = await loaded([], endpoints, []);
   const names = () => tables.endpointsIn(idOf("c1")).map(({ name }) => name);
   assert.deepEqual(names(), ["first", "third"]);
   // Rewriting a record must not change the order.
-  tables.setEndpoint(endpointRecord("n2", "first", { sandbox: "c1", order: 1 }));
+  tables.endpoints.set(endpointRecord("n2", "first", { sandbox: "c1", order: 1 }));
   assert.deepEqual(names(), ["first", "third"]);
-  tables.setEndpoint(endpointRecord("n2", "first"));
+  tables.endpoints.set(endpointRecord("n2", "first"));
   assert.deepEqual(names(), ["third"]);
-  tables.removeEndpoint(idOf("n1/third"));
+  tables.endpoints.remove(idOf("n1/third"));
   assert.deepEqual(names(), []);
-});
-
-test("a deferred write never resurrects a deleted record", async () => {
-  const store = new MemoryStore();
-  const { networks, endpoints } = new Tables();
-  const id = idOf("n1");
-  const read = () => store.get(`networks/${id}`);
-  await store.transact((transaction) =>
-    networks.put(transaction, networkRecord("n1", { state: "deleting" })),
-  );
-  await store.transact((transaction) => networks.putReady(transaction, id));
-  assert.deepEqual(read(), networkRecord("n1", { state: "deleting" }));
-  await store.transact((transaction) => networks.delete(transaction, id));
-  await store.transact((transaction) => networks.putReady(transaction, id));
-  assert.equal(read(), undefined);
-  const leaving = endpointRecord("n1", "e", { sandbox: "c1", leaving: true, state: "deleting" });
-  await store.transact((transaction) => endpoints.put(transaction, leaving));
-  await store.transact((transaction) => endpoints.putDisconnected(transaction, leaving.id));
-  assert.deepEqual(
-    store.get(`endpoints/${leaving.id}`),
-    JSON.parse(JSON.stringify({ ...leaving, join: undefined })),
-  );
 });

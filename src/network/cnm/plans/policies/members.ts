@@ -18,7 +18,6 @@ import {
   type PolicyContainer,
   type Port,
 } from "../../../policy-rules/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import type {
   EndpointRecord,
   NetworkRecord,
@@ -28,6 +27,7 @@ import type {
 } from "../../records/records.ts";
 import { activeAddresses } from "../disabled-ipv6.ts";
 import { withMeshAddress } from "../services/mesh-ipv6.ts";
+import type { PlanView } from "../view.ts";
 import type { LocalMember, NetworkMember } from "./member.ts";
 
 /** Looks up a network's policies, either as stored or as they would be after a proposed change. */
@@ -37,7 +37,7 @@ const noPolicies: readonly Policy[] = [];
 
 /** Returns a network's stored policy record, if any. */
 export function policyRecordOf(
-  { tables }: CnmContext,
+  { tables }: PlanView,
   { name, scope }: NetworkRecord,
 ): PolicyRecord | undefined {
   for (const record of tables.policies.all())
@@ -46,8 +46,8 @@ export function policyRecordOf(
 }
 
 /** Returns a lookup function for the stored policies. */
-export function recordedPolicies(context: CnmContext): PoliciesOf {
-  return (network) => policyRecordOf(context, network)?.policies ?? noPolicies;
+export function recordedPolicies(view: PlanView): PoliciesOf {
+  return (network) => policyRecordOf(view, network)?.policies ?? noPolicies;
 }
 
 /** Whether an address is in one of a network's subnets. */
@@ -105,21 +105,18 @@ const remoteMember = memoize(
 );
 
 /** Returns the local containers on a network, including those being disconnected. */
-export function localMembers({ tables }: CnmContext, network: Id): readonly LocalMember[] {
+export function localMembers({ tables }: PlanView, network: Id): readonly LocalMember[] {
   const members = [];
-  for (const endpoint of tables.endpoints.all()) {
-    const { join } = endpoint;
+  for (const endpoint of tables.endpointsOn(network)) {
     const sandbox =
-      endpoint.network === network && join?.result !== undefined
-        ? tables.sandboxes.get(join.sandbox)
-        : undefined;
+      endpoint.state === "joining" ? undefined : endpoint.join && tables.sandboxes.get(endpoint.join.sandbox);
     if (sandbox !== undefined) members.push(localMember(endpoint)(sandbox));
   }
   return members;
 }
 
 /** Returns the endpoint's ports that the routing mesh forwards to. */
-export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): readonly Port[] {
+export function meshedPorts({ tables }: PlanView, endpoint: EndpointRecord): readonly Port[] {
   const { backend } = endpoint.join ?? {};
   const service = backend && tables.services.get(backend.service);
   return service?.network === endpoint.network
@@ -131,9 +128,9 @@ export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): r
  * Returns the remote containers on a network. A container whose labels are unknown is included only if it is
  * a service backend, since this host may forward clients to it.
  */
-export function remoteMembers({ tables }: CnmContext, network: Id): readonly NetworkMember[] {
-  return tables.remotes
-    .of(network)
+export function remoteMembers({ tables }: PlanView, network: Id): readonly NetworkMember[] {
+  return tables
+    .remotesOn(network)
     .filter(
       ({ labels, backend, macAddress }) =>
         (labels ?? backend) !== undefined && !(macAddress && isNodeMac(macAddress)),
@@ -142,11 +139,11 @@ export function remoteMembers({ tables }: CnmContext, network: Id): readonly Net
 }
 
 /** Whether a network has policies whose rules this host's kernel can't load. */
-export function isUnfiltered(context: CnmContext, id: Id): boolean {
-  const network = context.tables.networks.get(id);
+export function isUnfiltered(view: PlanView, id: Id): boolean {
+  const network = view.tables.networks.get(id);
   return (
     network !== undefined &&
-    enforced(recordedPolicies(context)(network)).length > 0 &&
-    context.facts.missingFeature("nftables policy") !== undefined
+    enforced(recordedPolicies(view)(network)).length > 0 &&
+    view.facts.missingFeature("nftables policy") !== undefined
   );
 }

@@ -3,9 +3,9 @@ import { parseResolvConf } from "../../../../linux/facts/index.ts";
 import { hostNetns } from "../../../../linux/kernel/index.ts";
 import type { NameRules } from "../../../dns/index.ts";
 import { decide, enforced, isolationOf, namesOf } from "../../../policy-rules/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import { attachmentsOf } from "../../records/lookups.ts";
 import type { NetworkRecord, SandboxRecord } from "../../records/records.ts";
+import type { PlanView } from "../view.ts";
 import type { NetworkMember } from "./member.ts";
 import { containerOf, inNetwork, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
 
@@ -15,23 +15,23 @@ const dnsPort = { protocol: "udp", number: 53 } as const;
  * Returns the DNS filtering rules for a sandbox. If its policies allow direct access to an upstream DNS
  * server, it can resolve any external name. Otherwise, it can only resolve the names in its egress rules.
  */
-export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policiesOf: PoliciesOf): NameRules {
+export function nameRulesOf(view: PlanView, sandbox: SandboxRecord, policiesOf: PoliciesOf): NameRules {
   const container = containerOf(sandbox);
-  const networks = attachmentsOf(context, sandbox.id).map(({ network }) => network);
+  const networks = attachmentsOf(view, sandbox.id).map(({ network }) => network);
   const external = networks.filter(({ internal }) => !internal);
   // Fall back to internal networks, where the engine or user may have configured a DNS server.
   const paths = external.length > 0 ? external : networks;
   const isolations = paths.map((network) => isolationOf(enforced(policiesOf(network)), container, "egress"));
   const patterns = [...new Set(isolations.flatMap((isolation) => (isolation ? namesOf(isolation) : [])))];
   const decision = (network: NetworkRecord, address: IpAddress) => {
-    const source = sandboxAddress(context, sandbox, network, address);
-    const server = { address, container: memberAt(context, network, address) };
+    const source = sandboxAddress(view, sandbox, network, address);
+    const server = { address, container: memberAt(view, network, address) };
     return decide(enforced(policiesOf(network)), { address: source, container }, server, dnsPort);
   };
   const canQuery = (network: NetworkRecord) =>
     nameServersOf(sandbox).some((address) => decision(network, address).egress.ruling === "allowed");
   if (isolations.includes(undefined) || paths.some(canQuery)) {
-    const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
+    const isWatched = networks.some(({ id }) => view.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }
   // Query user-configured DNS servers from the host, because egress policies would drop queries sent from
@@ -39,8 +39,8 @@ export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policie
   // sandbox's traffic.
   const acceptsQueries = (address: IpAddress) => {
     // Never query a VIP from the host, since that would bypass the backend task's ingress policies.
-    if ([...context.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
-    const home = [...context.tables.networks.all()].find((network) => inNetwork(network, address));
+    if ([...view.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
+    const home = [...view.tables.networks.all()].find((network) => inNetwork(network, address));
     return (
       home === undefined || (networks.includes(home) && decision(home, address).ingress.ruling !== "denied")
     );
@@ -71,7 +71,7 @@ function nameServersOf({
 
 /** Returns the source address that a sandbox would use to reach `server` over `network`. */
 function sandboxAddress(
-  { tables }: CnmContext,
+  { tables }: PlanView,
   { id }: SandboxRecord,
   network: NetworkRecord,
   server: IpAddress,
@@ -82,14 +82,10 @@ function sandboxAddress(
     .find((one) => familyOf(one) === familyOf(server));
 }
 
-function memberAt(
-  context: CnmContext,
-  network: NetworkRecord,
-  address: IpAddress,
-): NetworkMember | undefined {
+function memberAt(view: PlanView, network: NetworkRecord, address: IpAddress): NetworkMember | undefined {
   const { id } = network;
   if (!inNetwork(network, address)) return undefined;
-  return [...localMembers(context, id), ...remoteMembers(context, id)].find(({ addresses }) =>
+  return [...localMembers(view, id), ...remoteMembers(view, id)].find(({ addresses }) =>
     addresses.includes(address),
   );
 }

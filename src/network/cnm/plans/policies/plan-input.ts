@@ -15,11 +15,11 @@ import {
   type ProxiedPort,
 } from "../../../policy-rules/index.ts";
 import { isUnspecified, type PortBinding } from "../../../ports/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import { attachmentsOf } from "../../records/lookups.ts";
 import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../../records/records.ts";
 import { gatewayFor, inGatewayOrder } from "../default-route.ts";
 import { driverNetwork } from "../driver-views.ts";
+import type { PlanView } from "../view.ts";
 import type { LocalMember, NetworkMember } from "./member.ts";
 import { extraAddressesOf, meshedPorts, recordedPolicies, remoteMembers, subnetsOf } from "./members.ts";
 
@@ -47,7 +47,7 @@ const remoteEndpoint = memoize(
 
 /** Builds the planPolicies() input for a network. `locals` are its containers on this host. */
 export function planInputOf(
-  context: CnmContext,
+  view: PlanView,
   network: NetworkRecord,
   bridging: DriverBridging,
   { number, policies }: PolicyRecord,
@@ -57,18 +57,17 @@ export function planInputOf(
   const bridge = bridging.bridgeOf(driverNetwork(network));
   const own = locals.map((member): PolicyEndpoint => {
     const [endpoint, { sandbox }] = [localEndpoint(bridging)(member), member.local];
-    if (sandbox.gatewayPort === undefined || engineNetworkOf(context, sandbox) !== network.id)
-      return endpoint;
+    if (sandbox.gatewayPort === undefined || engineNetworkOf(view, sandbox) !== network.id) return endpoint;
     const addresses = sandbox.gatewayPort.addresses.filter((address) => claim(claims, address));
     return { ...endpoint, ports: [...endpoint.ports, { ...sandbox.gatewayPort, addresses }] };
   });
   const taken = new Set(locals.flatMap(({ addresses }) => addresses));
-  const remotes = remoteMembers(context, network.id).filter(
+  const remotes = remoteMembers(view, network.id).filter(
     ({ addresses }) => !addresses.some((address) => taken.has(address)),
   );
   const proxied = [
-    ...locals.flatMap((member) => publishedPorts(context, network, member)),
-    ...meshPorts(context, network, locals, remotes),
+    ...locals.flatMap((member) => publishedPorts(view, network, member)),
+    ...meshPorts(view, network, locals, remotes),
   ];
   return {
     number,
@@ -81,7 +80,7 @@ export function planInputOf(
       claim(claims, `${family} ${hostAddress} ${hostPort} ${port.protocol}`),
     ),
     meshed: locals.flatMap((member) =>
-      meshedPorts(context, member.local.endpoint).flatMap((port) =>
+      meshedPorts(view, member.local.endpoint).flatMap((port) =>
         member.addresses.map((address) => ({ address, port })),
       ),
     ),
@@ -92,36 +91,32 @@ export function planInputOf(
  * Returns the network whose policies govern the interface and ports that Docker adds to a sandbox: the first
  * non-internal network with enforced policies.
  */
-export function engineNetworkOf(context: CnmContext, sandbox: SandboxRecord): Id | undefined {
-  const policiesOf = recordedPolicies(context);
-  const attachments = inGatewayOrder(attachmentsOf(context, sandbox.id));
+export function engineNetworkOf(view: PlanView, sandbox: SandboxRecord): Id | undefined {
+  const policiesOf = recordedPolicies(view);
+  const attachments = inGatewayOrder(attachmentsOf(view, sandbox.id));
   return attachments.find(({ network }) => !network.internal && enforced(policiesOf(network)).length > 0)
     ?.network.id;
 }
 
 /** Returns the network that carries a sandbox's published ports, trying `family` first. */
-function ingressNetworkOf(context: CnmContext, sandbox: SandboxRecord, family: Family): Id | undefined {
-  const ordered = inGatewayOrder(attachmentsOf(context, sandbox.id));
+function ingressNetworkOf(view: PlanView, sandbox: SandboxRecord, family: Family): Id | undefined {
+  const ordered = inGatewayOrder(attachmentsOf(view, sandbox.id));
   return (gatewayFor(ordered, family) ?? gatewayFor(ordered, family === 4 ? 6 : 4))?.attachment.network.id;
 }
 
-function publishedPorts(
-  context: CnmContext,
-  { id }: NetworkRecord,
-  member: LocalMember,
-): readonly ProxiedPort[] {
+function publishedPorts(view: PlanView, { id }: NetworkRecord, member: LocalMember): readonly ProxiedPort[] {
   const { sandbox } = member.local;
   const { bindings, engineBindings = [] } = sandbox;
   return [
-    ...bindings.filter(({ hostAddress }) => ingressNetworkOf(context, sandbox, familyOf(hostAddress)) === id),
-    ...engineBindings.filter(() => engineNetworkOf(context, sandbox) === id),
+    ...bindings.filter(({ hostAddress }) => ingressNetworkOf(view, sandbox, familyOf(hostAddress)) === id),
+    ...engineBindings.filter(() => engineNetworkOf(view, sandbox) === id),
   ].map((binding) => proxiedPort(binding, [member]));
 }
 
 const anyAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
 
 function meshPorts(
-  { tables }: CnmContext,
+  { tables }: PlanView,
   { id }: NetworkRecord,
   locals: readonly LocalMember[],
   remotes: readonly NetworkMember[],

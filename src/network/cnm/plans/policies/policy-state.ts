@@ -17,17 +17,16 @@ export interface PolicyState {
   departed: readonly (LocalMembership & { readonly left: number })[];
   /** Reconciler owner IDs of the policy rules that are currently installed. */
   readonly owners: Set<OwnerId>;
-  planned: CachedPlans | undefined;
+  /** The most recent plans, and the sum of the record and watcher revisions at that time. */
+  planned: (PolicyPlans & { readonly revision: number }) | undefined;
   /** Incremented whenever {@link watchers} changes. */
   revision: number;
   /** Resolves when the policy update in progress finishes, if there is one. Never rejects. */
   changing: Promise<void> | undefined;
 }
 
-/** The most recently computed policy plans. */
-export interface CachedPlans {
-  /** Cache key: the sum of the record and watcher revisions at planning time. */
-  readonly revision: number;
+/** The policy rules of all networks, and what they were compiled from. */
+export interface PolicyPlans {
   readonly wanted: Map<OwnerId, readonly Wanted[]>;
   readonly byNetwork: ReadonlyMap<Id, PolicyPlan>;
   /** Keyed by endpoint ID. */

@@ -8,12 +8,11 @@ import {
   type PortSpec,
   type PublishedPort,
 } from "../../../ports/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import { attachmentsOf, type EndpointAttachment } from "../../records/lookups.ts";
 import type { SandboxRecord } from "../../records/records.ts";
 import { gatewayFor, inGatewayOrder } from "../default-route.ts";
 import { driverNetwork } from "../driver-views.ts";
-import type { LostPorts } from "../view.ts";
+import type { LostPorts, PlanView } from "../view.ts";
 import { reservedPorts } from "./port-holder.ts";
 import { isTaken, planTakenPort, takenPortsOf } from "./taken-ports.ts";
 
@@ -48,7 +47,7 @@ export type IngressPaths = Readonly<Record<Family, IngressPath>>;
  * Returns how published ports reach a sandbox in each IP family. `ordered` must be sorted by gateway
  * priority.
  */
-export function ingressPaths({ drivers }: CnmContext, ordered: readonly EndpointAttachment[]): IngressPaths {
+export function ingressPaths({ drivers }: PlanView, ordered: readonly EndpointAttachment[]): IngressPaths {
   const pathFor = (family: Family): IngressPath => {
     const attachment = gatewayFor(ordered, family)?.attachment;
     if (attachment === undefined) return { mode: "none" };
@@ -82,18 +81,18 @@ export function targetFamily(
  * forwarding rules. `ordered` must be sorted by gateway priority.
  */
 export function portsPlan(
-  context: CnmContext,
+  view: PlanView,
   sandbox: SandboxRecord,
   bindings: readonly PortBinding[],
   ordered: readonly EndpointAttachment[],
 ): readonly Wanted[] {
   if (sandbox.ports.length === 0) return [];
-  const published = publicationsOf(sandbox, bindings, ingressPaths(context, ordered));
+  const published = publicationsOf(sandbox, bindings, ingressPaths(view, ordered));
   const wanted = published.flatMap(({ attachment: { network }, publication }) => {
-    const driver = context.drivers.get(network.driver);
+    const driver = view.drivers.get(network.driver);
     return driver?.ports?.plan(driverNetwork(network), publication) ?? [];
   });
-  const taken = takenPortsOf(context.lostPorts, sandbox.id)
+  const taken = takenPortsOf(view.lostPorts, sandbox.id)
     .map(({ binding }) => binding)
     .filter((binding) => bindings.includes(binding));
   wanted.push(...taken.flatMap(planTakenPort));
@@ -160,13 +159,13 @@ function openPorts(specs: readonly PortSpec[], address: IpAddress, paths: Ingres
  * Returns where a sandbox's published ports are reachable: on the host and, in `routed` gateway mode, on the
  * sandbox's own address.
  */
-export function reachablePorts(context: CnmContext, sandbox: SandboxRecord): readonly PortBinding[] {
+export function reachablePorts(view: PlanView, sandbox: SandboxRecord): readonly PortBinding[] {
   if (sandbox.ports.length === 0) return [];
-  const paths = ingressPaths(context, inGatewayOrder(attachmentsOf(context, sandbox.id)));
+  const paths = ingressPaths(view, inGatewayOrder(attachmentsOf(view, sandbox.id)));
   const open = publicationsOf(sandbox, [], paths).flatMap(({ publication }) => publication.open);
   const routed = open.filter(({ address }) => paths[familyOf(address)].mode === "routed");
   return [
-    ...activeBindings(context.lostPorts, sandbox),
+    ...activeBindings(view.lostPorts, sandbox),
     ...routed.map(({ address, protocol, port }) => ({
       protocol,
       hostAddress: address,

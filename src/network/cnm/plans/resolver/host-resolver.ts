@@ -1,7 +1,7 @@
 import { hostResolver, type Id, interfaceAddress, parseIpv4, resolverLink } from "../../../../core/index.ts";
 import { hostNetns, type KernelObject } from "../../../../linux/kernel/index.ts";
 import type { OwnerId, ResourceObject, Wanted } from "../../../../linux/reconciler/index.ts";
-import type { CnmContext } from "../../context/context.ts";
+import type { PlanView } from "../view.ts";
 import { type ListenerSpec, listenerType, type ViewSpec } from "./resolver.ts";
 
 /** Owner ID of the DNS server that lets host processes resolve container names. */
@@ -14,7 +14,7 @@ const host = "host" as Id; // resolver keys are opaque
  * Plans the DNS server that lets host processes resolve names on exposed networks. Empty if no network is
  * exposed. The server has no upstreams, so queries cannot loop between it and the host's resolver.
  */
-export function hostResolverPlan({ tables }: CnmContext): readonly Wanted[] {
+export function hostResolverPlan({ tables }: PlanView): readonly Wanted[] {
   const exposed = [...tables.networks.all()].filter((network) => network.exposed === true);
   if (exposed.length === 0) return [];
   const address = parseIpv4(hostResolver.address);

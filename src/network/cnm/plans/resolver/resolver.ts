@@ -27,12 +27,12 @@ import {
   type UpstreamServer,
   type ViewConfig,
 } from "../../../dns/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import type { EndpointAttachment } from "../../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../records/records.ts";
 import { activeAddresses } from "../disabled-ipv6.ts";
 import { natSysctls } from "../nat-sysctls.ts";
 import { fullHostname, searchDomains } from "../sandbox-files.ts";
+import type { PlanView } from "../view.ts";
 import { awaitsEngineNames } from "./engine-names.ts";
 import { ephemeralResolverTable } from "./ephemeral-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
@@ -79,7 +79,7 @@ export interface NameSpec {
  * a network never changes the rules. `named` lists the attachments to DNS-enabled networks, in gateway order.
  */
 export function resolverPlan(
-  { facts }: Pick<CnmContext, "facts">,
+  { facts }: Pick<PlanView, "facts">,
   sandbox: SandboxRecord,
   netns: NetnsRef,
   attachments: readonly EndpointAttachment[],

@@ -12,12 +12,12 @@ import { identityOf, type KernelObject, type NetnsRef } from "../../../../linux/
 import type { Wanted } from "../../../../linux/reconciler/index.ts";
 import { hasMeshIpv6, ipv6Sysctls, meshIpv6Address, supportsMeshIpv6 } from "../../../drivers/index.ts";
 import { type Backend, planInboundOnlyIpv6 } from "../../../load-balancer/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import { attachmentsOf, networkOf } from "../../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, RemoteRecord } from "../../records/records.ts";
 import { gatewayFor } from "../default-route.ts";
 import { disablesIpv6 } from "../disabled-ipv6.ts";
 import { driverNetwork } from "../driver-views.ts";
+import type { PlanView } from "../view.ts";
 
 /** Returns an endpoint's addresses, plus the mesh's IPv6 address if it is a backend that needs one. */
 export function withMeshAddress(
@@ -44,16 +44,16 @@ export function withDerivedAddress(network: Id, addresses: readonly IpAddress[])
 }
 
 /** Whether the mesh can deliver IPv6 packets to an endpoint, and get its replies. */
-export function canReceiveIpv6(context: CnmContext, endpoint: EndpointRecord): boolean {
-  const network = networkOf(context, endpoint.network);
-  const sandbox = endpoint.join && context.tables.sandboxes.get(endpoint.join.sandbox);
+export function canReceiveIpv6(view: PlanView, endpoint: EndpointRecord): boolean {
+  const network = networkOf(view, endpoint.network);
+  const sandbox = endpoint.join && view.tables.sandboxes.get(endpoint.join.sandbox);
   if (sandbox === undefined || network.driver !== "overlay") return false;
   if (network.ipv6) return endpoint.join?.isIpv6Disabled !== true;
   // Docker disables IPv6 on every IPv4-only interface, so only the container's own setting counts.
-  const isDisabled = disablesIpv6(context, { ...sandbox, handover: undefined }, endpoint);
-  const repliesElsewhere = gatewayFor(attachmentsOf(context, sandbox.id), 6) !== undefined;
+  const isDisabled = disablesIpv6(view, { ...sandbox, handover: undefined }, endpoint);
+  const repliesElsewhere = gatewayFor(attachmentsOf(view, sandbox.id), 6) !== undefined;
   // With br_netfilter, a reverse path filter sees other nodes' clients arrive on the bridge, and drops them.
-  const isFiltered = context.otherFirewalls.chains.some(({ filtersReversePath }) => filtersReversePath);
+  const isFiltered = view.otherFirewalls.chains.some(({ filtersReversePath }) => filtersReversePath);
   return supportsMeshIpv6(driverNetwork(network)) && !isDisabled && !repliesElsewhere && !isFiltered;
 }
 

@@ -19,10 +19,10 @@ import {
   planMeshSourceNat,
 } from "../../../load-balancer/index.ts";
 import { formatHostPort, type PublishedPort } from "../../../ports/index.ts";
-import type { CnmContext } from "../../context/context.ts";
 import type { HostServiceRecord } from "../../records/records.ts";
 import { reservedPorts } from "../ports/port-holder.ts";
 import { planTakenPort } from "../ports/taken-ports.ts";
+import type { PlanView } from "../view.ts";
 
 /**
  * Returns the proxy sockets that reserve a routing mesh port. NAT can't connect an IPv6 client to an
@@ -53,18 +53,18 @@ export function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id 
 }
 
 /** Whether the host is attached to a network, so that the routing mesh can forward into it. */
-export function isHostAttached({ tables }: CnmContext, network: Id): boolean {
+export function isHostAttached({ tables }: PlanView, network: Id): boolean {
   return tables.networks.get(network)?.meshAddresses !== undefined;
 }
 
 /** Whether any service publishes routing mesh ports on the network. */
-export function isMeshed({ tables }: CnmContext, network: Id): boolean {
-  return [...tables.services.all()].some((service) => service.network === network && hasMeshPorts(service));
+export function isMeshed({ tables }: PlanView, network: Id): boolean {
+  return tables.servicesOn(network).some(hasMeshPorts);
 }
 
 /** Returns the sockets the mesh has actually reserved for `ports`. */
 export function reservedForwards(
-  { hostPorts }: CnmContext,
+  { hostPorts }: PlanView,
   ports: readonly OpenMeshPort[],
 ): readonly PublishedPort[] {
   return ports.flatMap((port) =>
@@ -82,13 +82,13 @@ export interface MeshTargets {
 
 /** Returns the sockets and NAT rules that forward a service's published ports to its backends. */
 export function meshPlan(
-  context: CnmContext,
+  view: PlanView,
   { id, network, balance, open }: HostServiceRecord,
   { families, targets, masqueraded }: MeshTargets,
 ): readonly Wanted[] {
-  if (open.length === 0 || !isHostAttached(context, network)) return [];
+  if (open.length === 0 || !isHostAttached(view, network)) return [];
   const forwards = open.flatMap(forwardsOf);
-  const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
+  const taken = forwards.filter((forward) => view.lostPorts.get(id)?.has(formatHostPort(forward)));
   const rules = open.flatMap((port): Wanted[] => {
     const entries = entriesOf(port, families);
     // Flush conntrack, or an active UDP client would never notice the port opening or closing.
@@ -105,7 +105,7 @@ export function meshPlan(
     const flows = { effects, effectsWhenGone: effects };
     const sockets = reservedPorts({
       holder: holderOf(port),
-      forwards: reservedForwards(context, [port]),
+      forwards: reservedForwards(view, [port]),
       keepsConnections: true,
     });
     // If the port is bound to a specific address, flush conntrack when its sockets change. The reserved-port

@@ -1,6 +1,6 @@
 import { addressPart, type Family, familyOf, type Id, type IpAddress } from "../../../../core/index.ts";
-import type { KernelObject, NetnsRef } from "../../../../linux/kernel/index.ts";
-import type { OwnerId, Wanted } from "../../../../linux/reconciler/index.ts";
+import type { KernelObject } from "../../../../linux/kernel/index.ts";
+import type { Wanted } from "../../../../linux/reconciler/index.ts";
 import { hasMeshIpv6 } from "../../../drivers/index.ts";
 import {
   assignSlots,
@@ -13,14 +13,14 @@ import {
   planVip,
   type VirtualService,
 } from "../../../load-balancer/index.ts";
-import type { CnmContext } from "../../context/context.ts";
+import { type ConnectedEndpoint, isConnected } from "../../records/endpoint-state.ts";
 import { awaitsNetns, networkOf } from "../../records/lookups.ts";
 import type { EndpointRecord, HostServiceRecord } from "../../records/records.ts";
 import { activeAddresses } from "../disabled-ipv6.ts";
 import { natSysctls } from "../nat-sysctls.ts";
-import { serviceOwner } from "../owners.ts";
 import { isUnfiltered } from "../policies/members.ts";
 import { published } from "../resolver/resolver.ts";
+import type { PlanView, ServiceSlots } from "../view.ts";
 import { withMeshAddress } from "./mesh-ipv6.ts";
 import { isHostAttached, type MeshTargets, meshPlan } from "./mesh-plan.ts";
 
@@ -36,71 +36,35 @@ export interface ServingEndpoint {
   readonly away?: true | undefined;
 }
 
-/** An owner and its new desired objects. */
-export type PlanChange = readonly [OwnerId, readonly Wanted[]];
+/** Returns a service's local and remote backends. */
+export type BackendsOf = (service: VirtualService) => readonly ServingEndpoint[];
 
 /**
- * Computes the desired state of services on the host and in sandboxes. A removed service gets an empty plan.
+ * Plans a service on the host: DNS names, host-accessible VIPs and routing mesh ports. A service that is
+ * published on several networks has one set of mesh rules, which is part of each record's plan.
  */
-export function servicePlans(context: CnmContext, services: readonly VirtualService[]): PlanChange[] {
-  return byNetwork(services).flatMap((group) => [
-    ...hostPlans(context, group),
-    ...sandboxPlans(context, group, endpointsOn(context, group.network)),
-  ]);
+export function servicePlan(
+  view: PlanView,
+  service: HostServiceRecord,
+  backendsOf: BackendsOf,
+): readonly Wanted[] {
+  if (service.isDraining) return [];
+  // Tasks trust the ingress node to check mesh clients, so a node that can't must not forward them.
+  const parts = publishedParts(view, service).filter(
+    ({ network }) => isHostAttached(view, network) && !isUnfiltered(view, network),
+  );
+  const mesh = meshPlan(view, service, meshTargets(view, parts, backendsOf, service.balance));
+  const own = backendsOf(service);
+  return [...namesPlan(service, own), ...selfPlan(service, own), ...exposedVips(view, service, own), ...mesh];
 }
 
-/** A set of services on the same network. */
-export interface ServiceGroup {
-  readonly network: Id;
-  readonly ids: readonly Id[];
-}
-
-/** Groups services by network, so that each network's backends only need to be listed once. */
-export function byNetwork(services: readonly VirtualService[]): readonly ServiceGroup[] {
-  return [...new Set(services.map(({ network }) => network))].map((network) => ({
-    network,
-    ids: services.flatMap((service) => (service.network === network ? [service.id] : [])),
-  }));
-}
-
-/**
- * Computes the desired host state for services: DNS names, host-accessible VIPs and routing mesh ports. A
- * service that is published on several networks has one set of rules, so all of its networks are updated
- * together.
- */
-export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChange[] {
-  const { services } = context.tables;
-  const published = [...services.all()].filter((service) => hasMeshPorts(service) && !service.isDraining);
-  const names = new Set(ids.map((id) => services.get(id)?.name));
-  const siblings = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
-  const backends = new Map<Id, ReturnType<typeof backendsOn>>();
-  const backendsOf = ({ id, network }: VirtualService) => {
-    if (!backends.has(network)) backends.set(network, backendsOn(context, network));
-    return backends.get(network)?.get(id) ?? [];
-  };
-  return [...new Set([...ids, ...siblings])].map((id) => {
-    const service = services.get(id);
-    if (service === undefined || service.isDraining) return [serviceOwner(id), []];
-    // Tasks trust the ingress node to check mesh clients, so a node that can't must not forward them.
-    const parts = published.filter(
-      ({ name, network }) =>
-        name === service.name && isHostAttached(context, network) && !isUnfiltered(context, network),
-    );
-    const mesh = meshPlan(context, service, meshTargets(context, parts, backendsOf, service.balance));
-    const own = backendsOf(service);
-    const dns = [...namesPlan(service, own), ...selfPlan(service, own)];
-    return [serviceOwner(id), [...dns, ...exposedVips(context, service, own), ...mesh]];
-  });
-}
-
-/** Computes the desired host state for all services on a network. */
-export function hostPlansOn(context: CnmContext, network: Id): PlanChange[] {
-  const services = [...context.tables.services.all()].filter((service) => service.network === network);
-  return byNetwork(services).flatMap((group) => hostPlans(context, group));
+/** Returns the records through which a service publishes ports, one per network. */
+export function publishedParts({ tables }: PlanView, { name }: VirtualService): readonly HostServiceRecord[] {
+  return tables.servicesNamed(name).filter((part) => hasMeshPorts(part) && !part.isDraining);
 }
 
 function exposedVips(
-  { tables }: CnmContext,
+  { tables }: PlanView,
   { network, vips, balance }: VirtualService,
   backends: readonly ServingEndpoint[],
 ): readonly Wanted[] {
@@ -112,14 +76,14 @@ function exposedVips(
 
 /** Returns the backends for a service's published ports. `parts` has one service record per network. */
 function meshTargets(
-  context: CnmContext,
+  view: PlanView,
   parts: readonly VirtualService[],
-  backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
+  backendsOf: BackendsOf,
   balance: VirtualService["balance"],
 ): MeshTargets {
   const tasks = parts.flatMap((part) => {
     const primaries = backendsOf(part).filter(({ backend }) => !backend?.secondary && !backend?.isStarting);
-    if (!hasMeshIpv6(networkOf(context, part.network))) return primaries;
+    if (!hasMeshIpv6(networkOf(view, part.network))) return primaries;
     return primaries.map((task) => ({ ...task, addresses: withMeshAddress(part.network, task) }));
   });
   // If any task doesn't accept IPv6, all IPv6 clients go through the proxy.
@@ -141,54 +105,15 @@ function hasFamily(addresses: readonly IpAddress[], family: Family): boolean {
   return addresses.some((address) => familyOf(address) === family);
 }
 
-/** Computes the services' load-balancing rules for the sandbox of each client endpoint. */
-export function sandboxPlans(
-  context: CnmContext,
-  { network, ids }: ServiceGroup,
-  clients: readonly EndpointRecord[],
-): PlanChange[] {
-  if (clients.length === 0) return [];
-  const backends = backendsOn(context, network);
-  return ids.flatMap((id): PlanChange[] => {
-    const service = context.tables.services.get(id);
-    if (service === undefined) return clients.map((client) => [serviceOwner(id, client.id), []]);
-    const planVips = vipPlanner(context, service, targetsOf(backends.get(id) ?? [], service.balance));
-    return clients.map((client) => [
-      serviceOwner(id, client.id),
-      clientPlan(context, client, service, planVips),
-    ]);
-  });
-}
-
-/** Plans a service's VIPs in one sandbox. */
-type VipPlanner = (netns: NetnsRef) => readonly KernelObject[];
-
-/** Updates a service's slot assignments once, for all the sandboxes that the result is called for. */
-function vipPlanner(
-  { vipSlots }: CnmContext,
-  { id, vips, balance }: VirtualService,
+/** Assigns a service's slots to its backends, moving as few as possible. Session affinity needs no slots. */
+export function serviceSlots(
+  { vips, balance }: VirtualService,
   targets: readonly BalancerTarget[],
-): VipPlanner {
-  if (balance === "client") return (netns) => vips.flatMap((vip) => planPinnedVip(netns, vip, targets));
-  const assigned = vips.map((vip) => [vip, assignSlots(vip, targets, vipSlots.get(id)?.get(vip))] as const);
-  vipSlots.set(id, new Map(assigned));
-  return (netns) => assigned.flatMap(([vip, slots]) => planVip(netns, vip, slots));
-}
-
-/** Recomputes a sandbox's load-balancing rules after its endpoint joins or leaves a network. */
-export function clientPlans(context: CnmContext, client: EndpointRecord): PlanChange[] {
-  const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
-  return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
-}
-
-/** Returns a network's local endpoints, including those being removed. */
-export function endpointsOn({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
-  return [...tables.endpoints.all()].filter((endpoint) => endpoint.network === network);
-}
-
-/** Returns the sandbox to which an endpoint is connected. */
-export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
-  return join?.result === undefined || join.leaving === true ? undefined : join.sandbox;
+  previous: ServiceSlots | undefined,
+): ServiceSlots {
+  return new Map(
+    balance === "client" ? [] : vips.map((vip) => [vip, assignSlots(vip, targets, previous?.get(vip))]),
+  );
 }
 
 /** Converts a local endpoint to the same shape as a remote one. */
@@ -205,13 +130,16 @@ export function asServing(endpoint: EndpointRecord): ServingEndpoint {
  * Lists a network's backends by service. A backend has weight 0 while a conntrack flush is pending for its
  * address.
  */
-export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
-  const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
+export function backendsOn(view: PlanView, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
+  const local = view.tables
+    .endpointsOn(network)
+    .filter((one) => isConnected(one) && one.join.backend !== undefined)
+    .map(asServing);
   const backends = new Map<Id, ServingEndpoint[]>();
-  for (const endpoint of [...local, ...context.tables.remotes.of(network)]) {
+  for (const endpoint of [...local, ...view.tables.remotesOn(network)]) {
     if (endpoint.backend === undefined) continue;
     const { service } = endpoint.backend;
-    const hasToWait = endpoint.addresses.some((address) => context.staleFlows.has(service, address));
+    const hasToWait = endpoint.addresses.some((address) => view.staleFlows.has(service, address));
     const siblings = backends.get(service) ?? [];
     siblings.push(hasToWait ? { ...endpoint, backend: { ...endpoint.backend, weight: 0 } } : endpoint);
     backends.set(service, siblings);
@@ -292,26 +220,29 @@ function selfPlan(
   );
 }
 
-function clientPlan(
-  { tables, paths }: CnmContext,
-  client: EndpointRecord,
+/** Plans a service's load-balancing rules in the sandbox of an endpoint on its network. */
+export function clientPlan(
+  { tables, paths }: PlanView,
+  { join }: ConnectedEndpoint,
   service: HostServiceRecord,
-  planVips: VipPlanner,
+  targets: readonly BalancerTarget[],
+  slots: ServiceSlots,
 ): readonly Wanted[] {
   const { id, vips } = service;
-  const connected = connectedSandbox(client);
-  const sandbox = connected && tables.sandboxes.get(connected);
+  const sandbox = tables.sandboxes.get(join.sandbox);
   if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
   const netns = paths.netns(sandbox.id);
-  const { join } = client;
   const routesReplies =
     hasMeshPorts(service) &&
-    join?.backend?.service === id &&
+    join.backend?.service === id &&
     !join.backend.secondary &&
     !join.backend.needsSourceNat &&
     !join.backend.isStarting && // `secondary` is not known yet
     join.ifname !== "";
-  const vipObjects = planVips(netns);
+  const vipObjects = vips.flatMap((vip) => {
+    const assigned = slots.get(vip);
+    return assigned === undefined ? planPinnedVip(netns, vip, targets) : planVip(netns, vip, assigned);
+  });
   const objects: readonly KernelObject[] = [
     // Keep the table while draining: removing a namespace's last NAT chain breaks open connections.
     ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
