@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeStatus, nodeTable } from "../../../src/cluster/index.ts";
+import type { TaskRecord } from "../../../src/services/model/records.ts";
 import { assertNoWriters } from "../../../src/services/scheduler/cutover.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 import {
@@ -134,3 +135,32 @@ test("scaling to zero waits for an unreachable task that may still be writing to
   await world.run(2000);
   assert.deepEqual([world.services.status()[0]?.isSettled, problemsOf(world)], [true, ""]);
 });
+
+for (const [what, before, after] of [
+  ["was in another slot", { Replicas: 2 }, {}],
+  ["was global", { Mode: "global" }, {}],
+  ["was global, like its replacement", { Mode: "global" }, { Mode: "global" }],
+] as const)
+  test(`waits for a removed service's writer on the same node even if it ${what}`, async () => {
+    const world = await worldOf(1);
+    const { services } = world;
+    const report = async ({ id }: TaskRecord, State: "ready" | "shutdown") => {
+      await services.report(nodeAt(world, 1).id, {
+        Tasks: [{ Task: id, State, Message: "", Storage: ["network"] }],
+      });
+      await world.decide();
+    };
+    await services.create(specWith("web", [nfs], before));
+    await world.run(2000);
+    const [writer = assert.fail(), ...others] = world.running.toSorted((a, b) => b.slot - a.slot);
+    await services.remove("web");
+    await services.create(specWith("web", [nfs], after));
+    await world.decide();
+    const newTask = () => services.tasks().find(({ service }) => service !== writer.service) ?? assert.fail();
+
+    for (const task of others) await report(task, "shutdown");
+    await report(newTask(), "ready");
+    assert.equal(newTask().spec.isHeld, true);
+    await report(writer, "shutdown");
+    assert.equal(newTask().spec.isHeld, undefined);
+  });
