@@ -50,6 +50,7 @@ export interface WorldOptions {
   readonly store?: (store: Store) => Store;
   readonly pools?: ControllerDeps["defaultAddressPools"];
   readonly overlay?: ControllerDeps["overlay"];
+  readonly fastPathPrograms?: ControllerDeps["fastPathPrograms"];
   readonly selfRepair?: boolean;
   readonly hostGatewayAddresses?: NonNullable<ControllerDeps["hostGatewayAddresses"]>;
   readonly defaultNetworkOptions?: NonNullable<ControllerDeps["defaultNetworkOptions"]>;
@@ -122,6 +123,7 @@ export class World {
         ...(this.#base.observePorts === undefined ? {} : { observePorts: this.#base.observePorts }),
         drivers: [...nativeDriverNames, ...(drivers?.(this.hand, deps.facts) ?? [])],
         overlay: this.#options.overlay,
+        fastPathPrograms: this.#options.fastPathPrograms,
         ipamDrivers: [],
         defaultAddressPools: pools ?? [],
         hostGatewayAddresses: this.#options.hostGatewayAddresses ?? [],

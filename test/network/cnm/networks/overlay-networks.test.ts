@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { isWeftError } from "../../../../src/core/index.ts";
+import { fastPathTableName, hostNetns } from "../../../../src/linux/kernel/index.ts";
 import { overlayOption } from "../../../../src/network/drivers/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { dumpState, kernelLines } from "../records/state-dump.ts";
-import { onBoth } from "../world.ts";
+import { onBoth, withFakeHost } from "../world.ts";
 
 const options = { [overlayOption.vni]: "70000" };
 
@@ -47,3 +49,27 @@ onBoth(
   },
   { overlay: overlayFacts() },
 );
+
+for (const [what, extraOptions, hasFastPath] of [
+  ["a plain", {}, true],
+  ["an encrypted", { [overlayOption.encrypted]: "true" }, false],
+  ["a LAN", { [overlayOption.lan]: "true" }, false],
+] as const)
+  test(`${what} overlay network ${hasFastPath ? "uses" : "does not use"} the fast path`, () =>
+    withFakeHost(
+      async (world) => {
+        const { controller } = world;
+        const network = await controller.createNetwork("overlay", "net", {
+          options: { ...options, ...extraOptions },
+        });
+        await (await controller.createSandbox("box")).connect(network, { name: "e" });
+        await world.settle();
+        const found = await world.bare.kernel.read({ namespaces: [hostNetns], lookUp: [] });
+        const sets = found.flatMap(({ object }) =>
+          object.kind === "nft-element" && object.table === fastPathTableName ? [object.set] : [],
+        );
+        // The network's plan adds its tunnel, and the endpoint's plan adds the container.
+        assert.deepEqual([sets.includes("tunnels"), sets.includes("containers")], [hasFastPath, hasFastPath]);
+      },
+      { overlay: overlayFacts(), fastPathPrograms: { name: "test" } },
+    ));
