@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { z } from "zod";
+import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
 import { type NodeResponse, nodeMethod } from "../../../src/cluster/index.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
@@ -56,6 +57,7 @@ test("times out on an unresponsive node, and fails immediately once it is marked
 
 for (const [name, handler, failure] of [
   ["throws", () => assert.fail("no disk"), "no disk"],
+  ["sends terminal escapes", () => assert.fail("no\x1b[2Jdisk"), "no [2Jdisk"],
   ["breaks the schema", () => [0.5], "invalid response (the node may be running a different weft version)"],
   ["sends too much", () => upTo(6000), "response exceeds 5000 items"],
 ] as const)
@@ -64,6 +66,15 @@ for (const [name, handler, failure] of [
     fixture.host(2).node.nodeRpc.handle(count, handler);
     assert.deepEqual(summary(await call(fixture, 1)), ["host1: 2", `host2: ${failure}`, "host3: 2"]);
   });
+
+test("does not call a node over a connection whose certificate has been replaced", async () => {
+  const fixture = await counting();
+  const { request } = await createSigningRequest();
+  await fixture.cluster.during(fixture.manager.authority.renew(fixture.idOf(2), request));
+  assert.equal(summary(await call(fixture, 1))[1], "host2: 2"); // the old key remains valid for a few seconds
+  await fixture.pass(10);
+  assert.deepEqual(summary(await call(fixture, 1)), ["host1: 2", "host2: no response within 5s", "host3: 2"]);
+});
 
 test("a trickling response still times out, which cancels the handler", async () => {
   const fixture = await counting();
