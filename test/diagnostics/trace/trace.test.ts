@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TraceRequest } from "../../../src/api/index.ts";
-import { systemRandom } from "../../../src/core/index.ts";
+import { parseAddress, systemRandom } from "../../../src/core/index.ts";
 import type { NodeReport, ProbeOutcome } from "../../../src/diagnostics/trace/evidence.ts";
 import { proxiesFor } from "../../../src/diagnostics/trace/node/client-settings.ts";
 import type { TraceDeps } from "../../../src/diagnostics/trace/node/trace-deps.ts";
@@ -29,6 +29,8 @@ async function traceIn(network: Network, request: object = {}) {
   const healthy = (isIpv6: boolean) => recordingOf(isIpv6 ? "a b:7777 -6" : "a b:7777");
   const { nodes } = healthy(false);
   const sent: Sent[] = [];
+  /** The lookup that starts each leg of the trace, as `NODE to TARGET`. */
+  const legs: string[] = [];
   const send = (spec: rpcs.ProbeSpec, packet: rpcs.Packet) => {
     const probe = { ...spec, ...packet, count: sent.length };
     sent.push(probe);
@@ -58,7 +60,7 @@ async function traceIn(network: Network, request: object = {}) {
   };
   const itemsOf = (
     rpc: unknown,
-    body: rpcs.ProbeRound & { packets: rpcs.Packet[]; isIpv6: boolean },
+    body: rpcs.ProbeRound & { packets: rpcs.Packet[]; isIpv6: boolean; to: string },
     node: number,
   ) => {
     if (rpc === rpcs.sendRpc) return body.packets.map((packet) => send(body, packet).outcome);
@@ -87,8 +89,11 @@ async function traceIn(network: Network, request: object = {}) {
   const nodeRpc = {
     own: nodes[0]?.id,
     hostnameOf: (wanted: string) => nodes.find(({ id }) => id === wanted)?.name,
-    collect: async (rpc: unknown, body: never, options: { nodes: string[] }) =>
-      options.nodes.map((node, at) => ({ node, items: itemsOf(rpc, body, at) })),
+    collect: async (rpc: unknown, body: Parameters<typeof itemsOf>[1], options: { nodes: string[] }) =>
+      options.nodes.map((node, at) => {
+        if (rpc === rpcs.resolveRpc) legs.push(`${nodeRpc.hostnameOf(node)} to ${body.to}`);
+        return { node, items: itemsOf(rpc, body, at) };
+      }),
   };
   const deps = {
     node: { nodeRpc, isManager: true },
@@ -100,7 +105,7 @@ async function traceIn(network: Network, request: object = {}) {
     deps,
     TraceRequest.parse({ From: "a", To: "b", Port: 7777, ...request }),
   );
-  return { ...trace, sent, summary: `${trace.Cause ?? "ok"} ${summaryOf(trace)}` };
+  return { ...trace, sent, legs, summary: `${trace.Cause ?? "ok"} ${summaryOf(trace)}` };
 }
 
 const blocked = "underlay drops tunnel traffic";
@@ -247,4 +252,15 @@ test("sends few enough SYNs to a host to stay below a connection limit", async (
   const { sent, summary } = await traceIn(inServer({ traceEvents: [] }));
   assert.equal(sent.filter(({ protocol }) => protocol === "tcp").length, 2);
   assert.match(summary, /^ok .* None of 50 pings/);
+});
+
+test("probes a proxy's backend only from the node that reported the proxy", async () => {
+  // The server's node claims that the probe ended at a proxy on its host.
+  const edit = (report: NodeReport) => {
+    const [host = assert.fail(), container = assert.fail()] = report.namespaces;
+    const traceEvents = [...host.traceEvents, ...container.traceEvents];
+    report.namespaces = [{ ...container, container: "", traceEvents }];
+    report.proxyTarget = { address: parseAddress("127.0.0.1"), port: 22 };
+  };
+  assert.deepEqual((await traceIn({ edit })).legs, ["node1 to b", "node2 to 127.0.0.1"]);
 });
