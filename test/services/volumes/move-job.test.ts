@@ -85,6 +85,13 @@ test("restarts the tasks on the source if the target was drained during the copy
   assert.deepEqual(fixture.counts(), [0, 1, 0]);
 });
 
+test("keeps the volume on the source if a container starts using it during the copy", async (t) => {
+  const { fixture, hooks, users, move } = await moveFixture(t);
+  hooks.set("published", () => users.push("editor"));
+  assert.match((await move()).Message, /volume data is in use by editor/);
+  assert.deepEqual(fixture.counts(), [0, 1, 0]);
+});
+
 test("gives up on a lost target, whose stale copy is neither used nor overwritten", async (t) => {
   const { fixture, hooks, start, restart, move, write, read, during, api } = await moveFixture(t);
   hooks.set("published", () => fixture.host(3).kill());
