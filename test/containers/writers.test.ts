@@ -7,6 +7,7 @@ import {
   type Candidate,
   locationOf,
   programOf,
+  runtimeWriters,
   type Writer,
   WriterGuard,
   type WriterSource,
@@ -14,6 +15,7 @@ import {
 import { multipleWritersLabel, taskLabel } from "../../src/core/index.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { TestClock } from "../network/cnm/deterministic.ts";
+import { containerTest, withCommand } from "./container-fixture.ts";
 
 const image = { Entrypoint: ["entrypoint.sh"], Cmd: ["postgres"] };
 const program = (fields = {}) => programOf(CommandConfig.parse({ Image: "postgres:17", ...fields }), image);
@@ -132,3 +134,20 @@ test("an engine that fails or hangs neither blocks a start nor hides another eng
   const guard = new WriterGuard([...broken, listing([running])], clock);
   await assert.rejects(guard.start(candidate, assert.fail), { code: "VOLUME_IN_USE" });
 });
+
+containerTest(
+  "a container that is waiting to restart counts as a writer, unlike a stopped one",
+  async (fixture) => {
+    const config = withCommand("db", { Command: { Args: ["postgres"], Mounts: [data] } });
+    await fixture.manager.createContainer(config, { start: false });
+    const stopped = fixture.record("db");
+    const source = runtimeWriters(
+      () => [stopped, { ...stopped, name: "restarting", restarting: true }],
+      candidate.volumes,
+    );
+    assert.deepEqual(
+      (await source(["/volumes/data"])).map(({ name }) => name),
+      ["restarting"],
+    );
+  },
+);
