@@ -1,7 +1,16 @@
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { Skopeo, type SkopeoCall } from "../../../src/containers/images/skopeo.ts";
 import { isWeftError, UnnamedFile } from "../../../src/core/index.ts";
 import { archiveOf, imageOf, type TarEntry } from "./crafted-image.ts";
 import { withImages } from "./image-fixture.ts";
@@ -48,6 +57,32 @@ for (const [what, entriesFor] of Object.entries(attacks))
           [["file"], "mine", 0],
         );
       }
+    }));
+
+for (const [what, name] of [
+  ["its directory of blobs", ""],
+  ["one of its files", "manifest.json"],
+] as const)
+  test(`rejects an archive whose conversion replaces ${what} with a link`, (t) =>
+    withImages(async ({ images, root, signal }) => {
+      // Simulates an archive that tricks skopeo, which may write only to the staging directory.
+      const { run } = Skopeo.prototype;
+      t.mock.method(Skopeo.prototype, "run", async function (this: Skopeo, call: SkopeoCall) {
+        const output = await run.call(this, call);
+        if (typeof call.writes === "object" && call.args.includes("copy")) {
+          const path = join(call.writes.directory, "blobs", name);
+          const inStore = join(root, "images/scratch/planted");
+          renameSync(path, inStore);
+          symlinkSync(inStore, path);
+        }
+        return output;
+      });
+      const Path = join(root, "archive");
+      writeFileSync(Path, archiveOf(imageOf([[{ name: "file" }]])));
+      await assert.rejects(images.loadImages({ Path }, signal), {
+        code: "IMAGE_UNAVAILABLE",
+        message: /contains links that point outside of it/,
+      });
     }));
 
 test("loads an image archive from a temporary file that has no name on disk", () =>
