@@ -34,6 +34,7 @@ export * from "./streams.ts";
 export * from "./systemd-unit.ts";
 export { TickBudget } from "./tick-budget.ts";
 export { parseTime, timeText } from "./time-text.ts";
+export * from "./timers.ts";
 export * from "./unnamed-file.ts";
 export * from "./version.ts";
 export * from "./well-known.ts";

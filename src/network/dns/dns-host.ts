@@ -5,6 +5,7 @@ import {
   shortId,
   systemClock,
   systemRandom,
+  systemTimer,
   WeftError,
 } from "../../core/index.ts";
 import { type DnsCounters, newCounters } from "./counters.ts";
@@ -20,7 +21,6 @@ import { QueryGate } from "./query-gate.ts";
 import { createResponder } from "./responder.ts";
 import { SearchGuard } from "./search-guard.ts";
 import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
-import { systemTimer } from "./timers.ts";
 
 export interface DnsStats {
   readonly sandboxes: number;

@@ -1,5 +1,5 @@
+import type { StartTimer, Timer } from "../../core/index.ts";
 import type { Reply, Respond } from "./responder.ts";
-import type { StartTimer, Timer } from "./timers.ts";
 
 /** If an engine never reports a container's names, DNS starts working without them after this long. */
 const maxHoldMs = 15_000;

@@ -1,4 +1,12 @@
-import { Events, type Id, messageOf, WeftError } from "../../core/index.ts";
+import {
+  Events,
+  type Id,
+  messageOf,
+  type StartTimer,
+  systemTimer,
+  type Timer,
+  WeftError,
+} from "../../core/index.ts";
 import type { DnsStats } from "./dns-host.ts";
 import { DnsService } from "./dns-service.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
@@ -6,7 +14,6 @@ import type { NameRules } from "./name-filter.ts";
 import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
-import { type StartTimer, systemTimer, type Timer } from "./timers.ts";
 
 /** Test overrides for the dependencies of {@link RestartingResolver}. */
 export interface RestartingResolverInit {

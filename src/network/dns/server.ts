@@ -1,9 +1,8 @@
-import { messageOf, WeftError } from "../../core/index.ts";
+import { messageOf, type StartTimer, systemTimer, WeftError } from "../../core/index.ts";
 import type { DnsCounters } from "./counters.ts";
 import type { Respond } from "./responder.ts";
 import { type ConnectionSlots, defaultTcpLimits, type TcpLimits } from "./tcp-connection.ts";
 import { listenTcp } from "./tcp-listener.ts";
-import { type StartTimer, systemTimer } from "./timers.ts";
 import { listenUdp } from "./udp-listener.ts";
 
 /** Bound IPv4 UDP and TCP sockets, usually in another network namespace. Their ports may differ. */

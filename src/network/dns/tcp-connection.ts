@@ -1,9 +1,8 @@
 import type { Socket } from "node:net";
-import type { TickBudget } from "../../core/index.ts";
+import type { StartTimer, TickBudget, Timer } from "../../core/index.ts";
 import type { DnsCounters } from "./counters.ts";
 import { Framer } from "./framing.ts";
 import type { Reply, Respond } from "./responder.ts";
-import type { StartTimer, Timer } from "./timers.ts";
 import { costOf } from "./work-budget.ts";
 
 /** Per-sandbox limits for DNS over TCP. */

@@ -1,4 +1,4 @@
-import type { StartTimer } from "../../../src/network/dns/timers.ts";
+import type { StartTimer } from "../../../src/core/index.ts";
 
 interface ManualTimer {
   left: number;

@@ -1,5 +1,5 @@
+import type { StartTimer, Timer } from "../../../core/index.ts";
 import { rcode } from "../protocol.ts";
-import type { StartTimer, Timer } from "../timers.ts";
 import { Exchange, type ExchangeDeps, type ExchangeResult } from "./exchange.ts";
 import { queryOrder, type Upstream } from "./upstream.ts";
 import { isPositive, type UpstreamAnswer } from "./upstream-answer.ts";

@@ -1,5 +1,5 @@
+import type { Timer } from "../../../core/index.ts";
 import { flag } from "../protocol.ts";
-import type { Timer } from "../timers.ts";
 import { Exchange, type ExchangeResult } from "./exchange.ts";
 import { attemptTimeoutMs, type LookupDeps } from "./lookup.ts";
 import type { Upstream } from "./upstream.ts";
