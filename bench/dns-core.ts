@@ -10,7 +10,7 @@ import { isMainThread, parentPort, Worker } from "node:worker_threads";
 import { decode, encode } from "dns-packet";
 import { type Id, newId, parseAddress } from "../src/core/index.ts";
 import { newCounters } from "../src/network/dns/counters.ts";
-import { DnsService } from "../src/network/dns/dns-service.ts";
+import { RestartingResolver } from "../src/network/dns/index.ts";
 import { NameTable } from "../src/network/dns/name-table.ts";
 import { createView } from "../src/network/dns/name-view.ts";
 import { createResponder } from "../src/network/dns/responder.ts";
@@ -117,11 +117,11 @@ async function closeSocket(socket: Socket): Promise<void> {
 }
 
 async function benchService(): Promise<void> {
-  const service = new DnsService();
+  const service = new RestartingResolver();
   const sockets = boundPair();
   fill(service);
   service.view(network.id, { networks: [network] });
-  await service.serve(network.id, sockets.fds);
+  await service.serve(network.id, () => sockets.fds);
   await service.flush();
   report("UDP loopback: A, one address", await udpRate(sockets.udpPort, query("c500")));
   report("UDP loopback: A, ten addresses", await udpRate(sockets.udpPort, query("ten")));

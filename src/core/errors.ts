@@ -59,6 +59,11 @@ export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
+/** Returns `error` if it is a WeftError, and otherwise wraps it in an INTERNAL error. */
+export function asWeftError(error: unknown): WeftError {
+  return isWeftError(error) ? error : new WeftError("INTERNAL", messageOf(error), { cause: error });
+}
+
 /**
  * Runs every teardown step, even if some fail. A single error is rethrown as is; multiple errors are combined
  * into a TEARDOWN error prefixed with `what`.

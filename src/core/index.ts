@@ -31,6 +31,7 @@ export * from "./programs.ts";
 export * from "./quantities.ts";
 export * from "./slices.ts";
 export * from "./streams.ts";
+export * from "./supervisor.ts";
 export * from "./systemd-unit.ts";
 export { TickBudget } from "./tick-budget.ts";
 export { parseTime, timeText } from "./time-text.ts";

@@ -22,7 +22,6 @@ import {
   HostPorts,
   LinuxPortSockets,
   ObservedPortSockets,
-  ProxyService,
   RestartingProxies,
 } from "../ports/index.ts";
 import { type ControllerDeps, type ControllerOptions, nativeDriverNames } from "./controller-options.ts";
@@ -71,7 +70,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
     const facts = opened(new LinuxFacts(hostNetnsPath, options.resolvConf, systemClock, networkRuleSets));
     // Conntrack's sysctls exist only once its module is loaded, which the probe does.
     if (facts.sysctl("net/netfilter/nf_conntrack_max") === undefined) facts.missingFeature("nftables NAT");
-    const restartingProxies = new RestartingProxies(() => ProxyService.start(hostNetnsPath));
+    const restartingProxies = new RestartingProxies(hostNetnsPath);
     const hostPorts = opened(
       new HostPorts({
         sockets: new LinuxPortSockets(hostNetnsPath),

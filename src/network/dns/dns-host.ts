@@ -14,7 +14,7 @@ import { discardFd } from "./fd.ts";
 import { defaultForwardLimits, Forwarder } from "./forward/forwarder.ts";
 import { linuxSockets } from "./forward/linux-sockets.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
-import { NameFilter, type NameFilterInit, type NameRules } from "./name-filter.ts";
+import { NameFilter, type NameLookup, type NameRules } from "./name-filter.ts";
 import { NameTable, type Publication } from "./name-table.ts";
 import { createView, type NameView, type ViewConfig } from "./name-view.ts";
 import { QueryGate } from "./query-gate.ts";
@@ -27,6 +27,12 @@ export interface DnsStats {
   readonly counters: DnsCounters;
   /** The number of upstream lookups in flight. */
   readonly lookups: number;
+}
+
+/** A lookup by a sandbox that has {@link NameRules}. The reply waits for {@link DnsHost.acknowledge}. */
+export interface LookupEvent {
+  readonly id: number;
+  readonly lookup: NameLookup;
 }
 
 /** Maximum TCP connections across all sandboxes. There is also a per-sandbox limit. */
@@ -54,11 +60,13 @@ export class DnsHost {
   });
   readonly #forwardings = new Map<Id, { readonly forwarding: Forwarding; readonly guard: SearchGuard }>();
   readonly #filters = new Map<Id, NameFilter>();
-  readonly #report: NameFilterInit["report"];
+  readonly #onLookup: (event: LookupEvent) => void;
+  /** Lookups that are waiting for an acknowledgment from the main thread, keyed by event ID. */
+  readonly #pendingAcks = new Map<number, () => void>();
+  #lastEventId = 0;
 
-  /** `report` is called for lookups by sandboxes that have {@link NameRules}. */
-  constructor(report: NameFilterInit["report"] = async () => {}) {
-    this.#report = report;
+  constructor(onLookup: (event: LookupEvent) => void) {
+    this.#onLookup = onLookup;
   }
 
   publish(network: Id, endpoint: Id, publication: Publication): void {
@@ -95,22 +103,36 @@ export class DnsHost {
     else if (filter === undefined)
       this.#filters.set(
         sandbox,
-        new NameFilter({ sandbox, report: this.#report, now: systemClock.monotonic }, rules),
+        new NameFilter(
+          { sandbox, report: (lookup) => this.#report(lookup), now: systemClock.monotonic },
+          rules,
+        ),
       );
     const forwarding = this.#forwardings.get(sandbox)?.forwarding;
     if (serversChanged && forwarding !== undefined) this.forward(sandbox, forwarding);
   }
 
+  /** Acknowledges a {@link LookupEvent}: the firewall now allows its addresses. */
+  acknowledge(id: number): void {
+    this.#pendingAcks.get(id)?.();
+    this.#pendingAcks.delete(id);
+  }
+
+  /** Clears the cache of upstream answers. */
   flushCache(): void {
     this.#forwarder.flushCache();
   }
 
+  /** Does nothing. Its response tells the main thread that all earlier calls have been handled. */
+  flush(): void {}
+
   /**
-   * Serves DNS for a sandbox on bound UDP and TCP sockets. Takes ownership of the descriptors and closes them
-   * on failure. Rejects with SANDBOX_EXISTS if the sandbox is already served, or KERNEL if a socket is
-   * unusable.
+   * Serves DNS for a sandbox on bound UDP and TCP sockets. Takes ownership of the descriptors, which it
+   * signals by setting the shared flag `taken` to 1, and closes them on failure. Rejects with SANDBOX_EXISTS
+   * if the sandbox is already served, or KERNEL if a socket is unusable.
    */
-  async serve(id: Id, fds: ServerFds): Promise<void> {
+  async serve(id: Id, fds: ServerFds, taken: Int32Array): Promise<void> {
+    Atomics.store(taken, 0, 1);
     const sandbox = this.#sandbox(id);
     if (sandbox.server !== undefined) {
       discardFd(fds.udpFd);
@@ -167,6 +189,14 @@ export class DnsHost {
     this.#forwarder.close();
     const stops = [...this.#sandboxes.keys()].map((id) => this.stop(id));
     await settleAll("closing the DNS servers", stops);
+  }
+
+  #report(lookup: NameLookup): Promise<void> {
+    const id = ++this.#lastEventId;
+    return new Promise((resolve) => {
+      this.#pendingAcks.set(id, resolve);
+      this.#onLookup({ id, lookup });
+    });
   }
 
   #sandbox(id: Id): Sandbox {

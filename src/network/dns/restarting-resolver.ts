@@ -1,23 +1,29 @@
 import {
+  asWeftError,
   Events,
   type Id,
-  messageOf,
+  type Invocation,
   type StartTimer,
+  Supervisor,
   systemTimer,
   type Timer,
-  WeftError,
+  type WeftError,
+  WorkerThread,
+  type WorkerThreadInit,
 } from "../../core/index.ts";
-import type { DnsStats } from "./dns-host.ts";
-import { DnsService } from "./dns-service.ts";
+import type { DnsHost, DnsStats, LookupEvent } from "./dns-host.ts";
+import { discardFd } from "./fd.ts";
 import type { Forwarding } from "./forward/upstream-server.ts";
-import type { NameRules } from "./name-filter.ts";
+import type { NameLookup, NameRules } from "./name-filter.ts";
 import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
 
+export type DnsThread = WorkerThread<DnsHost, LookupEvent>;
+
 /** Test overrides for the dependencies of {@link RestartingResolver}. */
 export interface RestartingResolverInit {
-  readonly startService?: () => DnsService;
+  readonly startThread?: (init: WorkerThreadInit<LookupEvent>) => DnsThread;
   readonly startTimer?: StartTimer;
   /** Monotonic clock, in ms. */
   readonly now?: () => number;
@@ -32,237 +38,174 @@ export type ResolverEvent =
 /** Binds a sandbox's UDP and TCP sockets. Called again after each crash, which closes them. */
 export type OpenSockets = () => ServerFds;
 
-/** A caller waiting for the DNS service to restart. */
-interface Waiter {
-  readonly resolve: (service: DnsService) => void;
-  readonly reject: (error: WeftError) => void;
+interface Listener {
+  readonly open: OpenSockets;
+  /** Set if the listener could not be restored after a restart. */
+  retry?: Timer;
 }
 
-/** The restart backoff resets once the service has stayed up this long. */
+// Refers to the compiled .js file, because tsc does not rewrite this URL.
+const workerProgram = new URL("./dns-worker.js", import.meta.url);
+/** The restart backoff resets once the thread has stayed up this long. */
 const stableMs = 60_000;
 /** Restart delay after the second consecutive crash. Doubles each time, up to `maxDelayMs`. */
 const firstDelayMs = 200;
 const maxDelayMs = 10_000;
 
 /**
- * Supervises the host's {@link DnsService}. After a crash, it starts a new instance and restores all names,
- * views, upstreams and sandbox listeners. The first restart is immediate, and repeated crashes back off
- * exponentially.
+ * Runs every sandbox's DNS server in a worker thread, so that a busy main thread doesn't delay responses.
+ * Changes take effect in call order, and a sandbox's settings may be sent before {@link serve}.
  *
- * Requests wait while the service is down. A request interrupted by a crash is retried once on the next
- * instance, and fails if that one also crashes or can't start, so callers never wait forever.
+ * Each setting is a call to the thread's {@link DnsHost}. The latest call for each is kept, and replayed to a
+ * new thread after a crash. The first restart is immediate, and repeated crashes back off exponentially.
  */
 export class RestartingResolver {
   readonly events = new Events<ResolverEvent>();
-  /** See {@link DnsService.onLookup}. */
-  onLookup: DnsService["onLookup"] = async () => {};
-  readonly #startService: () => DnsService;
-  readonly #startTimer: StartTimer;
-  readonly #now: () => number;
-  readonly #views = new Map<Id, ViewConfig>();
-  readonly #forwardings = new Map<Id, Forwarding>();
-  readonly #rules = new Map<Id, NameRules>();
-  /** Keyed by network ID, then endpoint ID. */
-  readonly #names = new Map<Id, Map<Id, Publication>>();
-  readonly #served = new Map<Id, OpenSockets>();
-  /** Retry timers for sandboxes whose listeners could not be restored after a restart. */
-  readonly #retries = new Map<Id, Timer>();
-  /** Undefined between a crash and the next start. */
-  #service: DnsService | undefined;
-  readonly #waiters: Waiter[] = [];
-  #restartTimer: Timer | undefined;
+  /**
+   * Called when a sandbox with a DNS allowlist looks up a name. If the name is allowed, the reply waits
+   * until this resolves. Must not reject.
+   */
+  onLookup: (lookup: NameLookup) => Promise<void> = async () => {};
+  readonly #init: Required<RestartingResolverInit>;
+  readonly #supervisor: Supervisor<DnsThread>;
+  /** The calls that restore all names and settings. Defaults are left out. */
+  readonly #replay = new Map<string, Invocation<DnsHost>>();
+  readonly #listeners = new Map<Id, Listener>();
   #startedAt = 0;
   #crashStreak = 0;
-  #closed = false;
 
-  /** Starts the service without waiting for it to become ready. */
-  constructor(init: RestartingResolverInit = {}) {
-    this.#startService = init.startService ?? (() => new DnsService());
-    this.#startTimer = init.startTimer ?? systemTimer;
-    this.#now = init.now ?? (() => performance.now());
-    this.#start();
+  /** Starts the thread without waiting for it, as startup takes nearly 100 ms. Early calls are queued. */
+  constructor({
+    startThread = (init) => new WorkerThread(workerProgram, init),
+    startTimer = systemTimer,
+    now = () => performance.now(),
+  }: RestartingResolverInit = {}) {
+    this.#init = { startThread, startTimer, now };
+    this.#supervisor = new Supervisor({
+      name: "the resolver",
+      start: () => this.#start(),
+      onFailure: (error) => this.#handleFailure(error),
+      startTimer,
+    });
+    this.#supervisor.ensureStarted();
   }
 
-  /** See {@link DnsService.serve}. Also rejects if `open` throws. */
+  /**
+   * Serves DNS for `sandbox`, resolving once both sockets are listening. Takes ownership of the sockets, and
+   * closes them on failure. Rejects with SANDBOX_EXISTS, KERNEL or the error from `open`.
+   */
   async serve(sandbox: Id, open: OpenSockets): Promise<void> {
-    await this.#run((service) => service.serve(sandbox, open()));
-    this.#served.set(sandbox, open);
+    await this.#supervisor.run((thread) => serveOn(thread, sandbox, open()));
+    this.#listeners.get(sandbox)?.retry?.stop();
+    this.#listeners.set(sandbox, { open });
   }
 
-  /** See {@link DnsService.stop}. */
-  async stop(sandbox: Id): Promise<void> {
-    this.#cancelRetry(sandbox);
-    this.#served.delete(sandbox);
-    this.#views.delete(sandbox);
-    this.#forwardings.delete(sandbox);
-    const service = this.#current();
-    try {
-      await service?.stop(sandbox);
-    } catch (error) {
-      if (this.#closed || service?.isClosed !== true) throw error;
-      // The crash already closed the sandbox's sockets.
-    }
+  /** Stops serving `sandbox`, and drops its view and upstreams. Resolves once its sockets are closed. */
+  stop(sandbox: Id): Promise<void> {
+    this.#listeners.get(sandbox)?.retry?.stop();
+    this.#listeners.delete(sandbox);
+    this.#replay.delete(`view ${sandbox}`);
+    this.#replay.delete(`forward ${sandbox}`);
+    return this.#supervisor.release((thread) => thread.call("stop", sandbox));
   }
 
-  /** See {@link DnsService.view}. */
+  /** Sets which names `sandbox` can resolve. */
   view(sandbox: Id, config: ViewConfig): void {
-    if (config.networks.length === 0 && !config.links?.length) this.#views.delete(sandbox);
-    else this.#views.set(sandbox, config);
-    this.#current()?.view(sandbox, config);
+    const isDefault = config.networks.length === 0 && !config.links?.length;
+    this.#set(`view ${sandbox}`, ["view", sandbox, config], { isDefault });
   }
 
-  /** See {@link DnsService.forward}. */
+  /** Sets the upstream servers for names not found on the sandbox's networks. Affects only new lookups. */
   forward(sandbox: Id, forwarding: Forwarding): void {
-    if (forwarding.servers.length === 0) this.#forwardings.delete(sandbox);
-    else this.#forwardings.set(sandbox, forwarding);
-    this.#current()?.forward(sandbox, forwarding);
+    const isDefault = forwarding.servers.length === 0;
+    this.#set(`forward ${sandbox}`, ["forward", sandbox, forwarding], { isDefault });
   }
 
-  /** See {@link DnsService.restrict}. */
+  /** Restricts which external names `sandbox` may resolve. Pass undefined to allow all. */
   restrict(sandbox: Id, rules: NameRules | undefined): void {
-    if (rules === undefined) this.#rules.delete(sandbox);
-    else this.#rules.set(sandbox, rules);
-    this.#current()?.restrict(sandbox, rules);
+    this.#set(`restrict ${sandbox}`, ["restrict", sandbox, rules], { isDefault: rules === undefined });
   }
 
-  /** See {@link DnsService.publish}. */
+  /** Sets an endpoint's names and addresses on `network`. Names that DNS cannot encode are ignored. */
   publish(network: Id, endpoint: Id, publication: Publication): void {
-    const endpoints = this.#names.get(network);
-    if (endpoints === undefined) this.#names.set(network, new Map([[endpoint, publication]]));
-    else endpoints.set(endpoint, publication);
-    this.#current()?.publish(network, endpoint, publication);
+    this.#set(`names ${network} ${endpoint}`, ["publish", network, endpoint, publication]);
   }
 
-  /** See {@link DnsService.withdraw}. */
+  /** Removes `endpoint` from `network`. Does nothing if the endpoint is not published there. */
   withdraw(network: Id, endpoint: Id): void {
-    const endpoints = this.#names.get(network);
-    endpoints?.delete(endpoint);
-    if (endpoints?.size === 0) this.#names.delete(network);
-    this.#current()?.withdraw(network, endpoint);
+    this.#set(`names ${network} ${endpoint}`, ["withdraw", network, endpoint], { isDefault: true });
   }
 
-  /** See {@link DnsService.flush}. */
+  /** Resolves when all earlier calls have taken effect. */
   flush(): Promise<void> {
-    return this.#run((service) => service.flush());
+    return this.#supervisor.run((thread) => thread.call("flush"));
   }
 
-  /** See {@link DnsService.stats}. Counters reset on restart. */
+  /** Counters reset on restart. */
   stats(): Promise<DnsStats> {
-    return this.#run((service) => service.stats());
+    return this.#supervisor.run((thread) => thread.call("stats"));
   }
 
-  /**
-   * Stops the service after it finishes pending requests. Requests waiting for a restart are rejected.
-   * Resolves once all file descriptors are closed.
-   */
-  async close(): Promise<void> {
-    this.#closed = true;
-    this.#restartTimer?.stop();
-    for (const sandbox of [...this.#retries.keys()]) this.#cancelRetry(sandbox);
-    for (const { reject } of this.#waiters.splice(0)) reject(closedError());
-    await this.#service?.close();
+  /** Resolves once all sockets are closed. Later calls throw or reject with CONTROLLER_CLOSED. */
+  close(): Promise<void> {
+    for (const { retry } of this.#listeners.values()) retry?.stop();
+    return this.#supervisor.close();
   }
 
-  /** Returns the running service, if any. Throws CONTROLLER_CLOSED after close(). */
-  #current(): DnsService | undefined {
-    if (this.#closed) throw closedError();
-    return this.#service?.isClosed === true ? undefined : this.#service;
+  #set(key: string, invocation: Invocation<DnsHost>, { isDefault = false } = {}): void {
+    if (isDefault) this.#replay.delete(key);
+    else this.#replay.set(key, invocation);
+    this.#supervisor.thread?.notify(...invocation);
   }
 
-  /**
-   * Runs `work` on the current service. If the service is down or crashes midway, runs `work` on its
-   * replacement.
-   */
-  async #run<T>(work: (service: DnsService) => Promise<T>): Promise<T> {
-    const service = this.#current();
-    if (service !== undefined) {
-      try {
-        return await work(service);
-      } catch (error) {
-        if (this.#closed || !service.isClosed) throw error;
-      }
-    }
-    return work(this.#current() ?? (await this.#nextService()));
+  /** Names are loaded before the listeners start, so that clients never get a spurious NXDOMAIN. */
+  #start(): DnsThread {
+    this.#startedAt = this.#init.now();
+    const thread = this.#init.startThread({
+      name: "weft-dns",
+      onEvent: async ({ id, lookup }) => {
+        await this.onLookup(lookup);
+        thread.notify("acknowledge", id);
+      },
+    });
+    for (const invocation of this.#replay.values()) thread.notify(...invocation);
+    for (const [sandbox, listener] of this.#listeners) void this.#restore(thread, sandbox, listener);
+    return thread;
   }
 
-  #nextService(): Promise<DnsService> {
-    return new Promise((resolve, reject) => this.#waiters.push({ resolve, reject }));
-  }
-
-  /**
-   * Starts a service and restores the previous instance's state. Names are loaded before the listeners start,
-   * so that clients never get a spurious NXDOMAIN.
-   */
-  #start(): void {
-    this.#startedAt = this.#now();
-    const service = this.#startService();
-    this.#service = service;
-    service.crashes.subscribe((error) => this.#handleCrash(service, error));
-    service.ready.catch((error: unknown) => this.#handleCrash(service, error));
-    for (const [network, endpoints] of this.#names) {
-      for (const [endpoint, publication] of endpoints) service.publish(network, endpoint, publication);
-    }
-    for (const [sandbox, config] of this.#views) service.view(sandbox, config);
-    service.onLookup = (lookup) => this.onLookup(lookup);
-    for (const [sandbox, rules] of this.#rules) service.restrict(sandbox, rules);
-    for (const [sandbox, forwarding] of this.#forwardings) service.forward(sandbox, forwarding);
-    for (const [sandbox, open] of this.#served) void this.#resumeServing(service, sandbox, open);
-    for (const { resolve } of this.#waiters.splice(0)) resolve(service);
-  }
-
-  /** Restores a sandbox's listeners after a restart. On failure, emits one event and retries every 10 s. */
-  async #resumeServing(service: DnsService, sandbox: Id, open: OpenSockets, isFirst = true): Promise<void> {
+  /** Restores a sandbox's listener after a restart. On failure, emits one event and retries every 10 s. */
+  async #restore(thread: DnsThread, sandbox: Id, listener: Listener, isFirst = true): Promise<void> {
     try {
-      await service.serve(sandbox, open());
+      await serveOn(thread, sandbox, listener.open());
     } catch (error) {
-      if (service.isClosed || this.#served.get(sandbox) !== open) return; // superseded
-      const retry = () => {
-        this.#retries.delete(sandbox);
-        void this.#resumeServing(service, sandbox, open, false);
-      };
-      this.#retries.set(sandbox, this.#startTimer(maxDelayMs, retry));
-      if (isFirst) this.events.emit({ kind: "not-served", sandbox, error: weftError(error) });
+      if (thread.isClosed || this.#listeners.get(sandbox) !== listener) return; // superseded
+      const retry = () => void this.#restore(thread, sandbox, listener, false);
+      listener.retry = this.#init.startTimer(maxDelayMs, retry);
+      if (isFirst) this.events.emit({ kind: "not-served", sandbox, error: asWeftError(error) });
     }
   }
 
-  #cancelRetry(sandbox: Id): void {
-    this.#retries.get(sandbox)?.stop();
-    this.#retries.delete(sandbox);
-  }
-
-  #handleCrash(service: DnsService, error: unknown): void {
-    if (this.#service !== service || this.#closed) return;
-    this.#service = undefined;
-    for (const sandbox of [...this.#retries.keys()]) this.#cancelRetry(sandbox); // the restart restores them
-    this.events.emit({ kind: "crashed", error: weftError(error) });
-    this.#scheduleRestart();
-  }
-
-  #scheduleRestart(): void {
-    if (this.#now() - this.#startedAt >= stableMs) this.#crashStreak = 0;
+  #handleFailure(error: WeftError): void {
+    for (const { retry } of this.#listeners.values()) retry?.stop(); // the restart restores them
+    if (this.#init.now() - this.#startedAt >= stableMs) this.#crashStreak = 0;
     const crashes = this.#crashStreak++;
     const delayMs = crashes === 0 ? 0 : Math.min(firstDelayMs * 2 ** (crashes - 1), maxDelayMs);
-    this.#restartTimer = this.#startTimer(delayMs, () => {
-      try {
-        this.#start();
-      } catch (error) {
-        this.#handleFailedStart(error);
-      }
-    });
-  }
-
-  #handleFailedStart(cause: unknown): void {
-    const error = weftError(cause);
-    for (const { reject } of this.#waiters.splice(0)) reject(error);
+    this.#supervisor.restartAfter(delayMs);
     this.events.emit({ kind: "crashed", error });
-    this.#scheduleRestart();
   }
 }
 
-function weftError(cause: unknown): WeftError {
-  return cause instanceof WeftError ? cause : new WeftError("INTERNAL", messageOf(cause), { cause });
-}
-
-function closedError(): WeftError {
-  return new WeftError("CONTROLLER_CLOSED", "the resolver is closed");
+/** Passes a sandbox's sockets to `thread`, or closes them if it exits before taking them. */
+async function serveOn(thread: DnsThread, sandbox: Id, { udpFd, tcpFd }: ServerFds): Promise<void> {
+  const taken = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  try {
+    await thread.call("serve", sandbox, { udpFd, tcpFd }, taken);
+  } catch (error) {
+    // If the worker took the descriptors, they are already closed and their numbers may have been reused.
+    if (taken[0] === 0) {
+      discardFd(udpFd);
+      discardFd(tcpFd);
+    }
+    throw error;
+  }
 }

@@ -1,6 +1,6 @@
 // Published ports: spec parsing, host port reservation, and a userland proxy for cases that NAT cannot
 // handle.
-// Start with proxy-service.ts.
+// Start with restarting-proxies.ts.
 // May import: linux/kernel, core, core/store.
 
 export { type EphemeralSettings, ephemeralSettings } from "./ephemeral-ports.ts";
@@ -29,5 +29,4 @@ export {
   parsePortSpecs,
 } from "./port-spec.ts";
 export { hostPortsConflict } from "./port-table.ts";
-export { ProxyService } from "./proxy-service.ts";
 export { RestartingProxies } from "./restarting-proxies.ts";

@@ -29,7 +29,7 @@ export interface ProxyStats {
   readonly counters: Readonly<ProxyCounters>;
 }
 
-/** Cumulative counters since the proxy service started. */
+/** Cumulative counters since the proxy thread started. */
 export interface ProxyCounters {
   /** Accepted TCP connections. */
   connections: number;
@@ -59,10 +59,10 @@ export function newProxyCounters(): ProxyCounters {
 /**
  * Proxies reserved ports in user space where NAT does not work: connections to [::1], IPv6 clients of an
  * IPv4-only container, and all traffic while the firewall rules are missing (e.g. after `nft flush ruleset`).
- * Implemented by {@link ProxyService}, and by `MemoryPortProxies` in tests.
+ * Implemented by `RestartingProxies`, and by `MemoryPortProxies` in tests.
  */
 export interface PortProxies {
-  /** Emits an error if the proxies crash. The ports stay reserved, so a new instance can take over. */
+  /** Emits an error if the proxies crash. The ports stay reserved, so a new thread can take over. */
   readonly failures: Events<WeftError>;
   /**
    * Starts the proxies atomically and resolves once all are serving. Rejects with OBJECT_CONFLICT if an ID is

@@ -28,6 +28,7 @@ export class ProxyEngine {
   readonly #udp: UdpProxyShared;
   readonly #proxies = new Map<string, TcpProxy | UdpProxy>();
   #nextSweep = 0;
+  #isClosed = false;
 
   constructor(init: ProxyEngineInit) {
     const poller = new Poller();
@@ -36,6 +37,10 @@ export class ProxyEngine {
     this.#context = context;
     this.#tcp = { context, connections: new Set(), connecting: new Set(), paused: new Set() };
     this.#udp = { context, sessions: new Set(), datagram: new Datagram() };
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /** Calls `onWake` whenever `fd` is readable. */
@@ -88,6 +93,7 @@ export class ProxyEngine {
 
   /** Stops all proxies and closes the engine's descriptors. */
   close(): void {
+    this.#isClosed = true;
     this.stop([...this.#proxies.keys()]);
     for (const connection of [...this.#tcp.connections]) connection.abort();
     this.#context.descriptors.close(this.#context.poller.fd);

@@ -1,97 +1,68 @@
-import { Events, KeyedLock, WeftError } from "../../core/index.ts";
+import { Events, Supervisor, type WeftError } from "../../core/index.ts";
 import { newProxyCounters, type PortProxies, type PortProxy, type ProxyStats } from "./port-proxies.ts";
-
-/** An in-flight request and the service that it was sent to. */
-interface SentRequest {
-  readonly service: PortProxies;
-  readonly response: Promise<void>;
-}
+import { type ProxyThread, startProxyThread } from "./proxy-thread.ts";
 
 /**
- * Supervises a proxy service. The service starts lazily, since most hosts publish no ports, and is restarted
- * with the same reserved ports after a crash.
+ * Runs a host's proxies in a worker thread so that a busy main thread cannot delay them. The thread starts
+ * lazily, since most hosts publish no ports. After a crash, it is restarted immediately with the same reserved
+ * ports. If that fails, the next {@link serve} tries again.
  */
 export class RestartingProxies implements PortProxies {
   /** Emits an error on each crash and each failed restart. */
   readonly failures = new Events<WeftError>();
-  readonly #start: () => Promise<PortProxies>;
+  readonly #supervisor: Supervisor<ProxyThread>;
   readonly #served = new Map<string, PortProxy>();
-  readonly #lock = new KeyedLock();
-  #service: PortProxies | undefined;
-  #prestarting = false;
-  #closed = false;
 
-  constructor(start: () => Promise<PortProxies>) {
-    this.#start = start;
-  }
-
-  /** Starts the proxies. Retries once if the proxy service crashes before responding. */
-  async serve(proxies: readonly PortProxy[]): Promise<void> {
-    const { service, response } = await this.#send(proxies);
-    try {
-      await response;
-    } catch (error) {
-      if (this.#closed || this.#service === service) throw error;
-      await (await this.#send(proxies)).response;
-    }
-  }
-
-  /**
-   * Sends a request without awaiting the response, so that the lock is free for other callers. The service
-   * handles requests in order.
-   */
-  #send(proxies: readonly PortProxy[]): Promise<SentRequest> {
-    return this.#exclusively(async () => {
-      const service = await this.#ensureService();
-      const previous = proxies.map(({ id }) => this.#served.get(id));
-      for (const proxy of proxies) this.#served.set(proxy.id, proxy);
-      const response = service.serve(proxies).catch((error: unknown) => {
-        for (const [i, proxy] of proxies.entries()) this.#restoreEntry(proxy, previous[i]);
-        throw error;
-      });
-      return { service, response };
+  /** The proxies connect to targets from the namespace at `hostNetnsPath`. Tests override `startThread`. */
+  constructor(hostNetnsPath: string, startThread = startProxyThread) {
+    this.#supervisor = new Supervisor({
+      name: "the port proxy",
+      start: () => startThread(hostNetnsPath, [...this.#served.values()]),
+      onFailure: (error, failure) => {
+        if (failure === "crash" && this.#served.size > 0) this.#supervisor.restartAfter(0);
+        if (failure !== "start") this.failures.emit(error); // serve() reports a failed start
+      },
     });
   }
 
   /**
-   * Starts the service in the background if it is not running. Call this as early as possible, because
-   * startup is the slowest step in publishing a port. Startup errors surface in {@link serve}.
+   * Starts the thread in the background if it is not running. Call this as early as possible, because
+   * startup is the slowest step in publishing a port.
    */
   prestart(): void {
-    if (this.#service !== undefined || this.#prestarting || this.#closed) return;
-    this.#prestarting = true;
-    this.#exclusively(() => this.#ensureService())
-      .catch(() => {}) // serve() retries and reports the error
-      .finally(() => {
-        this.#prestarting = false;
-      });
+    try {
+      this.#supervisor.ensureStarted();
+    } catch {
+      // serve() retries and reports the error
+    }
   }
 
-  stop(ids: readonly string[]): Promise<void> {
-    return this.#exclusively(async () => {
-      for (const id of ids) this.#served.delete(id);
-      const service = this.#service;
+  serve(proxies: readonly PortProxy[]): Promise<void> {
+    return this.#supervisor.run(async (thread) => {
+      // Record the proxies before the response arrives, so that a later stop() finds them.
+      const previous = proxies.map(({ id }) => this.#served.get(id));
+      for (const proxy of proxies) this.#served.set(proxy.id, proxy);
       try {
-        await service?.stop(ids);
+        await thread.call("serve", proxies);
       } catch (error) {
-        if (this.#service === service) throw error;
-        // The service crashed in the meantime, so the proxies have already stopped.
+        for (const [i, proxy] of proxies.entries()) this.#restoreEntry(proxy, previous[i]);
+        throw error;
       }
     });
   }
 
+  stop(ids: readonly string[]): Promise<void> {
+    for (const id of ids) this.#served.delete(id);
+    return this.#supervisor.release((thread) => thread.call("stop", ids));
+  }
+
   async stats(): Promise<ProxyStats> {
-    const stats = await this.#service?.stats();
+    const stats = await this.#supervisor.thread?.call("stats");
     return stats ?? { ports: 0, openConnections: 0, openSessions: 0, counters: newProxyCounters() };
   }
 
   close(): Promise<void> {
-    return this.#lock.run("proxies", async () => {
-      this.#closed = true;
-      await this.#service?.close();
-      this.#service = undefined;
-      this.#served.clear();
-    });
+    return this.#supervisor.close();
   }
 
   /** Restores the `previous` config after a proxy fails to start, unless a newer config has been set. */
@@ -99,39 +70,5 @@ export class RestartingProxies implements PortProxies {
     if (this.#served.get(rejected.id) !== rejected) return;
     if (previous === undefined) this.#served.delete(rejected.id);
     else this.#served.set(rejected.id, previous);
-  }
-
-  /** Returns the running service, or starts a new one and restores all ports on it. */
-  async #ensureService(): Promise<PortProxies> {
-    if (this.#service !== undefined) return this.#service;
-    const service = await this.#start();
-    service.failures.subscribe((error) => this.#handleCrash(service, error));
-    this.#service = service;
-    try {
-      await service.serve([...this.#served.values()]);
-      return service;
-    } catch (error) {
-      this.#service = undefined; // the next service retries all ports
-      await service.close().catch(() => {}); // the error from `serve` is the one to report
-      throw error;
-    }
-  }
-
-  #handleCrash(service: PortProxies, crash: WeftError): void {
-    if (this.#service !== service || this.#closed) return;
-    this.#service = undefined;
-    this.failures.emit(crash);
-    this.#exclusively(async () => {
-      if (this.#served.size > 0) await this.#ensureService();
-    }).catch((error: unknown) => {
-      if (error instanceof WeftError && !this.#closed) this.failures.emit(error);
-    });
-  }
-
-  #exclusively<T>(work: () => Promise<T>): Promise<T> {
-    return this.#lock.run("proxies", async () => {
-      if (this.#closed) throw new WeftError("CONTROLLER_CLOSED", "the proxies are closed");
-      return await work();
-    });
   }
 }

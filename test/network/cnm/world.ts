@@ -28,7 +28,6 @@ import {
   HostPorts,
   LinuxPortSockets,
   ObservedPortSockets,
-  ProxyService,
   RestartingProxies,
 } from "../../../src/network/ports/index.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
@@ -303,7 +302,7 @@ async function openLinux(
   facts.missingFeature("conntrack"); // loads the module, as openDeps() does
   const dns = new RestartingResolver();
   const pathOf = (netns: NetnsRef) => (netns === hostNetns ? netnsPath : netns);
-  const proxies = new RestartingProxies(() => ProxyService.start(netnsPath));
+  const proxies = new RestartingProxies(netnsPath);
   const hostPorts = new HostPorts({
     sockets: new LinuxPortSockets(netnsPath),
     settings: () => ephemeralSettings((key) => facts.sysctl(key)),

@@ -3,22 +3,19 @@
  * one-way message, it takes ownership of the request's sockets before crashing.
  */
 import { parentPort } from "node:worker_threads";
+import { handleRequests, postToParent, type WorkerRequest } from "../../../src/core/index.ts";
 import { DnsHost } from "../../../src/network/dns/dns-host.ts";
-import type { ToDnsWorker } from "../../../src/network/dns/worker-messages.ts";
 
-const host = new DnsHost();
+const host = new DnsHost(() => {});
 let takesOver = false;
-parentPort?.postMessage({ kind: "ready" });
-parentPort?.on("message", (messages: readonly ToDnsWorker[]) => {
-  for (const message of messages) {
-    if (!("call" in message)) {
+postToParent({ kind: "ready" });
+parentPort?.on("message", (requests: readonly WorkerRequest<DnsHost>[]) => {
+  for (const { invocation, call } of requests) {
+    if (call === undefined) {
       takesOver = true;
       continue;
     }
-    if (takesOver && message.kind === "serve") {
-      Atomics.store(message.taken, 0, 1);
-      void host.serve(message.sandbox, message.fds);
-    }
+    if (takesOver) handleRequests(host, [{ invocation }]);
     throw new Error("worker test crash");
   }
 });

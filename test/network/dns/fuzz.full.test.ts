@@ -130,9 +130,8 @@ async function pumpUntil(
 }
 
 /** Measures the idle service's memory and file descriptors after flushing its cache. */
-async function usage({ service }: ResolverRig) {
-  service.flushCache();
-  await service.flush();
+async function usage({ flushCache }: ResolverRig) {
+  await flushCache();
   return { ...(await measureMemory()), fds: openFdCount() };
 }
 

@@ -2,20 +2,22 @@ import assert from "node:assert/strict";
 import type { Id, WeftError } from "../../../src/core/index.ts";
 import { parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { openUdpAndTcp } from "../../../src/linux/kernel/index.ts";
-import { DnsService } from "../../../src/network/dns/dns-service.ts";
+import type { RestartingResolver } from "../../../src/network/dns/index.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { openFdCount } from "./bound-sockets.ts";
 import { type QueryHandler, RealServer } from "./forward/real-server.ts";
 import { aRecords, responseTo } from "./forward/upstream-samples.ts";
 import { addresses, idOf } from "./samples.ts";
 import { SandboxClient } from "./sandbox-client.ts";
+import { startResolver } from "./start-resolver.ts";
 import { measuredWorker } from "./worker-memory.ts";
 
 const net = { id: idOf(1), name: "net" };
 
 /** A host with three sandboxes and their resolvers. */
 export interface ResolverRig {
-  readonly service: DnsService;
+  readonly service: RestartingResolver;
+  readonly flushCache: () => Promise<void>;
   /** A well-behaved client. Every query it sends must be answered. */
   readonly calm: SandboxClient;
   /** The attackers' namespaces. */
@@ -42,9 +44,9 @@ export async function withResolvers(
     const upstream = await RealServer.open(host, "127.0.0.53", (query, transport) =>
       query.includes(goodLabel) ? goodAnswer(query) : handler(query, transport),
     );
-    const service = new DnsService(measuredWorker);
+    const { service, flushCache } = startResolver(measuredWorker);
     const crashes: WeftError[] = [];
-    service.crashes.subscribe((error) => crashes.push(error));
+    service.events.subscribe(({ error }) => crashes.push(error));
     const ids = { calm: idOf(101), red: idOf(102), blue: idOf(103) };
     const client = new SandboxClient(calm);
     try {
@@ -56,9 +58,9 @@ export async function withResolvers(
       ] as const) {
         service.view(id, { networks: [net] });
         service.forward(id, { servers: [{ address: parseAddress("127.0.0.53"), netns: host.path }] });
-        await service.serve(id, openUdpAndTcp(netns.path, parseIpv4("127.0.0.11"), 61_053));
+        await service.serve(id, () => openUdpAndTcp(netns.path, parseIpv4("127.0.0.11"), 61_053));
       }
-      await use({ service, calm: client, red, blue, ids });
+      await use({ service, flushCache, calm: client, red, blue, ids });
       assert.deepEqual(crashes, []);
       assert.equal((await service.stats()).counters.failures, 0, "messages that made the resolver throw");
     } finally {
@@ -76,7 +78,7 @@ function goodAnswer(query: Buffer): Buffer {
   return responseTo(query, { answers: aRecords("x.good.test", 60, goodAddress) });
 }
 
-function publishNames(service: DnsService): void {
+function publishNames(service: RestartingResolver): void {
   const tenDotOne = (count: number) =>
     addresses(...Array.from({ length: count }, (_, i) => `10.1.${i >> 8}.${i & 255}`));
   service.publish(net.id, idOf(11), { names: ["web"], addresses: addresses("10.0.0.1") });

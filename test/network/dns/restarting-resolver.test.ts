@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isWeftError } from "../../../src/core/index.ts";
-import { DnsService } from "../../../src/network/dns/dns-service.ts";
-import { RestartingResolver } from "../../../src/network/dns/index.ts";
+import { isWeftError, WorkerThread } from "../../../src/core/index.ts";
+import { type DnsThread, RestartingResolver } from "../../../src/network/dns/restarting-resolver.ts";
 import { boundPair, openFdCount } from "./bound-sockets.ts";
 import { UdpClient } from "./clients.ts";
 import { servers } from "./forward/manual-sockets.ts";
@@ -16,7 +15,7 @@ const fragile = new URL("./fragile-worker.js", import.meta.url);
 /** A resolver with a fake clock and workers that the test can crash. */
 class Rig {
   readonly timers = new ManualTimers();
-  readonly services: DnsService[] = [];
+  readonly threads: DnsThread[] = [];
   readonly events: string[] = [];
   readonly resolver: RestartingResolver;
   /** Each sandbox's current UDP port. */
@@ -26,11 +25,11 @@ class Rig {
 
   constructor(worker = fragile) {
     this.resolver = new RestartingResolver({
-      startService: () => {
+      startThread: (init) => {
         if (this.startError !== undefined) throw this.startError;
-        const service = new DnsService(worker);
-        this.services.push(service);
-        return service;
+        const thread: DnsThread = new WorkerThread(worker, init);
+        this.threads.push(thread);
+        return thread;
       },
       startTimer: this.timers.start,
       now: this.timers.now,
@@ -48,11 +47,11 @@ class Rig {
   }
 
   async crash(): Promise<void> {
-    const service = this.services.at(-1);
-    assert.ok(service);
-    await service.ready;
+    const thread = this.threads.at(-1);
+    assert.ok(thread);
+    await thread.call("flush");
     const crashed = this.crashed();
-    service.flushCache();
+    thread.notify("flushCache");
     await crashed;
   }
 
@@ -125,31 +124,31 @@ test("replays updates and calls made while the worker was down", () =>
   withResolver(async (rig) => {
     const { resolver, timers } = rig;
     await resolver.flush();
-    rig.services[0]?.flushCache(); // crashes the worker, and all later messages are lost
+    rig.threads[0]?.notify("flushCache"); // crashes the worker, and all later messages are lost
     resolver.view(sandbox, { networks: [net] });
     resolver.publish(net.id, endpoint, webAt("10.0.0.1"));
     const lost = Promise.all([resolver.flush(), resolver.serve(sandbox, rig.open(sandbox))]);
     await rig.crashed();
     resolver.publish(net.id, endpoint, webAt("10.0.0.2"));
     const late = Promise.all([resolver.flush(), resolver.serve(other, rig.open(other))]);
-    assert.equal(rig.services.length, 1);
+    assert.equal(rig.threads.length, 1);
     timers.advance(0);
     await Promise.all([lost, late]);
-    assert.equal(rig.services.length, 2);
+    assert.equal(rig.threads.length, 2);
     assert.deepEqual(dataOf(await rig.ask(sandbox, "web")), ["10.0.0.2"]);
     assert.equal((await rig.ask(other, "web")).rcode, "NXDOMAIN");
   }));
 
 test("backs off exponentially when the worker thread keeps crashing", () =>
   withResolver(async (rig) => {
-    const { timers, services } = rig;
+    const { timers, threads } = rig;
     const waits: number[] = [];
     for (let i = 0; i < 9; i++) {
       if (i === 8) timers.advance(60_000);
       await rig.crash();
-      const [started, since] = [services.length, timers.now()];
+      const [started, since] = [threads.length, timers.now()];
       timers.advance(0);
-      while (services.length === started) timers.advance(100);
+      while (threads.length === started) timers.advance(100);
       waits.push(timers.now() - since);
     }
     assert.deepEqual(waits, [0, 200, 400, 800, 1600, 3200, 6400, 10_000, 0]);
@@ -166,7 +165,19 @@ test("rejects a call that crashes the worker twice", () =>
       await rig.crashed();
       rig.timers.advance(0);
       await call;
-      assert.deepEqual([rig.services.length, rig.events.length], [2, 2]);
+      assert.deepEqual([rig.threads.length, rig.events.length], [2, 2]);
+    },
+    new URL("./crashing-worker.js", import.meta.url),
+  ));
+
+test("closes the sockets that a crashed worker had already taken over", () =>
+  withResolver(
+    async (rig) => {
+      rig.resolver.publish(net.id, endpoint, webAt("10.0.0.1"));
+      const call = assert.rejects(rig.resolver.serve(sandbox, rig.open(sandbox)), /test crash/);
+      await rig.crashed();
+      rig.timers.advance(0);
+      await call;
     },
     new URL("./crashing-worker.js", import.meta.url),
   ));
@@ -188,7 +199,7 @@ test("rejects calls and keeps retrying if the worker fails to restart", () =>
     const flushed = resolver.flush();
     timers.advance(400);
     await flushed;
-    assert.equal(rig.services.length, 2);
+    assert.equal(rig.threads.length, 2);
   }));
 
 test("rejects calls and keeps retrying if the worker script is missing", () =>
@@ -198,7 +209,7 @@ test("rejects calls and keeps retrying if the worker script is missing", () =>
       await rig.crashed();
       rig.timers.advance(0);
       await flushed;
-      assert.equal(rig.services.length, 2);
+      assert.equal(rig.threads.length, 2);
     },
     new URL("./no-such-worker.js", import.meta.url),
   ));
@@ -246,7 +257,7 @@ test("close() cancels the pending restart of a crashed worker thread", async () 
   await rig.resolver.close();
   await waiting;
   rig.timers.advance(10_000);
-  assert.deepEqual([rig.services.length, rig.timers.running], [1, 0]);
+  assert.deepEqual([rig.threads.length, rig.timers.running], [1, 0]);
   await assert.rejects(rig.resolver.stats(), closed);
   assert.throws(() => rig.resolver.withdraw(net.id, endpoint), closed);
   await rig.resolver.close();

@@ -12,7 +12,7 @@ export interface WorkerMemory {
   readonly external: number;
 }
 
-/** A DnsService worker script that supports {@link measureMemory}. */
+/** A DNS worker script that supports {@link measureMemory}. */
 export const measuredWorker = new URL("./measured-worker.js", import.meta.url);
 
 /** Returns worker memory usage and process RSS after a garbage collection in both threads. */

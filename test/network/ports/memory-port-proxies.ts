@@ -43,14 +43,6 @@ export class MemoryPortProxies implements PortProxies {
     this.#served.clear();
   }
 
-  /** Simulates a crash of the worker thread. */
-  crash(): void {
-    const error = new WeftError("INTERNAL", "simulated proxy crash");
-    this.#closeReason = error;
-    this.#served.clear();
-    this.failures.emit(error);
-  }
-
   #requireOpen(): void {
     if (this.#closeReason !== undefined) throw this.#closeReason;
   }

@@ -1,28 +1,36 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isWeftError, parseAddress } from "../../../src/core/index.ts";
+import { setTimeout } from "node:timers/promises";
+import { isWeftError, parseAddress, WorkerThread } from "../../../src/core/index.ts";
 import { type PortProxy, RestartingProxies } from "../../../src/network/ports/index.ts";
-import { MemoryPortProxies } from "./memory-port-proxies.ts";
+import type { ProxyThread } from "../../../src/network/ports/proxy-thread.ts";
+import type { TestProxies } from "./memory-proxy-worker.ts";
+
+const memoryWorker = new URL("./memory-proxy-worker.js", import.meta.url);
 
 function proxy(id: string): PortProxy {
   return { id, protocol: "tcp", fd: 1 << 25, target: parseAddress("10.0.0.2"), targetPort: 80 };
 }
 
-/** Creates a RestartingProxies backed by in-memory services that the test can crash. */
+/** Creates a RestartingProxies backed by threads that forward no traffic, and that the test can crash. */
 function restartingProxies() {
-  const started: MemoryPortProxies[] = [];
+  const started: WorkerThread<TestProxies>[] = [];
   const startErrors: Error[] = [];
-  const proxies = new RestartingProxies(async () => {
+  const proxies = new RestartingProxies("unused", (_netnsPath, workerData) => {
     const startError = startErrors.shift();
     if (startError !== undefined) throw startError;
-    const service = new MemoryPortProxies();
-    started.push(service);
-    return service;
+    const thread = new WorkerThread<TestProxies>(memoryWorker, { name: "test-proxy", workerData });
+    started.push(thread);
+    return thread as unknown as ProxyThread; // its methods return promises, which callers cannot tell
   });
   const failures: string[] = [];
   proxies.failures.subscribe(({ message }) => failures.push(message));
-  const served = () => [...(started.at(-1)?.served.keys() ?? [])];
-  return { proxies, started, startErrors, failures, served };
+  const served = async () => started.at(-1)?.call("ids");
+  const crash = async () => {
+    started.at(-1)?.notify("fail");
+    await assert.rejects(served(), /test crash/);
+  };
+  return { proxies, started, startErrors, failures, served, crash };
 }
 
 test("does not start the proxy service until a port is published", async () => {
@@ -34,7 +42,7 @@ test("does not start the proxy service until a port is published", async () => {
   await proxies.serve([proxy("c")]);
   assert.equal(started.length, 1);
   await proxies.stop(["b"]);
-  assert.deepEqual(served(), ["a", "c"]);
+  assert.deepEqual(await served(), ["a", "c"]);
   assert.equal((await proxies.stats()).ports, 2);
   await proxies.close();
 });
@@ -50,51 +58,52 @@ test("warming up the proxy service repeatedly starts only one instance", async (
   proxies.prestart();
   await proxies.serve([proxy("b")]);
   assert.equal(started.length, 1);
-  assert.deepEqual(served(), ["a", "b"]);
+  assert.deepEqual(await served(), ["a", "b"]);
   await proxies.close();
   proxies.prestart();
 });
 
 test("restarts a crashed proxy service with the same ports", async () => {
-  const { proxies, started, failures, served } = restartingProxies();
+  const { proxies, started, failures, served, crash } = restartingProxies();
   await proxies.serve([proxy("a"), proxy("b")]);
   await proxies.stop(["a"]);
-  started[0]?.crash();
+  await crash();
   await proxies.serve([proxy("c")]); // waits for the restart
   assert.equal(started.length, 2);
-  assert.deepEqual(served(), ["b", "c"]);
+  assert.deepEqual(await served(), ["b", "c"]);
   assert.equal(failures.length, 1);
   await proxies.close();
 });
 
 test("retries a failed proxy startup when the next port is published", async () => {
-  const { proxies, started, startErrors, served } = restartingProxies();
+  const { proxies, startErrors, failures, served, crash } = restartingProxies();
   startErrors.push(new Error("no thread"));
   await assert.rejects(proxies.serve([proxy("a")]), /no thread/);
   await proxies.serve([proxy("b")]);
-  started[0]?.crash();
   startErrors.push(new Error("no thread"));
-  await proxies.stop(["x"]);
+  await crash();
+  await proxies.failures.next(new AbortController().signal);
+  assert.deepEqual(failures.slice(1), ["no thread"], "the failed restart is reported");
   await proxies.serve([proxy("c")]);
-  assert.deepEqual(served(), ["b", "c"]);
+  assert.deepEqual(await served(), ["b", "c"]);
   await proxies.close();
 });
 
 test("does not replay a rejected request after a crash", async () => {
-  const { proxies, started, served } = restartingProxies();
+  const { proxies, served, crash } = restartingProxies();
   await proxies.serve([proxy("a")]);
   await assert.rejects(proxies.serve([proxy("b"), proxy("a")]), (error) =>
     isWeftError(error, "OBJECT_CONFLICT"),
   );
-  started[0]?.crash();
-  await proxies.stop([]);
-  assert.deepEqual(served(), ["a"]);
+  await crash();
+  await proxies.serve([]); // waits for the restart
+  assert.deepEqual(await served(), ["a"]);
   await proxies.close();
   await assert.rejects(proxies.serve([proxy("b")]), (error) => isWeftError(error, "CONTROLLER_CLOSED"));
 });
 
 test("one failed proxy request does not affect concurrent requests", async () => {
-  const { proxies, started, served } = restartingProxies();
+  const { proxies, started, served, crash } = restartingProxies();
   const results = await Promise.allSettled([
     proxies.serve([proxy("a")]),
     proxies.serve([proxy("b"), proxy("a")]),
@@ -105,55 +114,29 @@ test("one failed proxy request does not affect concurrent requests", async () =>
     results.map(({ status }) => status),
     ["fulfilled", "rejected", "fulfilled", "fulfilled"],
   );
-  assert.deepEqual(served(), ["a", "d"]);
-  started[0]?.crash();
-  await proxies.stop([]);
+  assert.deepEqual(await served(), ["a", "d"]);
+  await crash();
+  await proxies.serve([]); // waits for the restart
   assert.equal(started.length, 2);
-  assert.deepEqual(served(), ["a", "d"], "the same ports are served after a crash");
+  assert.deepEqual(await served(), ["a", "d"], "the same ports are served after a crash");
   await proxies.close();
 });
 
 test("retries in-flight requests after restarting a crashed proxy service", async () => {
-  const services: CrashingProxies[] = [];
-  const proxies = new RestartingProxies(async () => {
-    const service = new CrashingProxies(services.length === 0);
-    services.push(service);
-    return service;
-  });
-  const results = [proxies.serve([proxy("a")]), proxies.serve([proxy("b")])];
-  await services[0]?.bothPending;
-  services[0]?.crash();
-  await Promise.all(results);
-  assert.deepEqual([...(services[1]?.served.keys() ?? [])].sort(), ["a", "b"]);
-  assert.equal(services.length, 2);
+  const { proxies, started, served } = restartingProxies();
+  proxies.prestart();
+  started[0]?.notify("fail"); // all later messages are lost
+  await Promise.all([proxies.serve([proxy("a")]), proxies.serve([proxy("b")])]);
+  assert.deepEqual(await served(), ["a", "b"]);
+  assert.equal(started.length, 2);
   await proxies.close();
 });
 
-/** Fake proxies whose serve() calls can be made to hang until crash() rejects them. */
-class CrashingProxies extends MemoryPortProxies {
-  readonly bothPending: Promise<void>;
-  readonly #hangs: boolean;
-  readonly #pending: ((error: Error) => void)[] = [];
-  #onBothPending: () => void = () => {};
-
-  constructor(hangs: boolean) {
-    super();
-    this.#hangs = hangs;
-    this.bothPending = new Promise((resolve) => {
-      this.#onBothPending = resolve;
-    });
-  }
-
-  override serve(proxies: readonly PortProxy[]): Promise<void> {
-    if (!this.#hangs || proxies.length === 0) return super.serve(proxies);
-    return new Promise((_resolve, reject) => {
-      this.#pending.push(reject);
-      if (this.#pending.length === 2) this.#onBothPending();
-    });
-  }
-
-  override crash(): void {
-    for (const reject of this.#pending.splice(0)) reject(new Error("it has crashed"));
-    super.crash();
-  }
-}
+test("does not restart a crashed proxy service that has no ports", async () => {
+  const { proxies, started, failures, crash } = restartingProxies();
+  await proxies.serve([]);
+  await crash();
+  await setTimeout(0); // runs after the restart timer, if there is one
+  assert.deepEqual([started.length, failures.length], [1, 1]);
+  await proxies.close();
+});

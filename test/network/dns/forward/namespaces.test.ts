@@ -6,13 +6,13 @@ import { test } from "node:test";
 import { parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
 import { closeFd, openUdpAndTcp } from "../../../../src/linux/kernel/index.ts";
 import { openUdpTo, sendDatagram } from "../../../../src/linux/kernel/sockets.ts";
-import { DnsService } from "../../../../src/network/dns/dns-service.ts";
 import type { Forwarding } from "../../../../src/network/dns/forward/upstream-server.ts";
-import type { UpstreamServer } from "../../../../src/network/dns/index.ts";
+import type { RestartingResolver, UpstreamServer } from "../../../../src/network/dns/index.ts";
 import { until } from "../../../e2e/until.ts";
 import { type TestNetns, withNetns } from "../../../support/netns-fixture.ts";
 import { openFdCount, openSockets } from "../bound-sockets.ts";
 import { dataOf, idOf, opt, queryFor } from "../samples.ts";
+import { startResolver } from "../start-resolver.ts";
 import { askInside, type QueryHandler, RealServer } from "./real-server.ts";
 import { aRecords, responseTo } from "./upstream-samples.ts";
 
@@ -34,7 +34,8 @@ async function withResolver(
   use: (parts: {
     readonly host: TestNetns;
     readonly sandbox: TestNetns;
-    readonly service: DnsService;
+    readonly service: RestartingResolver;
+    readonly flushCache: () => Promise<void>;
     readonly forward: (forwarding: Forwarding) => Promise<void>;
     readonly open: (netns: TestNetns, address: string, handler: QueryHandler) => Promise<RealServer>;
   }) => Promise<void>,
@@ -42,10 +43,10 @@ async function withResolver(
   await withNetns(["host", "sandbox"], async ({ host, sandbox }) => {
     for (const netns of [host, sandbox]) netns.exec("ip", "link", "set", "lo", "up");
     const before = openFdCount();
-    const service = new DnsService();
+    const { service, flushCache } = startResolver();
     const servers: RealServer[] = [];
     try {
-      await service.serve(sandboxId, openUdpAndTcp(sandbox.path, parseIpv4("127.0.0.11"), port));
+      await service.serve(sandboxId, () => openUdpAndTcp(sandbox.path, parseIpv4("127.0.0.11"), port));
       const forward = async (forwarding: Forwarding) => {
         service.forward(sandboxId, forwarding);
         await service.flush();
@@ -55,7 +56,7 @@ async function withResolver(
         servers.push(opened);
         return opened;
       };
-      await use({ host, sandbox, service, forward, open });
+      await use({ host, sandbox, service, flushCache, forward, open });
     } finally {
       await service.close();
       await Promise.all(servers.map((one) => one.close()));
@@ -85,7 +86,7 @@ test("queries each upstream from its configured network namespace", async () => 
 });
 
 test("fetches a large answer over TCP and caches it", async () => {
-  await withResolver(async ({ host, sandbox, service, forward, open }) => {
+  await withResolver(async ({ host, sandbox, flushCache, forward, open }) => {
     const many = aRecords("www.example.org", 60, ...Array.from({ length: 70 }, (_, i) => `192.0.2.${i}`));
     const upstream = await open(host, "127.0.0.53", (asked, transport) =>
       responseTo(asked, transport === "udp" ? { flags: 0x0200 } : { answers: many }),
@@ -95,8 +96,7 @@ test("fetches a large answer over TCP and caches it", async () => {
     assert.equal((await askInside(sandbox, port, large)).answers?.length, 70);
     assert.equal((await askInside(sandbox, port, query)).flag_tc, true);
     assert.deepEqual(upstream.asked, ["udp", "tcp"]);
-    service.flushCache();
-    await service.flush();
+    await flushCache();
     assert.equal((await askInside(sandbox, port, large)).answers?.length, 70);
     assert.deepEqual(upstream.asked, ["udp", "tcp", "udp", "tcp"]);
   });

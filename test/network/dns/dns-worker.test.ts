@@ -5,23 +5,24 @@ import { closeSync } from "node:fs";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
-import { isWeftError, type WeftError } from "../../../src/core/index.ts";
-import { DnsService } from "../../../src/network/dns/dns-service.ts";
+import { isWeftError } from "../../../src/core/index.ts";
+import { RestartingResolver } from "../../../src/network/dns/index.ts";
 import type { QueryRequest } from "./asking-worker.ts";
 import { boundPair, openFdCount, openSockets } from "./bound-sockets.ts";
 import { framed, TcpClient, UdpClient } from "./clients.ts";
 import { mutated } from "./mutation.ts";
 import { addresses, dataOf, decodeResponse, idOf, queryFor, seeded } from "./samples.ts";
+import { startResolver } from "./start-resolver.ts";
 
 const [sandbox, other, endpoint] = [idOf(101), idOf(102), idOf(11)];
 const net = { id: idOf(1), name: "net" };
 
 /** Runs `use` with a DNS service and checks for file descriptor leaks. */
-async function withService(use: (service: DnsService) => Promise<void>): Promise<void> {
+async function withService(use: (service: RestartingResolver) => Promise<void>): Promise<void> {
   const before = openFdCount();
-  const service = new DnsService();
+  const service = new RestartingResolver();
   try {
-    await service.ready;
+    await service.flush();
     await use(service);
   } finally {
     await service.close();
@@ -33,7 +34,7 @@ test("a container name resolves only while it is registered", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     service.view(sandbox, { networks: [net] });
-    await service.serve(sandbox, sockets.fds);
+    await service.serve(sandbox, () => sockets.fds);
     const client = new UdpClient(sockets.udpPort);
     const ask = async (name: string) => decodeResponse(await client.ask(queryFor(name)));
     assert.equal((await ask("web")).rcode, "NXDOMAIN");
@@ -69,7 +70,7 @@ test("a private name resolves only in views that list its stack", async () => {
       stack: "self",
       isPrivate: true,
     });
-    await service.serve(sandbox, sockets.fds);
+    await service.serve(sandbox, () => sockets.fds);
     const client = new UdpClient(sockets.udpPort);
     const answers = [];
     for (const stacks of [[], ["self"]]) {
@@ -91,7 +92,7 @@ test("applies back-to-back DNS record updates in order", async () => {
     const first = service.flush();
     service.view(sandbox, { networks: [net] });
     publish("10.0.0.2");
-    const served = service.serve(sandbox, sockets.fds);
+    const served = service.serve(sandbox, () => sockets.fds);
     service.withdraw(net.id, endpoint);
     publish("10.0.0.3");
     await Promise.all([first, served, service.flush()]);
@@ -102,7 +103,7 @@ test("applies back-to-back DNS record updates in order", async () => {
 });
 
 test("flush resolves even if the service is closed in the same tick", async () => {
-  const service = new DnsService();
+  const service = new RestartingResolver();
   service.view(sandbox, { networks: [net] });
   const [flushed, closed] = [service.flush(), service.close()];
   await Promise.all([flushed, closed]);
@@ -112,7 +113,7 @@ test("flush resolves even if the service is closed in the same tick", async () =
 test("the service answers while the calling thread is blocked", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
-    await service.serve(sandbox, sockets.fds);
+    await service.serve(sandbox, () => sockets.fds);
     const worker = new Worker(new URL("./asking-worker.js", import.meta.url), { execArgv: [] });
     await once(worker, "message");
     const answered = new Int32Array(new SharedArrayBuffer(4));
@@ -130,7 +131,7 @@ test("stopping one container's DNS server does not affect another container", as
     const [mine, theirs] = [boundPair(), boundPair()];
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
     service.view(sandbox, { networks: [net] });
-    await Promise.all([service.serve(sandbox, mine.fds), service.serve(other, theirs.fds)]);
+    await Promise.all([service.serve(sandbox, () => mine.fds), service.serve(other, () => theirs.fds)]);
     const [a, b] = [new UdpClient(mine.udpPort), new UdpClient(theirs.udpPort)];
     assert.equal(decodeResponse(await a.ask(queryFor("web"))).rcode, "NOERROR");
     assert.equal(decodeResponse(await b.ask(queryFor("web"))).rcode, "NXDOMAIN");
@@ -147,11 +148,14 @@ test("refuses to start a second DNS server for the same container", async () => 
   await withService(async (service) => {
     const [first, second, third] = [boundPair(), boundPair(), boundPair()];
     const before = openSockets().length;
-    await service.serve(sandbox, first.fds);
-    await assert.rejects(service.serve(sandbox, second.fds), (e) => isWeftError(e, "SANDBOX_EXISTS"));
+    await service.serve(sandbox, () => first.fds);
+    await assert.rejects(
+      service.serve(sandbox, () => second.fds),
+      (e) => isWeftError(e, "SANDBOX_EXISTS"),
+    );
     assert.equal(openSockets().length, before - 2);
     const stopped = service.stop(sandbox);
-    await service.serve(sandbox, third.fds);
+    await service.serve(sandbox, () => third.fds);
     await stopped;
     const client = new UdpClient(third.udpPort);
     assert.equal(decodeResponse(await client.ask(queryFor("web"))).rcode, "NXDOMAIN");
@@ -163,55 +167,44 @@ test("starting a DNS server can be retried after it fails on a closed socket", a
   await withService(async (service) => {
     const sockets = boundPair();
     closeSync(sockets.fds.udpFd);
-    await assert.rejects(service.serve(sandbox, sockets.fds), (e) => isWeftError(e, "KERNEL"));
-    await service.serve(sandbox, boundPair().fds);
+    await assert.rejects(
+      service.serve(sandbox, () => sockets.fds),
+      (e) => isWeftError(e, "KERNEL"),
+    );
+    await service.serve(sandbox, () => boundPair().fds);
   });
 });
 
 test("close stops all servers, and later calls fail", async () => {
   const before = openFdCount();
-  const service = new DnsService();
-  await service.serve(sandbox, boundPair().fds);
+  const service = new RestartingResolver();
+  await service.serve(sandbox, () => boundPair().fds);
   const flushed = service.flush();
   await Promise.all([service.close(), service.close(), flushed]);
   const closed = (error: unknown) => isWeftError(error, "CONTROLLER_CLOSED");
-  await assert.rejects(service.serve(other, boundPair().fds), closed);
+  await assert.rejects(
+    service.serve(other, () => boundPair().fds),
+    closed,
+  );
   await assert.rejects(service.flush(), closed);
   assert.throws(() => service.withdraw(net.id, endpoint), closed);
   await service.close();
   assert.equal(openFdCount(), before);
 });
 
-test("a worker thread crash fails pending calls without leaking file descriptors", async () => {
-  for (const takesOver of [false, true]) {
-    const before = openFdCount();
-    const service = new DnsService(new URL("./crashing-worker.js", import.meta.url));
-    await service.ready;
-    if (takesOver) service.withdraw(net.id, endpoint);
-    const crashes: WeftError[] = [];
-    service.crashes.subscribe((error) => crashes.push(error));
-    const crashed = (error: unknown) => isWeftError(error, "INTERNAL") && /test crash/.test(error.message);
-    await assert.rejects(service.serve(sandbox, boundPair().fds), crashed);
-    assert.equal(crashes.length, 1);
-    assert.throws(() => service.withdraw(net.id, endpoint), crashed);
-    await assert.rejects(service.serve(other, boundPair().fds), crashed);
-    await service.close();
-    assert.equal(openFdCount(), before, takesOver ? "taken over" : "not taken over");
-  }
-});
-
 test("startup fails if the DNS worker thread cannot start", async () => {
-  const service = new DnsService(new URL("./no-such-worker.js", import.meta.url));
-  await assert.rejects(service.ready, (error) => isWeftError(error, "INTERNAL"));
+  const { service } = startResolver(new URL("./no-such-worker.js", import.meta.url));
+  await assert.rejects(service.flush(), (error) => isWeftError(error, "INTERNAL"));
+  await service.close();
 });
 
 test("the service keeps the process alive only while calls are pending", async () => {
   const url = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
   const program = `
-    const { DnsService } = await import(${url("../../../src/network/dns/dns-service.js")});
+    const { RestartingResolver } = await import(${url("../../../src/network/dns/index.js")});
     const { boundPair } = await import(${url("./bound-sockets.js")});
-    const service = new DnsService();
-    await service.serve("a".repeat(64), boundPair().fds);
+    const service = new RestartingResolver();
+    await service.serve("a".repeat(64), () => boundPair().fds);
     await service.flush();
     console.log("end of program");`;
   const run = promisify(execFile);
@@ -224,7 +217,7 @@ test("keeps answering after 20,000 malformed messages over UDP and TCP", async (
     const sockets = boundPair();
     service.view(sandbox, { networks: [net] });
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
-    await service.serve(sandbox, sockets.fds);
+    await service.serve(sandbox, () => sockets.fds);
     const random = seeded(99);
     const udp = new UdpClient(sockets.udpPort);
     for (let i = 0; i < 200; i++) {
@@ -251,7 +244,7 @@ test("applies ndots to local names in a search domain", async () => {
     service.view(sandbox, { networks: [net] });
     service.publish(net.id, endpoint, { names: ["web"], addresses: addresses("10.0.0.1") });
     service.forward(sandbox, { servers: [], search: ["corp.test"], ndots: 1 });
-    await service.serve(sandbox, sockets.fds);
+    await service.serve(sandbox, () => sockets.fds);
     const client = new UdpClient(sockets.udpPort);
     const ask = async (name: string) => decodeResponse(await client.ask(queryFor(name))).rcode;
     const codes = [await ask("web.corp.test"), await ask("mail.corp.test")];

@@ -9,14 +9,15 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { isWeftError, parseAddress, type WeftError } from "../../../src/core/index.ts";
 import * as sys from "../../../src/linux/kernel/syscalls.ts";
-import { type PortProxy, ProxyService } from "../../../src/network/ports/index.ts";
+import { type PortProxy, RestartingProxies } from "../../../src/network/ports/index.ts";
+import { startProxyThread } from "../../../src/network/ports/proxy-thread.ts";
 import { until } from "../../e2e/until.ts";
 import { bindIn, bindUdp, closed, connectTcp, serveTcp } from "./netns-sockets.ts";
 import { checkPortProxies } from "./port-proxies-compliance.ts";
 import { type ProxiedHost, sandboxAddress, withProxiedHost } from "./proxied-host.ts";
 
 interface ServiceFixture extends ProxiedHost {
-  readonly service: ProxyService;
+  readonly service: RestartingProxies;
 }
 
 const openFdCount = () => readdirSync("/proc/self/fd").length;
@@ -25,7 +26,8 @@ const openFdCount = () => readdirSync("/proc/self/fd").length;
 async function withService(work: (fixture: ServiceFixture) => Promise<void>): Promise<void> {
   await withProxiedHost(async (fixture) => {
     const before = openFdCount();
-    const service = await ProxyService.start(fixture.host.path);
+    const service = new RestartingProxies(fixture.host.path);
+    await service.serve([]); // starts the thread
     try {
       await work({ ...fixture, service });
     } finally {
@@ -406,7 +408,7 @@ test("the userland proxy passes the same contract tests as the in-memory fake", 
   await withProxiedHost(async (fixture) => {
     const before = openFdCount();
     await checkPortProxies(
-      await ProxyService.start(fixture.host.path),
+      new RestartingProxies(fixture.host.path),
       fixture.publish("8080:80", "8081:80", "5353:53/udp"),
     );
     fixture.ports.close();
@@ -462,10 +464,10 @@ test("reports a worker crash without leaking descriptors or losing port reservat
     const proxies = fixture.publish("8080:80", "5353:53/udp");
     const before = openFdCount();
     const worker = new URL("./crashing-proxy-worker.js", import.meta.url);
-    const service = await ProxyService.start(fixture.host.path, { worker });
+    const thread = startProxyThread(fixture.host.path, [], worker);
     const failures: WeftError[] = [];
-    service.failures.subscribe((error) => failures.push(error));
-    await service.serve(proxies);
+    thread.failures.subscribe((error) => failures.push(error));
+    await thread.call("serve", proxies);
     const client = connectTcp(fixture.host, "::1", 8080);
     client.write("hello");
     await once(client, "data");
@@ -473,17 +475,17 @@ test("reports a worker crash without leaking descriptors or losing port reservat
     const udpClient = await bindUdp(fixture.host, "::1");
     await ask(udpClient, "hello", 5353, "::1");
     const crashed = (error: unknown) => isWeftError(error, "INTERNAL") && /test crash/.test(error.message);
-    await assert.rejects(service.stats(), crashed);
+    await assert.rejects(thread.call("stats"), crashed);
     assert.match(await ended, /end|ECONNRESET/);
-    await assert.rejects(service.serve(proxies), crashed);
-    await assert.rejects(service.stop(proxies.map(({ id }) => id)), crashed);
+    await assert.rejects(thread.call("serve", proxies), crashed);
+    await assert.rejects(thread.call("stop", []), crashed);
     assert.equal(failures.length, 1);
-    await service.close();
+    await thread.close();
     client.destroy();
     await closed(udpClient);
     await until("every descriptor is closed", () => openFdCount() === before);
-    const next = await ProxyService.start(fixture.host.path);
-    await next.serve(proxies);
+    const next = startProxyThread(fixture.host.path, proxies);
+    assert.equal((await next.call("stats")).ports, 2);
     const again = connectTcp(fixture.host, "::1", 8080);
     again.end("again");
     assert.equal((await read(again)).toString(), "again");
@@ -496,9 +498,9 @@ test("fails to start if the proxy's worker thread cannot be initialized", async 
   const before = openFdCount();
   const internal = (error: unknown) => isWeftError(error, "INTERNAL");
   const worker = new URL("./no-such-worker.js", import.meta.url);
-  await assert.rejects(ProxyService.start("/proc/self/ns/net", { worker }), internal);
-  await assert.rejects(ProxyService.start("/proc/self/ns/none"), internal);
-  await assert.rejects(ProxyService.start("/proc/self/ns/uts"), internal);
+  await assert.rejects(startProxyThread("/proc/self/ns/net", [], worker).call("stats"), internal);
+  await assert.rejects(new RestartingProxies("/proc/self/ns/none").serve([]), internal);
+  await assert.rejects(new RestartingProxies("/proc/self/ns/uts").serve([]), internal);
   assert.equal(openFdCount(), before);
 });
 
@@ -507,12 +509,12 @@ test("an idle proxy service does not prevent or delay process exit", async () =>
     const url = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
     const netns = JSON.stringify(fixture.host.path);
     const start = `
-      const { HostPorts, LinuxPortSockets, ProxyService } = await import(${url("../../../src/network/ports/index.js")});
+      const { HostPorts, LinuxPortSockets, RestartingProxies } = await import(${url("../../../src/network/ports/index.js")});
       const sockets = new LinuxPortSockets(${netns});
       const ports = new HostPorts({ sockets, settings: () => { throw new Error("not expected"); } });
       const spec = { protocol: "tcp", port: 80, hostPorts: { first: 8080, last: 8080 } };
       const [binding] = ports.allocate("owner", [{ spec, hostAddresses: ["::"] }]);
-      const service = await ProxyService.start(${netns});
+      const service = new RestartingProxies(${netns});
       const target = ${JSON.stringify(parseAddress(sandboxAddress))};
       await service.serve([{ id: "a", protocol: "tcp", fd: ports.socketOf("owner", binding).fd, target, targetPort: 80 }]);
       await service.stats();`;
