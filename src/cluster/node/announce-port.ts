@@ -4,7 +4,7 @@ import type { NodeInfo } from "../protocol.ts";
 import { seenTable } from "../records/seen-table.ts";
 import { isManagerUnavailable } from "../rpc/manager-route.ts";
 import { managerRoutes } from "../rpc/routes.ts";
-import type { QuorumDeps } from "./quorum.ts";
+import type { Session } from "./session.ts";
 
 /** Time allowed for a record to propagate from a manager to all nodes. */
 const propagationMs = 2000;
@@ -14,28 +14,27 @@ const propagationMs = 2000;
  * it has not sent to. Throws NODE_IN_USE if moving a relay could permanently disconnect other nodes, or any
  * error the manager returns.
  */
-export async function announcePort(deps: QuorumDeps, info: NodeInfo): Promise<void> {
-  const { session, records, clock } = deps;
-  const { own } = records;
+export async function announcePort(session: Session, info: NodeInfo): Promise<void> {
+  const { own } = session.records;
   if (own === undefined || own.wireguard?.port === info.Wireguard?.Port) return;
   const isRelaying = mayRelay(own) && !isWeftError(session.startFailure, "PORT_IN_USE");
-  if (isRelaying) checkOfflineNodes(deps);
+  if (isRelaying) checkOfflineNodes(session);
   try {
     await session.managers.call(managerRoutes.update, { ...info, Mtu: own.mtu ?? info.Mtu });
   } catch (error) {
     if (!isManagerUnavailable(error)) throw error;
     if (isRelaying) throw relayInUse(`the managers are unavailable: ${messageOf(error)}`);
   }
-  await clock.sleep(propagationMs);
+  await session.clock.sleep(propagationMs);
 }
 
 /**
  * Throws if this worker is a required relay and a node is offline. Offline nodes can later discover a
  * manager's new WireGuard port, but not a worker's.
  */
-function checkOfflineNodes({ session, records }: QuorumDeps): void {
+function checkOfflineNodes({ gossip, records }: Session): void {
   const { own, nodes } = records;
-  const isAlive = (node: Id) => session.gossip?.isAlive(node) === true;
+  const isAlive = (node: Id) => gossip?.isAlive(node) === true;
   const silent = nodes.find(({ id }) => !isAlive(id));
   if (own?.role !== "worker" || silent === undefined) return;
   if (whyRelayIsNeeded(own, { nodes, isAlive, seenAt: (id) => records.get(seenTable, id) }) !== undefined)

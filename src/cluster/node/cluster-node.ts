@@ -45,7 +45,7 @@ import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodePath } from "./paths.ts";
 import { checkInitPorts, checkJoinPorts } from "./port-conflicts.ts";
 import { type AdvertiseOptions, prepareHost } from "./prepare-host.ts";
-import { changeRole, noManagerError, type Quorum, type QuorumDeps, quorumOf, waitForRole } from "./quorum.ts";
+import { changeRole, noManagerError, type Quorum, quorumOf, waitForRole } from "./quorum.ts";
 import { type ClusterJoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
 
@@ -215,7 +215,7 @@ export class ClusterNode {
    * {@link prepareHost} or joinCluster().
    */
   async join(options: ClusterJoinOptions): Promise<MemberRecord> {
-    if (this.#session !== undefined) return rejoin(this.#init, this.#quorumDeps, options);
+    if (this.#session !== undefined) return rejoin(this.#init, this.#session, options);
     const { token, manager, advertise, dataPath } = options;
     if (token === undefined)
       throw new WeftError(
@@ -296,7 +296,7 @@ export class ClusterNode {
   /** Runs health checks, which can take seconds. Undefined outside a cluster or on a clone. */
   async health(): Promise<NodeHealth | undefined> {
     if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // other findings would mask the root cause
-    return this.#session && healthOf(this.#quorumDeps, this);
+    return this.#session && healthOf(this.#session, this);
   }
 
   /** Reprobes the paths to live nodes and returns the paths to all nodes. Throws NOT_IN_CLUSTER. */
@@ -340,12 +340,12 @@ export class ClusterNode {
 
   /** Polls the managers to check quorum. Throws NOT_IN_CLUSTER. */
   quorum(): Promise<Quorum> {
-    return quorumOf(this.#quorumDeps);
+    return quorumOf(this.#joined);
   }
 
   /** Promotes or demotes a node; see {@link changeRole}. */
   setRole(node: Id, role: Role, { force = false } = {}): Promise<void> {
-    return changeRole(this.#quorumDeps, this.manager, node, role, force);
+    return changeRole(this.#joined, this.manager, node, role, force);
   }
 
   /** The client for manager RPCs. Throws NOT_IN_CLUSTER. */
@@ -382,11 +382,6 @@ export class ClusterNode {
     return this.#session;
   }
 
-  get #quorumDeps(): QuorumDeps {
-    const { clock, jobs } = this.#init;
-    return { clock, jobs, session: this.#joined, records: this.records };
-  }
-
   get #hasOtherManagers(): boolean {
     return votersAmong(this.records.nodes).some(({ id }) => id !== this.member?.node);
   }
@@ -402,9 +397,7 @@ export class ClusterNode {
     await within(this.#init.clock, readyTimeoutMs, session.ready);
     let problem = session.startFailure;
     if (member.management === undefined && this.records.own?.role === "manager")
-      problem ??= await waitForRole(this.#quorumDeps, member.node, "manager").catch(
-        (error: unknown) => error,
-      );
+      problem ??= await waitForRole(session, member.node, "manager").catch((error: unknown) => error);
     if (problem === undefined) return member;
     const gossip = this.records.fabric?.gossipPort;
     // A voter must leave gracefully, or the other managers may lose quorum.

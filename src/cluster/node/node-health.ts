@@ -6,7 +6,8 @@ import type { NodeRecords } from "../records/node-records.ts";
 import type { NodeStatus } from "../records/node-status.ts";
 import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import type { NodePath } from "./paths.ts";
-import { type Quorum, type QuorumDeps, quorumOf } from "./quorum.ts";
+import { type Quorum, quorumOf } from "./quorum.ts";
+import type { Session } from "./session.ts";
 
 /** Cluster health as seen from one node. */
 export interface NodeHealth {
@@ -36,7 +37,7 @@ export interface NodeHealth {
 
 /** Rechecks tunnel ports, manager quorum and paths to other nodes. Can take several seconds. */
 export async function healthOf(
-  deps: QuorumDeps,
+  session: Session,
   host: {
     isAlive(node: Id): boolean;
     readonly droppedEntries: number;
@@ -44,9 +45,9 @@ export async function healthOf(
     readonly wireguard: WireguardPeers;
   },
 ): Promise<NodeHealth> {
-  const { session, records } = deps;
+  const { records } = session;
   await session.tunnels.syncPorts({ again: true });
-  const [quorum] = await Promise.all([quorumOf(deps), session.checkPaths({ again: true })]);
+  const [quorum] = await Promise.all([quorumOf(session), session.checkPaths({ again: true })]);
   return {
     quorum,
     needingSetup: host.networks.absent().filter(({ needsSetup }) => needsSetup),

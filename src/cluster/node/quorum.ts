@@ -1,4 +1,4 @@
-import { type Clock, type Id, type Jobs, messageOf, WeftError, waitUntil } from "../../core/index.ts";
+import { type Id, messageOf, WeftError, waitUntil } from "../../core/index.ts";
 import { batchesOf, type StoreReader } from "../../core/store/index.ts";
 import type { Role } from "../certificates/index.ts";
 import type { Leadership } from "../etcd/election.ts";
@@ -20,13 +20,6 @@ export interface Quorum {
   readonly leadership: Leadership | undefined;
 }
 
-export interface QuorumDeps {
-  readonly session: Session;
-  readonly records: NodeRecords;
-  readonly clock: Clock;
-  readonly jobs: Jobs;
-}
-
 /** Base timeout for a role change. */
 const roleTimeoutMs = 60_000;
 /** Added to the promotion timeout for each chunk of data to replicate (1,000 records or 1 MB). */
@@ -38,7 +31,8 @@ const reconnectMs = 5000;
 const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
 /** Polls the managers to check quorum. Can take several seconds. */
-export async function quorumOf({ session, records }: QuorumDeps): Promise<Quorum> {
+export async function quorumOf(session: Session): Promise<Quorum> {
+  const { records } = session;
   // A busy manager can time out calling itself.
   const reachable = [records.own?.id, ...(await session.managers.reachable())];
   const voters = votersAmong(records.nodes);
@@ -73,13 +67,12 @@ async function confirmQuorum({ role: { manager, leadership } }: Session): Promis
  * {@link waitForRole}. See NodeChange for `force`.
  */
 export async function changeRole(
-  deps: QuorumDeps,
+  session: Session,
   manager: Manager,
   id: Id,
   role: Role,
   force: boolean,
 ): Promise<void> {
-  const { session } = deps;
   const node = manager.nodes().find((one) => one.id === id);
   if (node === undefined || node.role === role) return;
   const reachable = await session.managers.reachable();
@@ -87,7 +80,7 @@ export async function changeRole(
   const silent = others.filter((one) => !reachable.includes(one.id)).map(({ hostname }) => hostname);
   const inUse = (why: string) =>
     new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
-  if (role === "manager" && !(await waitForHeartbeat(deps, manager, id)))
+  if (role === "manager" && !(await waitForHeartbeat(session, manager, id)))
     throw inUse("it is unreachable. Start weft on that node");
   // etcd only accepts a new member while all existing members are healthy.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
@@ -95,7 +88,7 @@ export async function changeRole(
   const timeoutMs = await roleTimeoutWith(manager.store);
   await manager.updateNode(id, { role, force });
   try {
-    await waitForRole(deps, id, role, timeoutMs);
+    await waitForRole(session, id, role, timeoutMs);
   } catch (error) {
     if (role === "manager") await manager.updateNode(id, { role: "worker", force: true });
     throw error;
@@ -109,7 +102,7 @@ export async function roleTimeoutWith(records: StoreReader): Promise<number> {
   return roleTimeoutMs + (chunks - 1) * copyChunkMs;
 }
 
-function waitForHeartbeat({ clock }: QuorumDeps, manager: Manager, id: Id): Promise<boolean> {
+function waitForHeartbeat({ clock }: Session, manager: Manager, id: Id): Promise<boolean> {
   return waitUntil(clock, { timeoutMs: reconnectMs, intervalMs: pollIntervalMs }, () =>
     isResponsive(manager.statusOf(id)),
   );
@@ -120,7 +113,7 @@ function waitForHeartbeat({ clock }: QuorumDeps, manager: Manager, id: Id): Prom
  * `timeoutMs`.
  */
 export async function waitForRole(
-  { session, records, clock, jobs }: QuorumDeps,
+  { managers, records, clock, jobs }: Session,
   id: Id,
   role: Role,
   timeoutMs = roleTimeoutMs,
@@ -129,7 +122,7 @@ export async function waitForRole(
     const node = records.node(id);
     if (node?.role !== role) return false;
     if (role === "worker") return node.membership === undefined;
-    return node.membership?.state === "voter" && (await session.managers.reachable()).includes(id);
+    return node.membership?.state === "voter" && (await managers.reachable()).includes(id);
   };
   if (await waitUntil(clock, { timeoutMs, intervalMs: pollIntervalMs }, isDone)) return;
   const { port } = records.joined.manager;

@@ -7,7 +7,7 @@ import { isManagerUnavailable } from "../rpc/manager-route.ts";
 import { checkWireguardPort } from "../tunnel-ports.ts";
 import { announcePort } from "./announce-port.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
-import type { QuorumDeps } from "./quorum.ts";
+import type { Session } from "./session.ts";
 
 export interface ClusterJoinOptions {
   /** Not required when an existing node rejoins. */
@@ -33,10 +33,10 @@ const syncTimeoutMs = 5000;
  */
 export async function rejoin(
   host: NodeInfoSources,
-  deps: QuorumDeps,
+  session: Session,
   { token, manager, advertise, dataPath, wireguardPort }: ClusterJoinOptions,
 ): Promise<MemberRecord> {
-  const { session, records } = deps;
+  const { records } = session;
   if (session.removal !== undefined) throw session.removal;
   const isWorker = records.joined.management === undefined;
   const reachable = (await session.managers.reachable()).length;
@@ -70,14 +70,14 @@ export async function rejoin(
     fabric: records.fabric,
   });
   try {
-    if (needsManager) await reconnect(deps, manager, token);
+    if (needsManager) await reconnect(session, manager, token);
   } catch (error) {
     if (isWeftError(error, "CERTIFICATE_REJECTED")) throw inCluster();
     if (!hasNewPort || !isManagerUnavailable(error)) throw error; // the old port may be why managers are unreachable
   }
   const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, info) });
   // Hold the lock until the new port is saved, or a concurrent update would announce the old one again.
-  if (hasNewPort) await session.withUpdateLock(() => announcePort(deps, info).then(save));
+  if (hasNewPort) await session.withUpdateLock(() => announcePort(session, info).then(save));
   else await save();
   await session.follower.followNow(syncTimeoutMs);
   await session.update();
@@ -86,7 +86,7 @@ export async function rejoin(
 
 /** Switches to the manager at `address`, first renewing an expired certificate if there is a token. */
 async function reconnect(
-  { session }: QuorumDeps,
+  session: Session,
   address: ManagerAddress,
   token: string | undefined,
 ): Promise<void> {

@@ -1,4 +1,5 @@
 import {
+  type Clock,
   type Id,
   type IpAddress,
   isWeftError,
@@ -23,6 +24,7 @@ import { notReadyReasonOf } from "../liveness/not-ready-reason.ts";
 import { NetworkController } from "../overlay/network-controller.ts";
 import { TunnelController } from "../overlay/tunnel-controller.ts";
 import { type Heartbeat, maxMessageLength, type ShutdownNotice } from "../protocol.ts";
+import type { NodeRecords } from "../records/node-records.ts";
 import { type NodeStatus, nodeStatus } from "../records/node-status.ts";
 import { Managers } from "../rpc/managers.ts";
 import type { NodeRpc } from "../rpc/node-rpc.ts";
@@ -65,6 +67,10 @@ export class Session {
   /** The queued update, if it has not started yet. */
   #next: Promise<void> | undefined;
   #isNotifyingPlugins = false;
+  readonly records: NodeRecords;
+  readonly clock: Clock;
+  /** The job group that stops with this session. */
+  readonly jobs: Jobs;
   readonly managers: Managers;
   readonly role: ManagerRole;
   readonly tunnels: TunnelController;
@@ -80,8 +86,8 @@ export class Session {
   readonly certificate: NodeCertificate;
   readonly #nodeInfo: NodeInfoController;
   readonly #gossip: GossipController;
-  readonly #group: Jobs;
-  readonly #jobs: ReturnType<typeof updateJobs>;
+  /** One job for each step of {@link update}. */
+  readonly #steps: ReturnType<typeof updateJobs>;
   readonly #featureJobs: readonly (readonly [Job, NodeJob])[];
   readonly #removal: Job;
   /** Resolves once this host has received the node list and created the cluster networks. */
@@ -92,8 +98,10 @@ export class Session {
     const { records, controller, overlay, features } = init;
     const jobs = init.jobs.group(this.#stop.signal, "cluster");
     this.#init = init;
-    this.#group = jobs;
-    this.#jobs = updateJobs(jobs);
+    this.records = records;
+    this.clock = init.clock;
+    this.jobs = jobs;
+    this.#steps = updateJobs(jobs);
     this.#removal = init.jobs.group(this.#closed.signal, "cluster").add("manager");
     const gossip = () => this.gossip;
     const managers = new Managers({ ...init, gossip });
@@ -150,7 +158,7 @@ export class Session {
 
   /** The error, if any, that kept WireGuard, the manager server or gossip from starting. */
   get startFailure(): unknown {
-    return this.#wireguard.failure ?? this.#jobs.role.failure ?? this.#jobs.gossip.failure;
+    return this.#wireguard.failure ?? this.#steps.role.failure ?? this.#steps.gossip.failure;
   }
 
   /** The error a manager returned if this node was removed or is a clone of another node. */
@@ -162,7 +170,7 @@ export class Session {
   run(): void {
     const { managers } = this;
     const repeat = (name: string, delayMs: number, work: () => unknown) =>
-      void this.#group.add(name).repeat({ delayMs }, work);
+      void this.jobs.add(name).repeat({ delayMs }, work);
     this.role.start();
     void this.#notifyPlugins(); // after a reboot, containers start before the first update ends
     repeat("host", resyncIntervalMs, () => this.update());
@@ -170,7 +178,7 @@ export class Session {
     repeat(
       "other managers",
       resyncIntervalMs,
-      () => this.#init.records.joined.management && managers.followRestore(),
+      () => this.records.joined.management && managers.followRestore(),
     );
     repeat("reverse connections", managerCheckMs, () => this.#reverse.reconcile(managers.callers()));
     repeat("unreachable host probes", probeIntervalMs, () => this.remotes.probe());
@@ -188,20 +196,19 @@ export class Session {
     this.#next ??= this.#lock.run("update", async () => {
       await Promise.resolve(); // until #next is set
       this.#next = undefined;
-      const { records } = this.#init;
-      const jobs = this.#jobs;
-      const isKnown = records.own !== undefined; // records may arrive mid-update
-      await jobs.records.attempt(() => records.save());
+      const steps = this.#steps;
+      const isKnown = this.records.own !== undefined; // records may arrive mid-update
+      await steps.records.attempt(() => this.records.save());
       await this.tunnels.syncGuard();
       await this.#wireguard.reconcile();
       await this.tunnels.syncPorts();
-      await jobs.role.attempt(() => this.role.reconcile());
-      await jobs.certificate.attempt(() => this.certificate.reconcile());
-      await jobs.gossip.attempt(() => this.#gossip.reconcile());
-      await jobs.facts.attempt(() => this.#nodeInfo.reconcile());
+      await steps.role.attempt(() => this.role.reconcile());
+      await steps.certificate.attempt(() => this.certificate.reconcile());
+      await steps.gossip.attempt(() => this.#gossip.reconcile());
+      await steps.facts.attempt(() => this.#nodeInfo.reconcile());
       await this.networks.reconcile();
       for (const [job, nodeJob] of this.#featureJobs) await job.attempt(() => nodeJob.run());
-      await jobs.remotes.attempt(() => this.remotes.check());
+      await steps.remotes.attempt(() => this.remotes.check());
       this.#heartbeats.sendIfChanged();
       void this.checkPaths();
       void this.#notifyPlugins();
@@ -219,17 +226,17 @@ export class Session {
    * unless `again` is set. Never rejects.
    */
   async checkPaths({ again = false } = {}): Promise<void> {
-    await this.#jobs.paths.attempt(async () => {
+    await this.#steps.paths.attempt(async () => {
       const { signal } = this.#stop;
       const isNew = await this.paths.check(({ node }) => this.#isAlive(node.id), { again, signal });
-      if (isNew) await within(this.#init.clock, mtuReportMs, this.update());
+      if (isNew) await within(this.clock, mtuReportMs, this.update());
     });
   }
 
   /** Returns the nodes that are not ready or have a warning. A worker only knows about itself. */
   unready(): readonly (NodeStatus & { readonly hostname: string })[] {
     const { manager } = this.role;
-    const { nodes, own } = this.#init.records;
+    const { nodes, own } = this.records;
     const all =
       manager === undefined ? [] : nodes.map(({ id, hostname }) => ({ hostname, ...manager.statusOf(id) }));
     const reason = this.#notReadyReason(this.follower.streamDownMs);
@@ -292,8 +299,8 @@ export class Session {
    */
   async #onRemoved(error: WeftError): Promise<void> {
     this.#removal.fail(error);
-    this.#init.records.isClone = error.code === "NODE_CLONED";
-    if (this.#init.records.isClone) this.managers.markCloned(error);
+    this.records.isClone = error.code === "NODE_CLONED";
+    if (this.records.isClone) this.managers.markCloned(error);
     await this.#halt(false);
     await this.remotes.forgetAll();
     await this.#wireguard.teardown();
@@ -304,7 +311,7 @@ export class Session {
     if (this.#isNotifyingPlugins) return;
     this.#isNotifyingPlugins = true;
     const { records, controller } = this.#init;
-    await this.#jobs.plugins.attempt(() => controller.drivers.discover(records.hosts));
+    await this.#steps.plugins.attempt(() => controller.drivers.discover(records.hosts));
     this.#isNotifyingPlugins = false;
   }
 
@@ -329,8 +336,8 @@ export class Session {
     const { root, records } = this.#init;
     return notReadyReasonOf({
       freeBytes: freeBytes(root),
-      saveFailure: this.#jobs.records.failure,
-      infoFailure: this.#jobs.facts.failure,
+      saveFailure: this.#steps.records.failure,
+      infoFailure: this.#steps.facts.failure,
       streamFailure: this.removal ?? this.follower.job.failure,
       streamDownMs,
       heartbeatTimeout: records.heartbeatTimeout,
