@@ -12,9 +12,9 @@ export interface AddressControllerInit {
   readonly jobs: Jobs;
   readonly clock: Clock;
   /** Whether the node's records are in sync with a manager. */
-  readonly isFollowing: () => boolean;
+  readonly follower: { readonly isFollowing: boolean };
   /** Sends node info, including the subnets this host uses, to the managers. */
-  readonly sendNodeInfo: () => Promise<void>;
+  readonly nodeInfo: { reconcileNow(): Promise<void> };
 }
 
 /** How often a node compares its addresses with the managers' records. */
@@ -68,15 +68,15 @@ export class AddressController {
   }
 
   async #reconcile(): Promise<void> {
-    const { records, managers, isFollowing, sendNodeInfo } = this.#init;
-    if (!isFollowing()) return;
+    const { records, managers, follower, nodeInfo } = this.#init;
+    if (!follower.isFollowing) return;
     const isReportDue = this.#isReportDue;
     const duplicates: string[] = [];
     for (const network of records.networks) duplicates.push(...(await this.#claim(network)));
     this.#hasCompared = true;
     if (isReportDue) {
       this.#isReportDue = false;
-      await sendNodeInfo().catch(() => {}); // the node info job retries and reports failures
+      await nodeInfo.reconcileNow().catch(() => {}); // the node info job retries and reports failures
       await managers.call(managerRoutes.addressesReported).catch(() => {}); // the manager stops waiting soon anyway
     }
     if (duplicates.length > 0)

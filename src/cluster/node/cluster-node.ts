@@ -1,17 +1,7 @@
 import { join } from "node:path";
-import {
-  type Clock,
-  compact,
-  type Id,
-  type IpAddress,
-  isWeftError,
-  type Jobs,
-  type Random,
-  WeftError,
-  within,
-} from "../../core/index.ts";
-import { DirStore, deleteBatched, type Store, writeBatched } from "../../core/store/index.ts";
-import { type HostFacts, requireFeatures } from "../../linux/facts/index.ts";
+import { type Id, isWeftError, WeftError, within } from "../../core/index.ts";
+import { DirStore, deleteBatched, writeBatched } from "../../core/store/index.ts";
+import { requireFeatures } from "../../linux/facts/index.ts";
 import type { Controller, ControllerEvent } from "../../network/cnm/index.ts";
 import { hostParts } from "../../network/drivers/index.ts";
 import type { Role } from "../certificates/index.ts";
@@ -19,11 +9,9 @@ import { parseJoinToken } from "../certificates/index.ts";
 import { DroppedEntries } from "../endpoints/dropped-entries.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
-import type { ClusterFeature } from "../feature.ts";
 import { newSigningKey } from "../gossip/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { tablesWith } from "../manager/tables.ts";
-import type { NodeLog } from "../node-log.ts";
 import { ClusterNetworks } from "../overlay/cluster-networks.ts";
 import { assertCanLeave, deleteClusterNetworks, notifyPlugins } from "../overlay/leaving.ts";
 import { NodeOverlay } from "../overlay/node-overlay.ts";
@@ -47,21 +35,9 @@ import { checkInitPorts, checkJoinPorts } from "./port-conflicts.ts";
 import { type AdvertiseOptions, prepareHost } from "./prepare-host.ts";
 import { changeRole, noManagerError, type Quorum, quorumOf, waitForRole } from "./quorum.ts";
 import { type ClusterJoinOptions, rejoin } from "./rejoin.ts";
-import { Session } from "./session.ts";
+import { type HostDeps, Session } from "./session.ts";
 
-export interface ClusterNodeInit {
-  /** The controller's store. */
-  readonly store: Store;
-  /** The daemon's data directory. */
-  readonly root: string;
-  readonly facts: HostFacts;
-  /** The name servers in the daemon's configuration, which new subnets must avoid. */
-  readonly nameservers?: readonly IpAddress[];
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly log: NodeLog;
-  readonly jobs: Jobs;
-  readonly features: readonly ClusterFeature[];
+export interface ClusterNodeInit extends HostDeps {
   /** Defaults to the real host network. */
   readonly network?: NodeNetwork;
 }
@@ -74,6 +50,7 @@ export type InitOptions = ClusterOptions & AdvertiseOptions;
  */
 export class ClusterNode {
   readonly #init: ClusterNodeInit;
+  readonly #network: NodeNetwork;
   readonly records: NodeRecords;
   readonly #dropped: DroppedEntries;
   readonly #etcd: EtcdProcess;
@@ -89,33 +66,21 @@ export class ClusterNode {
   #erased: Promise<unknown> | undefined;
 
   constructor(init: ClusterNodeInit) {
-    const { store, facts, log, clock, random, jobs, features } = init;
+    const { store, facts, log, clock, random, jobs, features, network = socketNetwork } = init;
+    const records = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
+    const wireguard = new WireguardPeers({ facts, clock, records, network });
+    // The controller is opened with this node's overlay, and sessions come and go, so both are looked up on use.
+    const controller = () => this.#controller;
+    const session = () => this.#session;
     this.#init = init;
-    this.records = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
-    this.#dropped = new DroppedEntries({ records: this.records, log, clock });
-    this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
-    this.nodeRpc = new NodeRpc({
-      clock,
-      records: this.records,
-      hostname: () => this.#network.hostname(),
-      node: this,
-    });
-    this.wireguard = new WireguardPeers({ facts, clock, records: this.records, network: this.#network });
-    this.overlay = new NodeOverlay({
-      store,
-      clock,
-      random,
-      records: this.records,
-      wireguard: this.wireguard,
-      log,
-      controller: () => this.#controller,
-      session: () => this.#session,
-    });
-    this.networks = new ClusterNetworks({
-      node: this,
-      session: () => this.#session,
-      controller: () => this.#controller,
-    });
+    this.#network = network;
+    this.records = records;
+    this.wireguard = wireguard;
+    this.#dropped = new DroppedEntries({ records, log, clock });
+    this.#etcd = network.etcd(join(init.root, "etcd"), clock, jobs);
+    this.nodeRpc = new NodeRpc({ clock, records, hostname: () => network.hostname(), node: this });
+    this.overlay = new NodeOverlay({ store, clock, random, records, wireguard, log, controller, session });
+    this.networks = new ClusterNetworks({ node: this, session, controller });
   }
 
   /** Undefined if this host is not in a cluster. */
@@ -133,17 +98,15 @@ export class ClusterNode {
         .attempt(() => eraseLocalStores(this.#init.store));
       return;
     }
-    this.#session = new Session({
-      ...this.#init,
-      network: this.#network,
-      overlay: this.overlay,
-      wireguard: this.wireguard,
+    this.#session = new Session(this.#init, {
       records: this.records,
-      dropped: this.#dropped,
       controller,
-      localStores: localStores(this.#init.store, this.member),
+      overlay: this.overlay,
+      dropped: this.#dropped,
       etcd: this.#etcd,
+      network: this.#network,
       nodeRpc: this.nodeRpc,
+      wireguard: this.wireguard,
     });
     this.#session.run();
   }
@@ -266,12 +229,8 @@ export class ClusterNode {
   async decommission(): Promise<void> {
     await this.#etcd.erase();
     if (this.member === undefined || this.isLastManager) return;
-    const managers = new Managers({
-      ...this.#init,
-      network: this.#network,
-      records: this.records,
-      gossip: () => undefined,
-    });
+    const { clock, random } = this.#init;
+    const managers = new Managers({ records: this.records, network: this.#network, clock, random });
     await managers.call(managerRoutes.leave, { Force: true }).finally(() => managers.reconnect());
   }
 
@@ -370,11 +329,8 @@ export class ClusterNode {
   }
 
   get #host(): NodeInfoSources {
-    return { ...this.#init, ...compact({ controller: this.#controller }) };
-  }
-
-  get #network(): NodeNetwork {
-    return this.#init.network ?? socketNetwork;
+    const { facts, nameservers } = this.#init;
+    return { facts, nameservers, network: this.#network, controller: this.#controller };
   }
 
   get #joined(): Session {

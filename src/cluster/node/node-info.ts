@@ -38,9 +38,9 @@ export interface NodeInfoSources {
   /** Defaults to the real host network. */
   readonly network?: NodeNetwork;
   /** The name servers in the daemon's configuration. */
-  readonly nameservers?: readonly IpAddress[];
+  readonly nameservers?: readonly IpAddress[] | undefined;
   /** If omitted, local networks and containers are not reported. */
-  readonly controller?: Pick<Controller, "networks" | "sandboxes">;
+  readonly controller?: Pick<Controller, "networks" | "sandboxes"> | undefined;
   /** If omitted, no overlay networks are reported. */
   readonly records?: Pick<NodeRecords, "networks">;
 }

@@ -6,30 +6,32 @@ import {
   type Job,
   type Jobs,
   KeyedLock,
+  type Random,
   type WeftError,
   within,
 } from "../../core/index.ts";
-import { freeBytes } from "../../core/store/index.ts";
+import { freeBytes, type Store } from "../../core/store/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import { NodeCertificate } from "../ca/node-certificate.ts";
 import { writeEntry } from "../endpoints/endpoint-entry.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import { GossipController } from "../endpoints/gossip-controller.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "../endpoints/remote-endpoints.ts";
-import type { NodeJob } from "../feature.ts";
+import type { ClusterFeature, NodeJob } from "../feature.ts";
 import { AddressController } from "../ipam/address-controller.ts";
 import { Heartbeats } from "../liveness/heartbeats.ts";
 import { HostProbes, probeIntervalMs } from "../liveness/host-probes.ts";
 import { notReadyReasonOf } from "../liveness/not-ready-reason.ts";
+import type { NodeLog } from "../node-log.ts";
 import { NetworkController } from "../overlay/network-controller.ts";
 import { TunnelController } from "../overlay/tunnel-controller.ts";
 import { type Heartbeat, maxMessageLength, type ShutdownNotice } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { type NodeStatus, nodeStatus } from "../records/node-status.ts";
 import { Managers } from "../rpc/managers.ts";
-import type { NodeRpc } from "../rpc/node-rpc.ts";
 import { ReverseConnections } from "../rpc/reverse-connections.ts";
 import { WireguardController } from "../wireguard/wireguard-controller.ts";
+import { localStores } from "./local-stores.ts";
 import { ManagerRole } from "./manager-role.ts";
 import type { ManagerTermInit } from "./manager-term.ts";
 import { NodeInfoController } from "./node-info-controller.ts";
@@ -43,23 +45,34 @@ const managerCheckMs = 1000;
 /** How long a path check waits to report its result. Without quorum, an update can block much longer. */
 const mtuReportMs = 2000;
 
-export interface SessionInit
-  extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
-    Pick<ManagerTermInit, "localStores" | "etcd" | "network" | "random" | "log" | "wireguard"> {
+/** What the daemon provides to the cluster code. */
+export interface HostDeps {
+  /** The controller's store. */
+  readonly store: Store;
   /** The daemon's data directory. */
   readonly root: string;
   readonly facts: HostFacts;
   /** The name servers in the daemon's configuration, which new subnets must avoid. */
   readonly nameservers?: readonly IpAddress[];
-  readonly nodeRpc: NodeRpc;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: NodeLog;
+  readonly jobs: Jobs;
+  readonly features: readonly ClusterFeature[];
 }
+
+/** The parts of a node that outlive its sessions. */
+export interface NodeParts
+  extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay" | "dropped">,
+    Pick<ManagerTermInit, "etcd" | "network" | "nodeRpc" | "wireguard"> {}
 
 /**
  * Runs while this host is in a cluster, continuously reconciling it with the managers' records. Each concern
  * has its own class and job, so they can fail and recover independently.
  */
 export class Session {
-  readonly #init: SessionInit;
+  readonly #host: HostDeps;
+  readonly #parts: NodeParts;
   /** Aborting `#stop` halts all jobs. Aborting `#closed` also stops reporting the node's removal. */
   readonly #stop = new AbortController();
   readonly #closed = new AbortController();
@@ -82,7 +95,7 @@ export class Session {
   readonly follower: RecordFollower;
   readonly addresses: AddressController;
   readonly #heartbeats: Heartbeats;
-  readonly #reverse = new ReverseConnections((request) => this.#init.nodeRpc.serve(request));
+  readonly #reverse = new ReverseConnections((request) => this.#parts.nodeRpc.serve(request));
   readonly certificate: NodeCertificate;
   readonly #nodeInfo: NodeInfoController;
   readonly #gossip: GossipController;
@@ -94,53 +107,98 @@ export class Session {
   readonly ready: Promise<void>;
   #markReady = () => {};
 
-  constructor(init: SessionInit) {
-    const { records, controller, overlay, features } = init;
-    const jobs = init.jobs.group(this.#stop.signal, "cluster");
-    this.#init = init;
+  /** Builds each part from the ones above it. Only gossip, which starts later, is looked up on use. */
+  constructor(host: HostDeps, parts: NodeParts) {
+    const { facts, nameservers, features, clock, random, log } = host;
+    const { records, controller, overlay, dropped, etcd, network, nodeRpc, wireguard } = parts;
+    const jobs = host.jobs.group(this.#stop.signal, "cluster");
+    const gossip = () => this.gossip;
+    const wake = () => void this.update();
+    const onRecords = (update: RecordUpdate) => this.#onRecords(update);
+    const onRemoved = (error: WeftError) => void this.#onRemoved(error);
+    this.#host = host;
+    this.#parts = parts;
     this.records = records;
-    this.clock = init.clock;
+    this.clock = clock;
     this.jobs = jobs;
     this.#steps = updateJobs(jobs);
-    this.#removal = init.jobs.group(this.#closed.signal, "cluster").add("manager");
-    const gossip = () => this.gossip;
-    const managers = new Managers({ ...init, gossip });
-    const probes = new HostProbes(init.clock, (to) => init.network.probe(to));
-    const deps = { ...init, jobs, gossip, managers, probes };
+    this.#removal = host.jobs.group(this.#closed.signal, "cluster").add("manager");
+
+    const managers = new Managers({ records, network, clock, random, gossip });
+    const probes = new HostProbes(clock, (to) => network.probe(to));
     this.managers = managers;
-    this.role = new ManagerRole({
-      ...deps,
-      wake: () => void this.update(),
+    const role = new ManagerRole({
+      records,
+      controller,
+      wireguard,
+      nodeRpc,
+      features,
+      localStores: localStores(host.store, records.member),
+      etcd,
+      managers,
+      probes,
+      network,
+      clock,
+      random,
+      log,
+      jobs,
+      wake,
     });
-    this.tunnels = new TunnelController(deps);
-    this.#wireguard = new WireguardController(deps);
-    this.networks = new NetworkController(deps);
-    this.paths = new Paths(deps);
-    this.remotes = new RemoteEndpoints(deps);
-    this.follower = new RecordFollower({
-      ...deps,
-      onRecords: (update) => this.#onRecords(update),
-      onRemoved: (error) => void this.#onRemoved(error),
+    this.role = role;
+    this.tunnels = new TunnelController({ controller, overlay, facts, jobs });
+    this.#wireguard = new WireguardController({ wireguard, controller, facts, network, clock, jobs });
+    this.networks = new NetworkController({ records, controller, overlay, jobs });
+    this.paths = new Paths({ records, facts, clock, network });
+    this.remotes = new RemoteEndpoints({
+      records,
+      controller,
+      overlay,
+      dropped,
+      features,
+      probes,
+      gossip,
+      clock,
+      jobs,
     });
-    this.addresses = new AddressController({
-      ...deps,
-      ipam: overlay.ipam,
-      isFollowing: () => this.follower.isFollowing,
-      sendNodeInfo: () => this.#nodeInfo.reconcileNow(),
+    this.#gossip = new GossipController({
+      records,
+      controller,
+      overlay,
+      dropped,
+      remotes: this.remotes,
+      network,
+      clock,
+      random,
+      log,
     });
-    this.#heartbeats = new Heartbeats({
-      ...deps,
-      stream: this.follower.job,
-      payload: () => this.#payload(),
-      onRenewalDue: () => void this.update(),
-    });
-    this.certificate = new NodeCertificate({ ...deps, role: this.role, heartbeats: this.#heartbeats });
-    this.#nodeInfo = new NodeInfoController({
-      ...deps,
+    const nodeInfo = new NodeInfoController({
+      records,
+      controller,
+      managers,
+      nodeRpc,
       paths: this.paths,
-      onCloned: (error) => void this.#onRemoved(error),
+      facts,
+      network,
+      nameservers,
+      clock,
+      onCloned: onRemoved,
     });
-    this.#gossip = new GossipController({ ...deps, remotes: this.remotes });
+    this.#nodeInfo = nodeInfo;
+    const follower = new RecordFollower({ records, managers, controller, clock, jobs, onRecords, onRemoved });
+    this.follower = follower;
+    const { ipam } = overlay;
+    this.addresses = new AddressController({ records, managers, ipam, follower, nodeInfo, clock, jobs });
+    this.#heartbeats = new Heartbeats({
+      records,
+      managers,
+      clock,
+      random,
+      jobs,
+      stream: follower.job,
+      payload: () => this.#payload(),
+      onRenewalDue: wake,
+    });
+    this.certificate = new NodeCertificate({ records, managers, role, heartbeats: this.#heartbeats });
     const networkError = (id: Id) => this.networks.failureOf(id);
     const node = { records, managers, controller, jobs, networkError };
     this.#featureJobs = features
@@ -168,18 +226,14 @@ export class Session {
 
   /** Starts the background jobs, which run until {@link close}. */
   run(): void {
-    const { managers } = this;
+    const { records, managers } = this;
     const repeat = (name: string, delayMs: number, work: () => unknown) =>
       void this.jobs.add(name).repeat({ delayMs }, work);
     this.role.start();
     void this.#notifyPlugins(); // after a reboot, containers start before the first update ends
     repeat("host", resyncIntervalMs, () => this.update());
     repeat("manager selection", managerCheckMs, () => managers.check());
-    repeat(
-      "other managers",
-      resyncIntervalMs,
-      () => this.records.joined.management && managers.followRestore(),
-    );
+    repeat("other managers", resyncIntervalMs, () => records.joined.management && managers.followRestore());
     repeat("reverse connections", managerCheckMs, () => this.#reverse.reconcile(managers.callers()));
     repeat("unreachable host probes", probeIntervalMs, () => this.remotes.probe());
     this.#wireguard.run();
@@ -227,8 +281,8 @@ export class Session {
    */
   async checkPaths({ again = false } = {}): Promise<void> {
     await this.#steps.paths.attempt(async () => {
-      const { signal } = this.#stop;
-      const isNew = await this.paths.check(({ node }) => this.#isAlive(node.id), { again, signal });
+      const options = { again, signal: this.#stop.signal };
+      const isNew = await this.paths.check(({ node }) => this.gossip?.isAlive(node.id) === true, options);
       if (isNew) await within(this.clock, mtuReportMs, this.update());
     });
   }
@@ -247,8 +301,8 @@ export class Session {
 
   /** Sends a shutdown notice to a manager. Call {@link close} afterward. Never rejects. */
   async announceShutdown(reason: ShutdownNotice["Reason"]): Promise<void> {
-    const { records, overlay, log } = this.#init;
-    const { own } = records;
+    const { overlay } = this.#parts;
+    const { own } = this.records;
     if (own === undefined || this.#stop.signal.aborted) return;
     const author = { vtep: own.vtep, epoch: overlay.peers.epoch };
     const endpoints = reason === "shutdown" ? [] : [...overlay.published.values()];
@@ -260,9 +314,9 @@ export class Session {
     const warning = "failed to notify a manager of graceful shutdown. This node's tasks may be rescheduled";
     try {
       if (await this.#heartbeats.shutdownNotice(reason, entries)) await this.role.stepDown(reason);
-      else log.warn({}, warning);
+      else this.#host.log.warn({}, warning);
     } catch (error) {
-      log.warn({ err: error }, warning);
+      this.#host.log.warn({ err: error }, warning);
     }
     if (reason === "restart") await this.remotes.preinstallSpares();
   }
@@ -310,13 +364,9 @@ export class Session {
   async #notifyPlugins(): Promise<void> {
     if (this.#isNotifyingPlugins) return;
     this.#isNotifyingPlugins = true;
-    const { records, controller } = this.#init;
+    const { records, controller } = this.#parts;
     await this.#steps.plugins.attempt(() => controller.drivers.discover(records.hosts));
     this.#isNotifyingPlugins = false;
-  }
-
-  #isAlive(node: Id): boolean {
-    return this.gossip?.isAlive(node) ?? false;
   }
 
   #payload(): Omit<Heartbeat, "Run"> {
@@ -333,14 +383,13 @@ export class Session {
   }
 
   #notReadyReason(streamDownMs: number): string {
-    const { root, records } = this.#init;
     return notReadyReasonOf({
-      freeBytes: freeBytes(root),
+      freeBytes: freeBytes(this.#host.root),
       saveFailure: this.#steps.records.failure,
       infoFailure: this.#steps.facts.failure,
       streamFailure: this.removal ?? this.follower.job.failure,
       streamDownMs,
-      heartbeatTimeout: records.heartbeatTimeout,
+      heartbeatTimeout: this.records.heartbeatTimeout,
     });
   }
 }

@@ -25,7 +25,7 @@ export interface ManagersInit {
   readonly network: NodeNetwork;
   readonly clock: Clock;
   readonly random: Random;
-  readonly gossip: () => EndpointGossip | undefined;
+  readonly gossip?: () => EndpointGossip | undefined;
 }
 
 /** Bounds on how long a hedged request waits for one manager before also trying the next. */
@@ -227,7 +227,7 @@ export class Managers implements ManagerCaller {
   /** Returns new manager addresses learned from gossip. They are untrusted, as they can be forged. */
   #movedHosts(): readonly string[] {
     return this.#nodes("manager").flatMap(({ id, address }) => {
-      const gossiped = this.#init.gossip()?.addressOf(id) ?? address;
+      const gossiped = this.#init.gossip?.()?.addressOf(id) ?? address;
       return gossiped === address ? [] : [gossiped];
     });
   }
@@ -364,7 +364,7 @@ export class Managers implements ManagerCaller {
   }
 
   #isAlive({ id }: NodeRecord): boolean {
-    return this.#init.gossip()?.isAlive(id) === true;
+    return this.#init.gossip?.()?.isAlive(id) === true;
   }
 
   #connect(host: string): ManagerClient {

@@ -8,14 +8,12 @@ import {
   tunnelAddress,
   type WireguardConfig,
 } from "../../network/drivers/index.ts";
-import type { NodeRecords } from "../records/node-records.ts";
 import { checkWireguardPort } from "../tunnel-ports.ts";
 import { readProbe, writeProbe } from "./path-selector.ts";
 import type { ProbeSocket, WireguardNetwork } from "./wireguard-network.ts";
 import type { TunnelPeer, WireguardPeers } from "./wireguard-peers.ts";
 
 export interface WireguardControllerInit {
-  readonly records: Pick<NodeRecords, "member">;
   readonly wireguard: WireguardPeers;
   readonly controller: Pick<Controller, "planHost">;
   readonly facts: Pick<HostFacts, "udpPortUsers">;
@@ -54,13 +52,13 @@ export class WireguardController {
 
   /** Starts periodic probing. */
   run(): void {
-    if (this.#init.records.member?.wireguard === undefined) return;
+    if (!this.#init.wireguard.isEnabled) return;
     void this.#rounds.repeat({ delayMs: roundMs, maxDelayMs: roundMs }, () => this.#round());
   }
 
   /** Reconciles the link with the records and selected paths. Never rejects. */
   async reconcile(): Promise<void> {
-    if (this.#init.records.member?.wireguard === undefined) return;
+    if (!this.#init.wireguard.isEnabled) return;
     await this.#lock.run("link", () => this.#job.attempt(() => this.#syncLink()));
   }
 
@@ -69,7 +67,7 @@ export class WireguardController {
    * and would hijack its traffic. Throws KernelError.
    */
   async teardown(): Promise<void> {
-    if (this.#init.records.member?.wireguard !== undefined) await this.#init.controller.planHost("wireguard");
+    if (this.#init.wireguard.isEnabled) await this.#init.controller.planHost("wireguard");
   }
 
   async #round(): Promise<void> {

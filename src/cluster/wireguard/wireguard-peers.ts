@@ -80,6 +80,11 @@ export class WireguardPeers {
     this.#init = init;
   }
 
+  /** Whether this host is in a cluster that uses WireGuard. */
+  get isEnabled(): boolean {
+    return this.#init.records.member?.wireguard !== undefined;
+  }
+
   /** All peers by node ID. Empty without WireGuard. Throws KernelError. */
   get all(): ReadonlyMap<Id, TunnelPeer> {
     return this.#current().peers;
