@@ -37,15 +37,15 @@ const workerBatchSize = 8;
 /**
  * A node's RPC client for the managers. It fails over when the current manager is slow or down.
  *
- * Only the addresses in the node records and the join address are trusted. Any other address could be a
- * malicious worker's proxy that withholds updates, so it is only used to fetch one snapshot.
+ * TLS authenticates the manager, so any address is safe to try. Calls and the record stream share one
+ * connection, so if a proxy stalls the stream, heartbeats stall too and fail over.
  */
 export class Managers implements ManagerCaller {
   readonly #init: ManagersInit;
   /** The manager host that responded last. */
   #current: string | undefined;
-  /** An address where a manager responded. It is untrusted because it is not in the node records. */
-  #unrecorded: string | undefined;
+  /** Whether a search found `#current`. If not, it is used only as long as the records list it. */
+  #isDiscovered = false;
   #stream = new AbortController();
   /** Round-robin cursor over workers. */
   #cursor = 0;
@@ -87,8 +87,6 @@ export class Managers implements ManagerCaller {
   /** Streams a snapshot and then changes from one manager. Ends on failover. */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
     if (this.#current !== undefined || this.#nodes("manager").length > 1) await this.#search();
-    const fetched = await this.#fetchUnrecorded(signal);
-    if (fetched !== undefined) yield fetched;
     const [host = ""] = this.#hosts();
     const manager = this.#connect(host);
     const stream = new AbortController();
@@ -224,32 +222,12 @@ export class Managers implements ManagerCaller {
     if (other !== undefined) this.#switchTo(other.host);
   }
 
-  /** Returns new manager addresses learned from gossip. They are untrusted, as they can be forged. */
+  /** Returns the addresses that managers have signed in gossip, where they differ from the records. */
   #movedHosts(): readonly string[] {
     return this.#nodes("manager").flatMap(({ id, address }) => {
       const gossiped = this.#init.gossip?.()?.addressOf(id) ?? address;
       return gossiped === address ? [] : [gossiped];
     });
-  }
-
-  /** Tries to fetch one record snapshot from the manager at `#unrecorded`. Throws NODE_REMOVED. */
-  async #fetchUnrecorded(signal: AbortSignal): Promise<RecordChanges | undefined> {
-    const host = this.#unrecorded;
-    if (host === undefined) return undefined;
-    this.#unrecorded = this.#current = undefined;
-    const done = new AbortController();
-    const first = async () => {
-      for await (const all of this.#connect(host).records(AbortSignal.any([signal, done.signal]))) return all;
-      return undefined;
-    };
-    try {
-      return await within(this.#init.clock, statusTimeoutMs, first());
-    } catch (error) {
-      if (isWeftError(error, "NODE_REMOVED")) throw error;
-      return undefined; // fall back to recorded managers; the next search may retry this host
-    } finally {
-      done.abort();
-    }
   }
 
   /** Samples the nodes gossip cannot reach: every manager, and a rotating subset of workers. */
@@ -318,12 +296,19 @@ export class Managers implements ManagerCaller {
 
   #switchTo(host: string): void {
     if (host !== this.#current) this.#stream.abort();
-    if (this.#hosts().includes(host)) this.#current = host;
-    else this.#unrecorded = host;
+    this.#isDiscovered = !this.#recordedHosts().includes(host);
+    this.#current = host;
   }
 
   /** Returns candidate manager addresses, best first. */
   #hosts(): readonly string[] {
+    const current = this.#current;
+    const recorded = this.#recordedHosts();
+    if (current === undefined || !(this.#isDiscovered || recorded.includes(current))) return recorded;
+    return [current, ...recorded.filter((host) => host !== current)];
+  }
+
+  #recordedHosts(): readonly string[] {
     const { manager, node: own } = this.#init.records.joined;
     const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
     // Each node prefers managers in a different order, which spreads the load after a failover.
@@ -341,7 +326,7 @@ export class Managers implements ManagerCaller {
       ...(wasDemoted ? [] : [manager.host]),
       ...managers.map((node) => this.#hostOf(node)),
     ];
-    return [...new Set([...hosts.filter((host) => host === this.#current), ...hosts])];
+    return [...new Set(hosts)];
   }
 
   #hostOf({ id, address }: NodeRecord): string {
