@@ -9,7 +9,7 @@ import type { RecordChanges } from "../protocol.ts";
 import type { ManagerAddress, MemberRecord } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { advertisedAddressOf, nodeTable } from "../records/records.ts";
-import { localAddressFor } from "../rpc/managers.ts";
+import { localAddressFor } from "../rpc/manager-selection.ts";
 import { usesSecondDir } from "./local-stores.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import { type AdvertiseOptions, prepareHost } from "./prepare-host.ts";

@@ -10,14 +10,15 @@ import {
 } from "../../core/index.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import type { NodeNetwork } from "../node/node-network.ts";
-import { maxKnown, type RecordChanges } from "../protocol.ts";
+import { type ManagerStatus, maxKnown, type RecordChanges } from "../protocol.ts";
 import { digestOf, withKnown } from "../records/known-records.ts";
 import type { ManagerAddress } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { advertisedAddressOf, type NodeRecord } from "../records/records.ts";
+import type { NodeRecord } from "../records/records.ts";
 import { AdaptiveTimeout } from "./adaptive-timeout.ts";
 import { ManagerClient } from "./manager-client.ts";
 import { isManagerUnavailable, type ManagerCaller, type ManagerRoute } from "./manager-route.ts";
+import * as selection from "./manager-selection.ts";
 import { managerRoutes } from "./routes.ts";
 
 export interface ManagersInit {
@@ -25,6 +26,7 @@ export interface ManagersInit {
   readonly network: NodeNetwork;
   readonly clock: Clock;
   readonly random: Random;
+  /** Omitted outside a session. */
   readonly gossip?: () => EndpointGossip | undefined;
 }
 
@@ -32,12 +34,12 @@ export interface ManagersInit {
 const minHedgeMs = 1500;
 const maxHedgeMs = 4000;
 const statusTimeoutMs = 3000;
-const workerBatchSize = 8;
 
 /**
  * A node's RPC client for the managers. It fails over when the current manager is slow or down.
+ * manager-selection.ts decides which addresses to try.
  *
- * TLS authenticates the manager, so any address is safe to try. Calls and the record stream share one
+ * TLS authenticates the manager, so any address is safe to use. Calls and the record stream share one
  * connection, so if a proxy stalls the stream, heartbeats stall too and fail over.
  */
 export class Managers implements ManagerCaller {
@@ -47,8 +49,8 @@ export class Managers implements ManagerCaller {
   /** Whether a search found `#current`. If not, it is used only as long as the records list it. */
   #isDiscovered = false;
   #stream = new AbortController();
-  /** Round-robin cursor over workers. */
-  #cursor = 0;
+  /** Counts searches, so that each one tries different workers. */
+  #round = 0;
   /** Cached connections by host, and the settings they were created with. */
   readonly #connections = new Map<string, ManagerClient>();
   #settings: readonly unknown[] = [];
@@ -81,12 +83,12 @@ export class Managers implements ManagerCaller {
   at(node: Id): ManagerClient {
     const record = this.#init.records.node(node);
     if (record === undefined) throw new WeftError("NOT_A_MANAGER", `node ${node} has left the cluster`);
-    return this.#connect(this.#hostOf(record));
+    return this.#connect(selection.hostOf(this.#view, record));
   }
 
   /** Streams a snapshot and then changes from one manager. Ends on failover. */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
-    if (this.#current !== undefined || this.#nodes("manager").length > 1) await this.#search();
+    if (this.#current !== undefined || this.#managers.length > 1) await this.#search();
     const [host = ""] = this.#hosts();
     const manager = this.#connect(host);
     const stream = new AbortController();
@@ -122,7 +124,7 @@ export class Managers implements ManagerCaller {
    */
   callers(): readonly ManagerClient[] {
     const { node, management } = this.#init.records.joined;
-    const others = this.#nodes("manager").filter(({ id }) => id !== node);
+    const others = this.#managers.filter(({ id }) => id !== node);
     const current = management === undefined ? this.#hosts().slice(0, 1) : [];
     return [...others.map(({ address }) => address), ...current].map((host) => this.#connect(host));
   }
@@ -133,24 +135,16 @@ export class Managers implements ManagerCaller {
     return work(manager).finally(() => manager.close());
   }
 
-  /**
-   * Fails over early if gossip reports that the current manager is down or that a manager has a new IP
-   * address.
-   */
+  /** Fails over early if gossip reports that the current manager is down or that a manager has moved. */
   async check(): Promise<void> {
-    const isSilent = (node: NodeRecord) =>
-      [this.#hostOf(node), this.#outerHostOf(node)].some((host) => host === this.#current) &&
-      !this.#isAlive(node);
-    if (this.#nodes("manager").some(isSilent) || this.#movedHosts().length > 0) await this.#search();
+    if (selection.shouldSearch(this.#view, this.#current)) await this.#search();
   }
 
   /** Returns the IDs of the reachable managers. */
   async reachable(): Promise<readonly Id[]> {
-    const managers = this.#nodes("manager");
-    const statuses = await this.#statuses(managers.map((node) => this.#hostOf(node)));
-    return managers
-      .filter((node) => statuses.some(({ host }) => host === this.#hostOf(node)))
-      .map(({ id }) => id);
+    const managers = this.#managers;
+    const statuses = await this.#statuses(managers.map((node) => selection.hostOf(this.#view, node)));
+    return managers.filter((_, i) => statuses[i] !== undefined).map(({ id }) => id);
   }
 
   /**
@@ -159,9 +153,10 @@ export class Managers implements ManagerCaller {
    */
   async followRestore(): Promise<void> {
     const known = this.#init.records.fabric?.restored ?? 0;
-    const statuses = await this.#statuses(this.#sampleSilent().map((node) => this.#hostOf(node)));
-    const newer = statuses.find(({ Restored }) => Restored > known);
-    if (newer !== undefined) this.#switchTo(newer.host);
+    const hosts = selection.silentHosts(this.#view, ++this.#round);
+    const statuses = await this.#statuses(hosts);
+    const restored = hosts.find((_, i) => (statuses[i]?.Restored ?? 0) > known);
+    if (restored !== undefined) this.#switchTo(restored);
   }
 
   /** Whether one of this cluster's managers responds at `host`. */
@@ -195,68 +190,22 @@ export class Managers implements ManagerCaller {
     return response;
   }
 
-  /** Switches to a known manager that has quorum. Returns false if there is none. */
-  async #findQuorum(): Promise<boolean> {
-    try {
-      await this.#request(async (manager) => {
-        const { HasQuorum } = await manager.call(managerRoutes.status);
-        if (!HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-      }, true);
-      return true;
-    } catch {
-      return false; // the next request reports the reason
-    }
-  }
-
   /** Finds a manager with quorum, trying other hosts in case the managers moved or were replaced. */
   async #search(): Promise<void> {
-    if (await within(this.#init.clock, this.#hedgeDelay.ms * this.#hosts().length, this.#findQuorum()))
-      return;
-    const silent = this.#sampleSilent().filter(({ role }) => role === "worker");
-    // A live worker may have been promoted since, so each search tries a different one.
-    const workers = this.#nodes("worker");
-    const next = workers[this.#cursor % workers.length];
-    const hosts = [...silent, ...(next === undefined ? [] : [next])].map((node) => this.#hostOf(node));
-    const statuses = await this.#statuses([...this.#movedHosts(), ...hosts]);
-    const other = statuses.find(({ HasQuorum }) => HasQuorum);
-    if (other !== undefined) this.#switchTo(other.host);
+    const timeoutMs = this.#hedgeDelay.ms * this.#hosts().length;
+    const hasQuorum = this.#request(requireQuorum, true).catch(() => false); // the next request reports why
+    if (await within(this.#init.clock, timeoutMs, hasQuorum)) return;
+    const hosts = selection.searchHosts(this.#view, ++this.#round);
+    const statuses = await this.#statuses(hosts);
+    const found = hosts.find((_, i) => statuses[i]?.HasQuorum);
+    if (found !== undefined) this.#switchTo(found);
   }
 
-  /** Returns the addresses that managers have signed in gossip, where they differ from the records. */
-  #movedHosts(): readonly string[] {
-    return this.#nodes("manager").flatMap(({ id, address }) => {
-      const gossiped = this.#init.gossip?.()?.addressOf(id) ?? address;
-      return gossiped === address ? [] : [gossiped];
-    });
-  }
-
-  /** Samples the nodes gossip cannot reach: every manager, and a rotating subset of workers. */
-  #sampleSilent(): readonly NodeRecord[] {
-    const silent = (role: NodeRecord["role"]) => this.#nodes(role).filter((node) => !this.#isAlive(node));
-    const workers = silent("worker");
-    const first = (++this.#cursor * workerBatchSize) % workers.length;
-    return [
-      ...silent("manager"),
-      ...[...workers.slice(first), ...workers.slice(0, first)].slice(0, workerBatchSize),
-    ];
-  }
-
-  /** Requests manager status from each host and returns the responses that arrive in time. */
-  async #statuses(hosts: readonly string[]) {
-    const statuses = hosts.map(async (host) => ({
-      host,
-      ...(await this.#connect(host).call(managerRoutes.status)),
-    }));
-    const timely = await Promise.all(
-      statuses.map((status) =>
-        within(
-          this.#init.clock,
-          statusTimeoutMs,
-          status.catch(() => undefined), // not a live manager
-        ),
-      ),
-    );
-    return timely.flatMap((status) => status ?? []);
+  /** Returns each host's status, or undefined where no live manager responds in time. */
+  #statuses(hosts: readonly string[]): Promise<readonly (ManagerStatus | undefined)[]> {
+    const { clock } = this.#init;
+    const calls = hosts.map((host) => this.#connect(host).call(managerRoutes.status));
+    return Promise.all(calls.map((call) => within(clock, statusTimeoutMs, call).catch(() => undefined)));
   }
 
   /**
@@ -296,60 +245,24 @@ export class Managers implements ManagerCaller {
 
   #switchTo(host: string): void {
     if (host !== this.#current) this.#stream.abort();
-    this.#isDiscovered = !this.#recordedHosts().includes(host);
+    this.#isDiscovered = !selection.recordedHosts(this.#view).includes(host);
     this.#current = host;
   }
 
   /** Returns candidate manager addresses, best first. */
   #hosts(): readonly string[] {
     const current = this.#current;
-    const recorded = this.#recordedHosts();
+    const recorded = selection.recordedHosts(this.#view);
     if (current === undefined || !(this.#isDiscovered || recorded.includes(current))) return recorded;
     return [current, ...recorded.filter((host) => host !== current)];
   }
 
-  #recordedHosts(): readonly string[] {
-    const { manager, node: own } = this.#init.records.joined;
-    const rank = (node: NodeRecord) => (node.id === own ? 0 : this.#isAlive(node) ? 1 : 2);
-    // Each node prefers managers in a different order, which spreads the load after a failover.
-    const managers = this.#nodes("manager").sort(
-      (a, b) => rank(a) - rank(b) || shuffled(own, a.id) - shuffled(own, b.id),
-    );
-    const known = managers.map((node) => this.#outerHostOf(node));
-    // Keep the join address unless it belongs to a demoted manager. It may be the only route to a manager, so
-    // a worker must not be able to disable it by advertising the same address.
-    const wasDemoted = this.#nodes("worker").some(
-      (node) => advertisedAddressOf(node) === manager.host && this.#init.records.isRemoved(node.id),
-    );
-    const hosts = [
-      ...known,
-      ...(wasDemoted ? [] : [manager.host]),
-      ...managers.map((node) => this.#hostOf(node)),
-    ];
-    return [...new Set(hosts)];
+  get #view(): selection.ClusterView {
+    return { records: this.#init.records, gossip: this.#init.gossip?.() };
   }
 
-  #hostOf({ id, address }: NodeRecord): string {
-    const { node, management } = this.#init.records.joined;
-    if (id === node && management !== undefined) return localAddressFor(management.listen.host);
-    return address;
-  }
-
-  /**
-   * Returns a manager's address outside the WireGuard tunnel. It is preferred because removed nodes can still
-   * reach it, and it lets the manager tell a node from its clone.
-   */
-  #outerHostOf(node: NodeRecord): string {
-    const host = this.#hostOf(node);
-    return host === node.address ? advertisedAddressOf(node) : host;
-  }
-
-  #nodes(role: NodeRecord["role"]): NodeRecord[] {
-    return this.#init.records.nodes.filter((node) => node.role === role);
-  }
-
-  #isAlive({ id }: NodeRecord): boolean {
-    return this.#init.gossip?.()?.isAlive(id) === true;
+  get #managers(): readonly NodeRecord[] {
+    return selection.nodesWithRole(this.#view, "manager");
   }
 
   #connect(host: string): ManagerClient {
@@ -377,12 +290,7 @@ export class Managers implements ManagerCaller {
   }
 }
 
-/** Returns the address for connecting locally to a server that listens on `host`. */
-export function localAddressFor(host: string): string {
-  return host === "0.0.0.0" ? "127.0.0.1" : host === "::" ? "::1" : host;
-}
-
-/** Returns a stable, pseudorandom sort key for a pair of node IDs. */
-function shuffled(one: Id, other: Id): number {
-  return Math.imul(Number.parseInt(one.slice(0, 8), 16), Number.parseInt(other.slice(0, 8), 16));
+async function requireQuorum(manager: ManagerCaller): Promise<true> {
+  if ((await manager.call(managerRoutes.status)).HasQuorum) return true;
+  throw new WeftError("NO_QUORUM", "the manager has no quorum");
 }
