@@ -171,3 +171,16 @@ test("stopping a sandbox cancels its lookups and closes their sockets", async ()
     assert.equal(openSockets().length, before - 2, "the upstream socket and both listeners are closed");
   });
 });
+
+test("reports a lookup on the allowlist to the main thread before replying", async () => {
+  await withResolver(async ({ host, sandbox, service, forward, open }) => {
+    await open(host, "127.0.0.53", answerWith("192.0.2.1"));
+    const reported: string[] = [];
+    service.onLookup = async ({ name, addresses }) => void reported.push(`${name} ${addresses}`);
+    service.restrict(sandboxId, { patterns: ["www.example.org"], others: "refuse" });
+    await forward({ servers: [server("127.0.0.53", host)] });
+    assert.equal((await askInside(sandbox, port, query)).rcode, "NOERROR");
+    assert.deepEqual(reported, ["www.example.org 192.0.2.1"]);
+    assert.equal((await askInside(sandbox, port, queryFor("other.example.org"))).rcode, "NXDOMAIN");
+  });
+});
