@@ -33,7 +33,7 @@ export function dataLeftBehind(transaction: Transaction, change: StorageChange):
   const { service, abandonsData } = change;
   const { Name, Replicas, Configs } = service.spec;
   for (const slot of statefulSlots(service)) {
-    const stale = whyStale(transaction, service, slot);
+    const stale = whyStale(transaction, service, slot)?.message;
     if (stale !== undefined) throw new WeftError("VOLUME_CONFLICT", stale);
   }
   if (Replicas === 0 && !abandonsData) return [];

@@ -49,7 +49,7 @@ export function cutOver(board: TaskBoard, slot: ServiceSlot): void {
   }
 
   const leftovers = writersOfRemovedServices(board, task);
-  if (leftovers.length > 0) slot.waitsFor += "a removed service\n";
+  if (leftovers.length > 0) slot.waitsFor += "removed-service\n";
   const verdicts = [...predecessors, ...leftovers].map((old) => evaluate(slot, old));
   const blocked = verdicts.find((verdict) => verdict.kind === "blocked");
   slot.setStatus(task, { message: blocked?.message ?? "", blockedVersion: blocked && service.version });

@@ -16,44 +16,33 @@ export interface Demand {
   readonly isMove?: boolean;
 }
 
-/** Returns undefined if the node qualifies, or else a phrase that completes "no eligible node …". */
-type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
-
-const hasFreePorts: Filter = ({ id }, { template, load }) =>
-  template.ports.some((port) => load.hasPort(id, port)) ? "has the required host ports available" : undefined;
-
-const isBelowLimit: Filter = ({ id }, { service, spread }) => {
-  const max = service.spec.MaxReplicasPerNode;
-  return max > 0 && spread.count(id) >= max ? `is below the limit of ${max} replicas per node` : undefined;
-};
-
-const isBelowShare: Filter = ({ id }, { spread, recoveryShare }) =>
-  recoveryShare !== undefined && spread.count(id) >= recoveryShare
-    ? "needs another replica yet (waiting up to two minutes for the other nodes to boot)"
-    : undefined;
-
-/** A node with a backlog would do no better. This also rules out the node that the task is stuck on. */
-const keepsUp: Filter = ({ id }, { load, isMove }) =>
-  isMove && load.hasBacklog(id) ? "is keeping up with its tasks" : undefined;
-
-const hasMemory: Filter = ({ id, machine }, { template: { reserved }, load }) =>
-  reserved && machine && load.reserved(id, "memory") + reserved.Memory > machine.memory
-    ? `has ${byteSizeText(reserved.Memory)} of memory left to reserve`
-    : undefined;
-
-const hasCpus: Filter = ({ id, machine }, { template: { reserved }, load }) =>
-  reserved && machine && load.reserved(id, "processors") + reserved.NanoCpus > machine.cpus * 1e9
-    ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve`
-    : undefined;
+export type Requirement = "backlog" | "host-ports" | "replica-limit" | "memory" | "cpus" | "recovery-share";
 
 /** Returns the first placement requirement that a node fails. Adding load never makes a node qualify. */
-export function unmetRequirement(node: NodeRecord, demand: Demand): string | undefined {
-  return (
-    keepsUp(node, demand) ??
-    hasFreePorts(node, demand) ??
-    isBelowLimit(node, demand) ??
-    hasMemory(node, demand) ??
-    hasCpus(node, demand) ??
-    isBelowShare(node, demand)
-  );
+export function unmetRequirement({ id, machine }: NodeRecord, demand: Demand): Requirement | undefined {
+  const { service, template, load, spread, recoveryShare, isMove } = demand;
+  // A node with a backlog would do no better. This also rules out the node that the task is stuck on.
+  if (isMove && load.hasBacklog(id)) return "backlog";
+  if (template.ports.some((port) => load.hasPort(id, port))) return "host-ports";
+  const max = service.spec.MaxReplicasPerNode;
+  if (max > 0 && spread.count(id) >= max) return "replica-limit";
+  const { reserved } = template;
+  if (reserved && machine) {
+    if (load.reserved(id, "memory") + reserved.Memory > machine.memory) return "memory";
+    if (load.reserved(id, "processors") + reserved.NanoCpus > machine.cpus * 1e9) return "cpus";
+  }
+  if (recoveryShare !== undefined && spread.count(id) >= recoveryShare) return "recovery-share";
+  return undefined;
+}
+
+/** Describes a node that meets the requirement, as in "a node that has 2 CPUs left to reserve". */
+export function describeRequirement(requirement: Requirement, { service, template }: Demand): string {
+  return {
+    backlog: "is keeping up with its tasks",
+    "host-ports": "has the required host ports available",
+    "replica-limit": `is below the limit of ${service.spec.MaxReplicasPerNode} replicas per node`,
+    memory: `has ${byteSizeText(template.reserved?.Memory ?? 0)} of memory left to reserve`,
+    cpus: `has ${(template.reserved?.NanoCpus ?? 0) / 1e9} CPUs left to reserve`,
+    "recovery-share": "needs another replica yet (waiting up to two minutes for the other nodes to boot)",
+  }[requirement];
 }

@@ -6,13 +6,13 @@ import { mayPersistWrites, sharingKey, sharingTable } from "../model/storage.ts"
 import { acceptsTasks } from "./constraints.ts";
 import { awaitsOrphan, predecessorsOf } from "./cutover.ts";
 import { isFenced } from "./move-fence.ts";
-import { type Demand, unmetRequirement } from "./node-filters.ts";
+import { type Demand, describeRequirement, unmetRequirement } from "./node-filters.ts";
 import type { KnownNode } from "./node-index.ts";
 import { NodeLoad } from "./node-load.ts";
 import { recoveryMs, recoveryShare } from "./recovery.ts";
 import { directoriesOf } from "./replica-data.ts";
 import { ServiceSpread } from "./service-spread.ts";
-import type { ServiceSlot } from "./slot.ts";
+import type { Obstacle, ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 import { whyStuck } from "./unresponsive-nodes.ts";
@@ -59,10 +59,10 @@ export function place(board: TaskBoard): void {
     const node = ranking.best(vacancyOf(slot, task), isMove ? undefined : directories[0]?.node.id)?.id;
     if (node === undefined) {
       const stranded = task.onlyNode === undefined ? whyStranded(slot, task) : undefined;
-      const message = stranded ?? ranking.whyNone() + remedyFor(slot);
+      const { cause, message } = stranded ?? withOrderAdvice(slot, ranking.whyNone());
       if (mayBeRecovering) slot.requeueAt(board.facts.leadsSince + recoveryMs);
       slot.setStatus(task, isMove ? { cannotMove: true } : { message, blockedVersion: service.version });
-      slot.waitsFor += `${task.spec.template} ${message}\n`;
+      slot.waitsFor += `${task.spec.template} ${cause.join(" ")}\n`;
       continue;
     }
     const placed = isMove ? replaceStuck(slot, task, stuck) : task;
@@ -133,14 +133,15 @@ function vacancyOf(slot: ServiceSlot, successor: TaskRecord): Vacancy | undefine
   return { node, load };
 }
 
-function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
+/** Suggests stop-first if the task being replaced may be using what the new one needs. */
+function withOrderAdvice({ cluster, service, wanted }: ServiceSlot, obstacle: Obstacle): Obstacle {
   const isBlocking = (task: TaskRecord) => {
     const node = cluster.node(task.node);
     return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && acceptsTasks(service, node);
   };
-  return rolloutConfig(service).Order === "start-first" && wanted.some(isBlocking)
-    ? ", and the task being replaced is still running. Use --update-order stop-first"
-    : "";
+  if (rolloutConfig(service).Order !== "start-first" || !wanted.some(isBlocking)) return obstacle;
+  const advice = "The task being replaced is still running. Use --update-order stop-first";
+  return { cause: ["start-first", ...obstacle.cause], message: `${obstacle.message}. ${advice}` };
 }
 
 /** A node and its rank. Ranks are compared lexicographically, and lower is better. */
@@ -159,7 +160,7 @@ class Ranking {
   readonly #eligible: readonly KnownNode[];
   /** Ranks only worsen during a pass, so stale entries are updated lazily when they reach the top. */
   readonly #heap = new Heap<Candidate>((a, b) => compareRanks(a.rank, b.rank));
-  #whyNone: string | undefined;
+  #whyNone: Obstacle | undefined;
 
   /** `allowed` limits the ranking to these nodes. */
   constructor(
@@ -211,24 +212,31 @@ class Ranking {
   }
 
   /** Explains why {@link best} found no node. */
-  whyNone(): string {
+  whyNone(): Obstacle {
     this.#whyNone ??= this.#explain();
     return this.#whyNone;
   }
 
-  #explain(): string {
+  #explain(): Obstacle {
     if (this.#inactive !== undefined && this.#eligible.length === 0) {
-      const { hostname, availability } = this.#inactive;
-      return `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
+      const { id, hostname, availability } = this.#inactive;
+      const message = `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
+      return { cause: ["node-inactive", id], message };
     }
     const [first] = this.#eligible.toSorted((a, b) => a.node.number - b.node.number);
-    if (first === undefined) return "no active node satisfies the placement constraints";
-    const unmet = new Set(
-      this.#eligible.filter(isReady).map(({ node }) => unmetRequirement(node, this.#demand)),
-    );
-    if (unmet.size > 0) return `no eligible node ${[...unmet].sort().join(" and ")}`;
-    const { node, status } = first;
-    return `no ready node satisfies the placement constraints: node ${node.hostname} is ${status.state} (${status.reason})`;
+    if (first === undefined)
+      return { cause: ["constraints"], message: "no active node satisfies the placement constraints" };
+    const ready = this.#eligible.filter(isReady);
+    if (ready.length === 0) {
+      const { node, status } = first;
+      const message = `no ready node satisfies the placement constraints: node ${node.hostname} is ${status.state} (${status.reason})`;
+      return { cause: ["node-not-ready", node.id], message };
+    }
+    const unmet = [
+      ...new Set(ready.flatMap(({ node }) => unmetRequirement(node, this.#demand) ?? [])),
+    ].sort();
+    const needs = unmet.map((one) => describeRequirement(one, this.#demand)).sort();
+    return { cause: ["requirements", ...unmet], message: `no eligible node ${needs.join(" and ")}` };
   }
 
   #spreadRank(node: Id): Candidate["rank"] {

@@ -23,7 +23,7 @@ import {
   volumeBindingTable,
 } from "../model/storage.ts";
 import { mayRunOn } from "./constraints.ts";
-import type { ServiceSlot } from "./slot.ts";
+import type { Obstacle, ServiceSlot } from "./slot.ts";
 
 /** Returns the records of where a prepared task will write, except those that are up to date. */
 export function newData({ cluster, service }: ServiceSlot, task: TaskRecord): readonly ReplicaData[] {
@@ -63,13 +63,14 @@ export function describeData({ source, node, target, previousName }: ReplicaData
 }
 
 /** Returns an explanation if a node has reported that a slot's restored binding is out of date. */
-export function whyStale(reader: StoreReader, service: ServiceRecord, slot: number): string | undefined {
+export function whyStale(reader: StoreReader, service: ServiceRecord, slot: number): Obstacle | undefined {
   const stale = localVolumes(service, slot)
     .flatMap(({ name }) => volumeBindingTable.find(reader, "volume", name))
     .find(({ supersededBy }) => supersededBy !== undefined);
   if (stale === undefined) return undefined;
   const [volume, bound, other] = [stale.volume, stale.node.hostname, stale.supersededBy?.hostname];
-  return `the restored backup has volume ${volume} on ${bound}, but ${other} reports a newer copy. If the volume moved there, run weft volume release --node ${bound} --to ${other} ${volume}. Otherwise, run weft volume release --node ${other} --to ${bound} ${volume}`;
+  const message = `the restored backup has volume ${volume} on ${bound}, but ${other} reports a newer copy. If the volume moved there, run weft volume release --node ${bound} --to ${other} ${volume}. Otherwise, run weft volume release --node ${other} --to ${bound} ${volume}`;
+  return { cause: ["stale-binding", volume], message };
 }
 
 /** Returns where a slot last wrote to host directories, which unlike volumes don't bind it to their node. */
@@ -88,11 +89,13 @@ export function whyWithoutData(
   reader: StoreReader,
   service: ServiceRecord,
   slot: number,
-): string | undefined {
+): Obstacle | undefined {
   const own = dataTable.list(reader, volumeBindingKey(service.spec.Name, slot));
   const leftOut = own.find((data) => !mountsData(service, data));
-  if (leftOut !== undefined)
-    return `its latest data is in ${describeData(leftOut)}, which the service no longer mounts. Deploy the current configuration, or start without that data with weft service restart --abandon-data ${service.spec.Name}`;
+  if (leftOut !== undefined) {
+    const message = `its latest data is in ${describeData(leftOut)}, which the service no longer mounts. Deploy the current configuration, or start without that data with weft service restart --abandon-data ${service.spec.Name}`;
+    return { cause: ["unmounted-data", leftOut.source, leftOut.node.id], message };
+  }
 
   const volumes = localVolumes(service, slot);
   if (volumes.length === 0 && !service.spec.Container.Command.Mounts.some(mayPersistWrites)) return undefined;
@@ -102,14 +105,14 @@ export function whyWithoutData(
     .list(reader)
     .filter(({ id }) => awaitsRecovery(reader, id))
     .find((node) => statusOf(reader, node.id).state !== "down" || (!isLocated && mayRunOn(service, node)));
-  if (awaited !== undefined)
-    return `node ${awaited.hostname} has not reported its volumes since the cluster was restored. Bring the node back, or run weft node rm --force ${awaited.hostname}`;
-  return whyStale(reader, service, slot);
+  if (awaited === undefined) return whyStale(reader, service, slot);
+  const message = `node ${awaited.hostname} has not reported its volumes since the cluster was restored. Bring the node back, or run weft node rm --force ${awaited.hostname}`;
+  return { cause: ["unreported-volumes", awaited.id], message };
 }
 
 /** Returns the first reason that {@link whyWithoutData} gives for any of a service's replicas. */
 export function missingData(reader: StoreReader, service: ServiceRecord): string | undefined {
   if (isGlobal(service.spec) || service.spec.Replicas === 0) return undefined;
   const slots = [...new Set([1, ...statefulSlots(service)])];
-  return slots.map((slot) => whyWithoutData(reader, service, slot)).find((reason) => reason !== undefined);
+  return slots.map((slot) => whyWithoutData(reader, service, slot)).find(Boolean)?.message;
 }

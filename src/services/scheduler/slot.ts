@@ -9,6 +9,13 @@ import {
 } from "../model/records.ts";
 import type { ClusterView } from "./cluster-view.ts";
 
+/** Why a task can't be placed. Only users read the message, so rewording it doesn't affect scheduling. */
+export interface Obstacle {
+  /** A code, followed by the volumes, nodes or requirements that it is about. */
+  readonly cause: readonly [code: string, ...subjects: string[]];
+  readonly message: string;
+}
+
 /** A working copy of one replica's tasks during orchestration. Its service may have been removed. */
 export class Slot {
   readonly cluster: ClusterView;
@@ -18,7 +25,7 @@ export class Slot {
   readonly stored: readonly TaskRecord[];
   #tasks: readonly TaskRecord[];
   #due = Number.POSITIVE_INFINITY;
-  /** Why this slot's task is blocked, or empty. Slots with the same reason are retried together. */
+  /** Codes for why this slot's task is blocked, or empty. Slots with the same codes are retried together. */
   waitsFor = "";
 
   constructor(cluster: ClusterView, serviceId: Id, key: SlotKey, stored: readonly TaskRecord[]) {

@@ -21,7 +21,7 @@ import {
 } from "../model/storage.ts";
 import { matches } from "./constraints.ts";
 import { whyWithoutData } from "./replica-data.ts";
-import { isWanted, type ServiceSlot } from "./slot.ts";
+import { isWanted, type Obstacle, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 
 type VolumeUser = Pick<ServiceRecord, "id" | "spec">;
@@ -143,7 +143,7 @@ export function hasItsData(slot: ServiceSlot, task: TaskRecord): boolean {
   return whyBlocked(slot, task) === undefined && locations.filter(isRequired).every((one) => isOn(one, node));
 }
 
-function whyBlocked({ cluster, service }: ServiceSlot, task: TaskRecord): string | undefined {
+function whyBlocked({ cluster, service }: ServiceSlot, task: TaskRecord): Obstacle | undefined {
   return whyWithoutData(cluster.reader, service, task.slot);
 }
 
@@ -222,30 +222,43 @@ function isProjectReleased(reader: StoreReader, { spec }: ServiceRecord): boolea
   return project !== undefined && volumeBindingTable.find(reader, "volume", project.Volume).length === 0;
 }
 
-/** Returns a status message if the task can't run because the node with its data is unavailable. */
-export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
-  const { cluster, service } = slot;
+/** Returns why the task can't run, if its data or the node with its data is unavailable. */
+export function whyStranded(slot: ServiceSlot, task: TaskRecord): Obstacle | undefined {
+  const { cluster } = slot;
   const blocked = whyBlocked(slot, task);
   if (blocked !== undefined) return blocked;
-  if (isProjectReleased(cluster.reader, serviceAsOf(slot, task)))
-    return "the stack's project directory was released. Run weft stack deploy on the manager that has the files";
-  const problemOf = ({ id }: VolumeBinding["node"]) => {
-    const [node, { state, reason }] = [cluster.node(id), cluster.statusOf(id)];
-    if (node === undefined) return "was removed. Rejoin it or restore the volume on another node, then run";
-    if (state !== "ready")
-      return `is ${state} (${reason}). Bring the node back, or leave the data behind with`;
-    if (node.availability !== "active")
-      return `is set to ${node.availability}. Run weft node update --availability active ${uniqueNameOf(node)}, use weft volume move, or leave the data behind with`;
-    if (matches(node, service.spec.Constraints)) return undefined;
-    return "does not match the service's constraints. Fix them or the node's labels, or leave the data behind with";
-  };
-  for (const location of locateVolumes(cluster.reader, serviceAsOf(slot, task), task.slot)) {
-    const problems = location.nodes.map(problemOf);
-    if (problems.includes(undefined)) continue;
-    const node = nodeNames(cluster.reader, { ...location, nodes: location.nodes.slice(0, 1) });
-    return `volume ${location.name} is on node ${node}, which ${problems[0]} weft volume release --node ${node} ${location.name}`;
+  if (isProjectReleased(cluster.reader, serviceAsOf(slot, task))) {
+    const message =
+      "the stack's project directory was released. Run weft stack deploy on the manager that has the files";
+    return { cause: ["project-released"], message };
+  }
+  for (const { name: volume, nodes } of locateVolumes(cluster.reader, serviceAsOf(slot, task), task.slot)) {
+    const problems = nodes.map(({ id }) => nodeProblem(slot, id));
+    const [holder, code] = [nodes[0], problems[0]];
+    if (holder === undefined || code === undefined || problems.includes(undefined)) continue;
+    const [node, { state, reason }] = [cluster.node(holder.id), cluster.statusOf(holder.id)];
+    const name = node === undefined ? holder.hostname : uniqueNameOf(node);
+    const release = `weft volume release --node ${name} ${volume}`;
+    const messages = {
+      removed: `volume ${volume} is on node ${name}, which was removed. Rejoin it or restore the volume on another node, then run ${release}`,
+      "not-ready": `volume ${volume} is on node ${name}, which is ${state} (${reason}). Bring the node back, or leave the data behind with ${release}`,
+      inactive: `volume ${volume} is on node ${name}, which is set to ${node?.availability}. Run weft node update --availability active ${name}, use weft volume move, or leave the data behind with ${release}`,
+      excluded: `volume ${volume} is on node ${name}, which does not match the service's constraints. Fix them or the node's labels, or leave the data behind with ${release}`,
+    };
+    return { cause: [`node-${code}`, holder.id, volume], message: messages[code] };
   }
   return undefined;
+}
+
+type NodeProblem = "removed" | "not-ready" | "inactive" | "excluded";
+
+/** Returns why a node can't run the service's tasks, or undefined if it can. */
+function nodeProblem({ cluster, service }: ServiceSlot, id: Id): NodeProblem | undefined {
+  const node = cluster.node(id);
+  if (node === undefined) return "removed";
+  if (cluster.statusOf(id).state !== "ready") return "not-ready";
+  if (node.availability !== "active") return "inactive";
+  return matches(node, service.spec.Constraints) ? undefined : "excluded";
 }
 
 /** Returns the task's volumes that are bound to `node` and so must already exist there. */

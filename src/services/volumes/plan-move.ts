@@ -9,7 +9,7 @@ import { mayBeRunning, type ServiceRecord, serviceTable } from "../model/records
 import { localVolumes, statefulSlots, volumeBindingTable } from "../model/storage.ts";
 import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
 import { matches } from "../scheduler/constraints.ts";
-import { unmetRequirement } from "../scheduler/node-filters.ts";
+import { describeRequirement, unmetRequirement } from "../scheduler/node-filters.ts";
 import { NodeLoad } from "../scheduler/node-load.ts";
 import { templateOf } from "../scheduler/task-template.ts";
 import { assertUnused, callOn, inspectOn } from "./protocol.ts";
@@ -124,8 +124,12 @@ export function checkPlacement(
     const template = templateOf(service, []);
     const tasks = index.tasksOf(service.id).filter(({ spec }) => spec.desiredState === "running");
     const spread = { count: () => tasks.filter(({ node }) => node === id).length };
-    const unmet = unmetRequirement(target, { service, template, load, spread });
-    if (unmet !== undefined) throw conflict(`service ${Name} needs a node that ${unmet}, unlike ${hostname}`);
+    const demand = { service, template, load, spread };
+    const unmet = unmetRequirement(target, demand);
+    if (unmet !== undefined)
+      throw conflict(
+        `service ${Name} needs a node that ${describeRequirement(unmet, demand)}, unlike ${hostname}`,
+      );
     const task = tasks.findLast((one) => one.slot === slot);
     if (task !== undefined) load.count({ ...task, node: id }, template, 1);
   }

@@ -55,7 +55,7 @@ for (const [remedy, more] of Object.entries({
       await world.run(2000);
       await world.put(changed);
       await world.run(5000);
-      assert.match(problemsOf(world).join(), /host ports available, .*\. Use --update-order stop-first$/);
+      assert.match(problemsOf(world).join(), /host ports available\. .*\. Use --update-order stop-first$/);
 
       await world.put({ Update: { Order: "stop-first" }, ...more });
       world.onStep = () => assert.deepEqual(problemsOf(world), []); // would fail a waiting CLI

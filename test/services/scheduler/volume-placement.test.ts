@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { NodeRecord } from "../../../src/cluster/index.ts";
 import { type Claim, volumeBindingTable } from "../../../src/services/model/storage.ts";
+import { WorkQueue } from "../../../src/services/scheduler/work-queue.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 import { nfs, nodeAt, placementOf, problemsOf, specWith, volume } from "../manager/stateful-world.ts";
 
@@ -52,6 +54,26 @@ for (const [what, disrupt] of Object.entries(disruptions))
       assert.equal(placementOf(world), Replicas === 1 ? "web.1@2" : "web.1@2 web.2@2", name);
     }
   });
+
+test("retries a stranded task by the cause of its wait, however the message is worded", async (t) => {
+  const world = await worldOf(1);
+  await world.services.create(specWith("web", [volume()]));
+  await world.run(2000);
+  const track = t.mock.method(WorkQueue.prototype, "track");
+  const after = async (fields: Partial<NodeRecord>) => {
+    await world.changeNode(nodeAt(world, 1), fields);
+    await world.run(5000);
+    const slots = track.mock.calls.map(({ arguments: [slot] }) => slot);
+    return { message: problemsOf(world), key: slots.findLast(({ key }) => key === 1)?.waitsFor };
+  };
+  const drained = await after({ availability: "drain" });
+  const renamed = await after({ hostname: "renamed" });
+  assert.notEqual(renamed.message, drained.message);
+  assert.equal(renamed.key, drained.key);
+
+  world.silent.add(nodeAt(world, 1).id);
+  assert.notEqual((await after({})).key, drained.key);
+});
 
 test("pins a writable local volume to the node where a replica first starts", async () => {
   for (const [mount, fields, fault, count] of [
