@@ -2,6 +2,9 @@
  * weft implements Docker's Container Network Model for Linux as a library. Use a {@link Controller} to create
  * networks, endpoints and sandboxes, and a {@link Launcher} to run processes in sandboxes.
  *
+ * Stored records, the launcher and the driver interface are tagged as experimental, and may change in any
+ * release.
+ *
  * @module weft
  */
 

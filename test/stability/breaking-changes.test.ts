@@ -12,6 +12,15 @@ interface Link { mtu: number; state: "up" | "down"; parent?: Link }
 export declare function open(options: Options): Promise<Link>;
 export declare abstract class Base { abstract plan(network: { id: string }): void; protected helper(): void }
 export type Name = string;
+/** @experimental */
+export interface Stored { revision: number }
+/** @experimental */
+export declare function launch(): void;
+export declare class Handle {
+  /** @experimental */
+  dump(): string;
+  stored(): Stored;
+}
 export {};
 `;
 
@@ -26,6 +35,12 @@ const cases: readonly (readonly [from: string, to: string, ...expected: string[]
   ["id: string", "id: string; name: string"],
   ["options: Options", "options: Options, signal?: AbortSignal"],
   ["protected helper", "other"],
+  ["revision: number", "generation: string"],
+  ["Stored", "Saved"],
+  ["function launch", "function spawn"],
+  ["dump(): string", "print(depth: number): void"],
+  ["stored()", "saved()", "Handle.result.stored was removed", "Handle.stored was removed"],
+  ["export type Name", "/** @experimental */ export type Name", "Name was removed"],
   ["function open", "function start", "open was removed"],
   ["export type Name", "type Name", "Name was removed"],
   ["mode?", "kind?", "open.arg0.mode was removed"],

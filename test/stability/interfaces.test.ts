@@ -34,6 +34,13 @@ for (const [name, from, to, expected] of [
     assert.match(breakingChanges(surfaces[name], changed).join("\n"), expected);
   });
 
+test("the library's stable interface excludes stored records, the launcher and drivers", () => {
+  const promised = JSON.stringify(surfaces.library).match(
+    /"(\w+Record|Launcher|Driver|NativeDriver|IpamDriver|extraDrivers|\w+Object|(Network|Sandbox)\.info)"/g,
+  );
+  assert.equal(promised, null);
+});
+
 test("the library does not expose the daemon's internals", () => {
   const exposed = JSON.stringify(surfaces.library).match(
     /"(assemble|openDeps|ControllerDeps|CnmContext|Kernel|TcPrograms)"/g,

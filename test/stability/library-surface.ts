@@ -1,5 +1,6 @@
 // Describes the types that users of the npm package see, by asking the compiler to resolve its declarations.
-// Those omit members tagged as internal, because tsconfig.json sets `stripInternal`.
+// Those omit members tagged as internal, because tsconfig.json sets `stripInternal`. Exports and members
+// tagged as experimental are published but may change, so the description leaves them out too.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -18,9 +19,6 @@ import {
 } from "typescript/unstable/sync";
 import { repositoryDir } from "../support/fixture-file.ts";
 import { type Field, objectOf, type Shape, type Surface } from "./breaking-changes.ts";
-
-/** Parts of a plan that only the built-in drivers need, which docs/reference/stability.md excludes. */
-const unstableTypes = /^(AcceptRule|BridgeNetfilter|FastPath|Ipsec|Nft|Resource|Wireguard)\w*Object$|Effect$/;
 
 /** Describes `weft` and `weft/client`. */
 export function librarySurfaces(): Readonly<Record<"library" | "client", Surface>> {
@@ -78,8 +76,8 @@ class TypeReader {
     for (const symbol of checker
       .getExportsOfModule(module)
       .toSorted((a, b) => a.name.localeCompare(b.name))) {
-      const target = symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
-      if (target.flags & SymbolFlags.Type)
+      const target = this.#resolve(symbol);
+      if (target.flags & SymbolFlags.Type && !this.#isExperimental(target))
         types[symbol.name] = this.#shape(checker.getDeclaredTypeOfSymbol(target), symbol.name);
     }
     const { properties: values = {} } = this.#object(
@@ -96,8 +94,8 @@ class TypeReader {
     if (known !== undefined) return known;
     if (type.flags & (TypeFlags.Any | TypeFlags.Unknown | TypeFlags.Void)) return {};
     if (type.isLiteralType()) return { type: typeof type.value, const: String(type.value) };
-    if (unstableTypes.test((type.getAliasSymbol() ?? type.getSymbol())?.name ?? ""))
-      return { type: "object" };
+    const declared = type.getAliasSymbol() ?? type.getSymbol();
+    if (declared && this.#isExperimental(declared)) return { type: "object" };
     if (type.isTypeParameter()) return { type: "generic" };
     if (type.isUnionType())
       return this.#define(type, path, (name) => ({
@@ -139,7 +137,9 @@ class TypeReader {
 
   #object(type: Type, path: string): Shape {
     const checker = this.#checker;
-    const members = checker.getPropertiesOfType(type).filter(isPublic);
+    const members = checker
+      .getPropertiesOfType(type)
+      .filter((member) => isPublic(member) && !this.#isExperimental(member));
     const abstract = members
       .filter((member) => modifiersOf(member) & ModifierFlags.Abstract)
       .map(({ name }) => name);
@@ -175,6 +175,16 @@ class TypeReader {
     });
     const returns = this.#shape(this.#checker.getReturnTypeOfSignature(signature), `${path}.result`);
     return { type: "function", parameters: objectOf(parameters), returns };
+  }
+
+  /** Follows a re-export to its declaration. */
+  #resolve(symbol: TsSymbol): TsSymbol {
+    return symbol.flags & SymbolFlags.Alias ? this.#checker.getAliasedSymbol(symbol) : symbol;
+  }
+
+  #isExperimental(symbol: TsSymbol): boolean {
+    const tags = this.#checker.getJsDocTagsOfSymbol(this.#resolve(symbol));
+    return tags.some(({ name }) => name === "experimental");
   }
 }
 

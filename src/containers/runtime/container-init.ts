@@ -1,6 +1,7 @@
 import type { Id } from "../../core/index.ts";
 import type { Sandbox, SandboxRecord } from "../../network/cnm/index.ts";
 
+/** A file system to mount in a container. @experimental */
 export type MountInit =
   | {
       readonly type: "bind";
@@ -67,7 +68,7 @@ export interface CapabilityInit {
 /** The namespaces a sandbox uses. Default: its own network namespace and the host user namespace. */
 export type SandboxNamespaces = Partial<Pick<SandboxRecord, "hostNetns" | "externalNetns" | "userNamespace">>;
 
-/** A container's configuration: its command, network sandbox and restrictions. */
+/** A container's configuration: its command, network sandbox and restrictions. @experimental */
 export interface ContainerInit {
   /** The container ID. Default: randomly generated. */
   readonly id?: Id;

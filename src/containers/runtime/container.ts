@@ -3,6 +3,7 @@ import { type ProcessIdentity, processState } from "./process-identity.ts";
 import { isFatalSignal, nonFatal } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
 
+/** Options for stopping a container. @experimental */
 export interface StopOptions {
   /** Grace period between the stop signal and SIGKILL. Pass Infinity to never send SIGKILL. */
   readonly graceMs: number;
@@ -12,7 +13,7 @@ export interface StopOptions {
   readonly abort?: AbortSignal;
 }
 
-/** A handle to a created or running container. */
+/** A handle to a created or running container. @experimental */
 export interface Container {
   readonly id: Id;
   /** The container's PID 1. */

@@ -36,6 +36,7 @@ import { startError } from "./start-error.ts";
 
 const run = promisify(execFile);
 
+/** Options for a {@link Launcher}. @experimental */
 export interface LauncherOptions {
   /** The data directory of the controller that owns the containers' sandboxes. */
   readonly root: string;
@@ -45,7 +46,7 @@ export interface LauncherOptions {
   readonly onLogError?: (error: unknown) => void;
 }
 
-/** The state of a container created by a previous weft process. */
+/** The state of a container created by a previous weft process. @experimental */
 export type FoundContainer =
   | { readonly state: "running"; readonly container: Container }
   /** `status` is the exit code, or null if unknown. */
@@ -68,6 +69,7 @@ const maxRuntimeCalls = 2 * availableParallelism();
  * Layout under the controller's data directory:
  * - `containers/ID`: the container's config, log, writable layers and anonymous volumes.
  * - `run/`: exit codes, OCI runtime state and per-container marker files. A tmpfs, so a reboot clears it.
+ * @experimental
  */
 export class Launcher {
   readonly #containers: string;

@@ -3,7 +3,7 @@ import { type FileHandle, open, stat } from "node:fs/promises";
 import { basename, dirname } from "node:path";
 import { logGenerations } from "./log-rotation.ts";
 
-/** Selects the part of a log to read. */
+/** Selects the part of a log to read. @experimental */
 export interface LogOptions {
   /** Number of lines to read from the end of the log. Default: all. */
   readonly tail?: number | undefined;
@@ -29,6 +29,7 @@ const newline = 0x0a;
  *
  * Yields whole lines, starting with the oldest rotated file, and follows the log across rotations. Throws
  * ENOENT if there is no log.
+ * @experimental
  */
 export async function* readLog(path: string, options: LogOptions = {}): AsyncGenerator<Buffer, void> {
   const { tail, since, until, follow = false, signal } = options;

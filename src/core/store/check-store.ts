@@ -13,7 +13,7 @@ import { migrationsFrom } from "./schema.ts";
 
 const timeoutMs = 600_000;
 
-/** Summary of a store that passed the integrity check. */
+/** Summary of a store that passed the integrity check. @experimental */
 export interface CheckedStore {
   /** The store's schema version. Older stores are migrated on open. */
   readonly schema: number;

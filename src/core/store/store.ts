@@ -6,6 +6,7 @@ export type StoreKey = string;
 /** Any JSON-serializable value. Values read from the store may be shared, so do not mutate them. */
 export type StoreValue = unknown;
 
+/** A key and its value. @experimental */
 export interface StoreEntry {
   readonly key: StoreKey;
   readonly value: StoreValue;
@@ -24,14 +25,17 @@ export interface StoreChange {
   readonly writes: readonly StoreWrite[];
 }
 
-/** A consistent view of the store. */
+/** A consistent view of the store. @experimental */
 export interface StoreReader {
   get(key: StoreKey): StoreValue | undefined;
   /** Returns all entries whose keys begin with `prefix`, in key order. */
   range(prefix: string): Iterable<StoreEntry>;
 }
 
-/** A read-write view that sees its own writes. Invalid once the transaction callback returns. */
+/**
+ * A read-write view that sees its own writes. Invalid once the transaction callback returns.
+ * @experimental
+ */
 export interface Transaction extends StoreReader {
   put(key: StoreKey, value: StoreValue): void;
   /** Deletes `key`. Returns false if it did not exist. */

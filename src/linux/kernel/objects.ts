@@ -109,6 +109,7 @@ export interface VethPeer {
  *
  * - `adopted`: the link must already exist. weft never modifies or deletes it.
  * - `moved`: weft moves the host link named `from` into the namespace, and moves it back on teardown.
+ * @experimental
  */
 export interface LinkObject {
   readonly kind: "link";
@@ -420,7 +421,7 @@ export interface AcceptRuleObject {
   readonly misplaced?: true;
 }
 
-/** Any object that a plan can contain and that a `Kernel` can read and write. */
+/** Any object that a plan can contain and that a `Kernel` can read and write. @experimental */
 export type KernelObject =
   | NetnsObject
   | FileObject

@@ -29,7 +29,7 @@ export interface ResourceObject {
 /** Any object that a plan can contain. */
 export type PlannedObject = KernelObject | ResourceObject;
 
-/** A desired object and the side effects of creating and removing it. */
+/** A desired object and the side effects of creating and removing it. @experimental */
 export interface Wanted {
   readonly object: PlannedObject;
   /** Effects to run after the object is created or changed. */

@@ -28,9 +28,9 @@ export interface ControllerOptions {
   readonly root: string;
   /** The built-in drivers to enable. Default: all. */
   readonly drivers?: { readonly [Name in NativeDriverName]?: NativeDriverSettings };
-  /** Custom network drivers supplied by the application. */
+  /** Custom network drivers supplied by the application. @experimental */
   readonly extraDrivers?: readonly Driver[];
-  /** Custom IPAM drivers, in addition to `default` and `null`. */
+  /** Custom IPAM drivers, in addition to `default` and `null`. @experimental */
   readonly extraIpamDrivers?: readonly IpamDriver[];
   /**
    * Pools to allocate subnets from. Default: Docker's 31 networks (moby:

@@ -358,7 +358,10 @@ export class Controller {
     return this.#context.facts.features();
   }
 
-  /** Returns a store namespace for application data (see {@link AppRecords}). Throws INVALID_NAME. */
+  /**
+   * Returns a store namespace for application data (see {@link AppRecords}). Throws INVALID_NAME.
+   * @experimental
+   */
   own(name: string): AppRecords {
     return new AppRecords(this.#context.store, this.#context.operations, name);
   }
@@ -366,6 +369,7 @@ export class Controller {
   /**
    * Writes a consistent snapshot of all records to a new file (mode 0600) for {@link restoreRecords}. Throws
    * FILE_EXISTS, DISK_FULL or STORE, leaving no partial file.
+   * @experimental
    */
   backup(file: string): Promise<void> {
     return this.#run(() => this.#context.store.backup(file), "backup");

@@ -16,7 +16,7 @@ import type { DriverState, JoinResult, RemoteEndpoint, TableEntry } from "./resu
 /** Driver options, keyed by full name, such as `com.docker.network.bridge.name`. */
 export type DriverOptions = Readonly<Record<string, string>>;
 
-/** What a driver supports and what it needs from weft. */
+/** What a driver supports and what it needs from weft. @experimental */
 export interface DriverCapabilities {
   /** Whether the driver's networks are local to one host or span the cluster. */
   readonly scope: "local" | "global";
@@ -37,7 +37,7 @@ export interface DriverCapabilities {
   readonly imperative: boolean;
 }
 
-/** A network's address pool, with its reserved gateway and auxiliary addresses. */
+/** A network's address pool, with its reserved gateway and auxiliary addresses. @experimental */
 export interface DriverPool {
   readonly family: Family;
   /** The IPAM address space that the pool belongs to. */
@@ -47,7 +47,7 @@ export interface DriverPool {
   readonly auxAddresses: Readonly<Record<string, InterfaceAddress>>;
 }
 
-/** A network, as drivers see it. */
+/** A network, as drivers see it. @experimental */
 export interface DriverNetwork {
   readonly id: Id;
   readonly name: string;
@@ -62,7 +62,7 @@ export interface DriverNetwork {
   readonly driverState: DriverState;
 }
 
-/** An endpoint, as drivers see it. */
+/** An endpoint, as drivers see it. @experimental */
 export interface DriverEndpoint {
   readonly id: Id;
   readonly name: string;
@@ -76,12 +76,16 @@ export interface DriverEndpoint {
   readonly ports?: readonly PortSpec[] | undefined;
 }
 
-/** Addresses that the driver assigned to an endpoint. It may only fill in those weft left unset. */
+/**
+ * Addresses that the driver assigned to an endpoint. It may only fill in those weft left unset.
+ * @experimental
+ */
 export interface EndpointResult {
   readonly addresses?: readonly InterfaceAddress[];
   readonly macAddress?: MacAddress;
 }
 
+/** A node, as reported to a multi-host driver. @experimental */
 export interface ClusterHost {
   /** The host's data path address for multi-host networks. */
   readonly address: IpAddress;
@@ -89,7 +93,7 @@ export interface ClusterHost {
   readonly isSelf: boolean;
 }
 
-/** The sandbox that an endpoint joins, and the endpoint's interface in it. */
+/** The sandbox that an endpoint joins, and the endpoint's interface in it. @experimental */
 export interface DriverJoin {
   readonly sandboxId: Id;
   readonly netns: NetnsRef;
@@ -99,14 +103,14 @@ export interface DriverJoin {
   readonly publishes: boolean;
 }
 
-/** A published port as seen at the sandbox's own IP address, without NAT. */
+/** A published port as seen at the sandbox's own IP address, without NAT. @experimental */
 export interface OpenPort {
   readonly address: IpAddress;
   readonly protocol: PortProtocol;
   readonly port: number;
 }
 
-/** How a network publishes ports, per address family. */
+/** How a network publishes ports, per address family. @experimental */
 export interface Publishing {
   /**
    * - `nat`: weft reserves a host port and forwards it to the sandbox.
@@ -118,7 +122,7 @@ export interface Publishing {
   readonly hostAddress?: IpAddress | undefined;
 }
 
-/** The ports that a sandbox publishes through one endpoint. */
+/** The ports that a sandbox publishes through one endpoint. @experimental */
 export interface EndpointPorts {
   /** Host ports that are DNATed to the endpoint's addresses. */
   readonly translated: readonly PublishedPort[];
@@ -155,7 +159,7 @@ export interface HostAddresses {
   readonly addresses: readonly IpAddress[];
 }
 
-/** Driver requirements that affect address allocation for a network. */
+/** Driver requirements that affect address allocation for a network. @experimental */
 export interface AddressingNeeds {
   /** Address families that get no gateway address unless the user specifies one. */
   readonly skipGateway: readonly Family[];
@@ -170,6 +174,7 @@ export interface AddressingNeeds {
  * A native driver's methods only validate and return results, whereas a plugin's methods modify the host.
  * Results are stored in the records. {@link planNetwork} and {@link planEndpoint} depend only on records, so
  * they produce the same plans after a restart.
+ * @experimental
  */
 export interface Driver extends DriverChanges {
   readonly name: string;
@@ -279,7 +284,10 @@ export interface DriverChanges {
   discover?(hosts: readonly ClusterHost[]): Promise<void>;
 }
 
-/** Implemented by drivers whose networks can attach to a physical segment. All methods are pure. */
+/**
+ * Implemented by drivers whose networks can attach to a physical segment. All methods are pure.
+ * @experimental
+ */
 export interface DriverUnderlay {
   /** Returns the network's attachment to a physical segment, if any. */
   of(network: DriverNetwork): Underlay | undefined;
@@ -289,7 +297,7 @@ export interface DriverUnderlay {
   hostAddresses?(network: DriverNetwork): HostAddresses | undefined;
 }
 
-/** Implemented by drivers that let weft handle port publishing. All methods are pure. */
+/** Implemented by drivers that let weft handle port publishing. All methods are pure. @experimental */
 export interface DriverPorts {
   publishing(network: DriverNetwork): Publishing;
   /** Plans the objects for an endpoint's published ports. */
@@ -331,6 +339,7 @@ export interface DriverCluster {
 /**
  * Implemented by drivers that share tables over gossip. Entries are replicated to every host with an endpoint
  * on the network. Both methods are pure, so their results are reconciled like any other plan.
+ * @experimental
  */
 export interface DriverTables {
   /** Returns the entries to publish while an endpoint is joined. Endpoints may share an entry. */

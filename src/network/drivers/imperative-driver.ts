@@ -16,6 +16,7 @@ import type { DriverState, JoinResult } from "./results.ts";
  * Base class for drivers that modify the host directly, such as out-of-process plugins. The driver creates a
  * link in the host namespace and returns its name from {@link Driver.join}. weft moves the link into the
  * sandbox, assigns the endpoint's addresses, and moves it back before calling {@link Driver.leave}.
+ * @experimental
  */
 export abstract class ImperativeDriver implements Driver {
   abstract readonly name: string;

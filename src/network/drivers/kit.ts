@@ -3,7 +3,10 @@ import { floodMac, hostNetns } from "../../linux/kernel/index.ts";
 import { ImperativeDriver } from "./imperative-driver.ts";
 import { NativeDriver } from "./native-driver.ts";
 
-/** The API passed to custom drivers. They can't import weft, whose native code loads only once. */
+/**
+ * The API passed to custom drivers. They can't import weft, whose native code loads only once.
+ * @experimental
+ */
 export const driverKit = {
   NativeDriver,
   ImperativeDriver,
@@ -15,4 +18,5 @@ export const driverKit = {
   parseMac,
   parsePrefix,
 } as const;
+/** The type of {@link driverKit}. @experimental */
 export type DriverKit = typeof driverKit;

@@ -13,6 +13,7 @@ import type { DriverState, JoinResult } from "./results.ts";
 /**
  * Base class for in-process drivers, which never modify the host directly. They compute the desired kernel
  * objects from stored records, and the reconciler applies them.
+ * @experimental
  */
 export abstract class NativeDriver implements Driver {
   abstract readonly name: string;

@@ -13,7 +13,7 @@ import {
   recordOf,
 } from "../../core/store/index.ts";
 
-/** Driver-specific JSON returned by createNetwork, typically a snapshot of host settings. */
+/** Driver-specific JSON returned by createNetwork, typically a snapshot of host settings. @experimental */
 export const DriverState = mapOf(z.unknown());
 export type DriverState = z.infer<typeof DriverState>;
 
@@ -40,6 +40,7 @@ const StaticRoute = recordOf({
   gateway: AddressText.optional(),
 });
 
+/** What a driver returns when an endpoint joins a sandbox. @experimental */
 export const JoinResult = recordOf({
   /** Host link for weft to move into the sandbox. Unset if the plan creates the link in the sandbox. */
   link: z.string().optional(),
@@ -73,7 +74,7 @@ export const RemoteEndpoint = recordOf({
 });
 export type RemoteEndpoint = z.infer<typeof RemoteEndpoint>;
 
-/** A key-value entry that a driver shares over gossip. Keys are scoped per host. */
+/** A key-value entry that a driver shares over gossip. Keys are scoped per host. @experimental */
 export const TableEntry = recordOf({
   table: z.string().max(255),
   key: z.string().max(255),

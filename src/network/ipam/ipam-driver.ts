@@ -65,6 +65,7 @@ export interface AddressLease {
  * Allocates pools and addresses. Implemented by the built-in driver, the null driver and out-of-process
  * plugins. The methods mirror Docker's IPAM plugin protocol. Every implementation must pass
  * test/network/ipam/ipam-compliance.ts.
+ * @experimental
  */
 export interface IpamDriver {
   readonly name: string;

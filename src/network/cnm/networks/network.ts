@@ -42,7 +42,7 @@ export class Network {
     this.driver = driver;
   }
 
-  /** Returns the stored record: user options and allocated resources. */
+  /** Returns the stored record: user options and allocated resources. @experimental */
   info(): NetworkRecord {
     return networkOf(this.#context, this.id);
   }

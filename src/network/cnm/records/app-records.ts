@@ -17,6 +17,7 @@ export const appPrefix = (name: string) => `own/${name}/`;
  * Application data stored under a key prefix in the controller's store. It is backed up and purged along with
  * the controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
  * characters.
+ * @experimental
  */
 export class AppRecords implements StoreReader {
   readonly #records: DirStore;

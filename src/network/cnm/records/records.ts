@@ -29,7 +29,7 @@ const LifeState = z.enum(["draft", "creating", "ready", "deleting"]);
 const BridgeSettings = mapOf(z.union([z.string(), z.number(), z.boolean()]));
 export type BridgeSettings = z.infer<typeof BridgeSettings>;
 
-/** A stored network: user options and allocated resources. */
+/** A stored network: user options and allocated resources. @experimental */
 export const NetworkRecord = recordOf({
   id: IdText,
   name: z.string(),
@@ -132,7 +132,7 @@ const endpointFields = {
   options: mapOf(z.string()),
 };
 
-/** A stored endpoint, which attaches one sandbox to a network. endpoint-state.ts explains the states. */
+/** A stored endpoint, which attaches one sandbox to a network. endpoint-state.ts explains the states. @experimental */
 export const EndpointRecord = z.discriminatedUnion("state", [
   recordOf({
     ...endpointFields,
@@ -218,7 +218,7 @@ const HostEntry = recordOf({
 });
 export type HostEntry = z.infer<typeof HostEntry>;
 
-/** A stored sandbox: one container's network namespace and network config files. */
+/** A stored sandbox: one container's network namespace and network config files. @experimental */
 export const SandboxRecord = recordOf({
   id: IdText,
   containerId: z.string(),

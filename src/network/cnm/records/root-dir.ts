@@ -128,6 +128,7 @@ function lockNamespace(netnsPath: string): number {
 /**
  * Validates all records in a root directory or backup file. Read-only, so it is safe while a controller is
  * running. Throws SCHEMA_NEWER, or STORE with recovery advice.
+ * @experimental
  */
 export function checkRecords(
   where: { readonly root: string } | { readonly backup: string },
@@ -144,6 +145,7 @@ export function hasRecords(root: string): boolean {
  * Restores a root directory's records from a backup. The next controller to open it reconciles the host with
  * them. The old database is kept as `store/data.mdb.previous`. Throws CONTROLLER_RUNNING, STORE, SCHEMA_NEWER
  * or DISK_FULL without changing anything.
+ * @experimental
  */
 export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {
   const paths = new RootPaths(root);

@@ -44,7 +44,7 @@ export class Sandbox {
     return this.#context.tables.sandboxes.get(this.id)?.containerId ?? this.#initialName;
   }
 
-  /** Returns the sandbox's record. Throws SANDBOX_NOT_FOUND. */
+  /** Returns the sandbox's record. Throws SANDBOX_NOT_FOUND. @experimental */
   info(): SandboxRecord {
     return sandboxOf(this.#context, this.id);
   }

@@ -15,7 +15,10 @@ export interface ParentRequest {
   readonly spec?: MacvlanSpec | IpvlanSpec | undefined;
 }
 
-/** How a network uses its parent interface. The kernel allows only one of these uses per link. */
+/**
+ * How a network uses its parent interface. The kernel allows only one of these uses per link.
+ * @experimental
+ */
 export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port";
 
 /** A VLAN subinterface that weft creates on demand and deletes once no network uses it. */
@@ -56,7 +59,7 @@ export type DummyParent = z.infer<typeof DummyParent>;
 export const ParentState = z.discriminatedUnion("origin", [VlanParent, AdoptedParent, DummyParent]);
 export type ParentState = z.infer<typeof ParentState>;
 
-/** A network that uses a parent interface. Networks that are being deleted still count. */
+/** A network that uses a parent interface. Networks that are being deleted still count. @experimental */
 export interface ParentUser {
   /** The network name. */
   readonly network: string;
