@@ -1,8 +1,8 @@
 // Draws docs/images/performance.svg from the summary table in docs/performance.md. --check verifies it instead.
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
+import { writeOrCheck } from "./generated-file.mjs";
 
 const page = readFileSync(new URL("../docs/performance.md", import.meta.url), "utf8");
-const file = new URL("../docs/images/performance.svg", import.meta.url);
 const colors = { Faster: "#0969da", Similar: "#8c959f", Slower: "#bc4c00" };
 
 const numberIn = (cell) => Number.parseFloat(cell.replaceAll(",", ""));
@@ -39,8 +39,4 @@ ${[...grid, ...bars].join("\n")}
 </svg>
 `;
 
-if (!process.argv.includes("--check")) writeFileSync(file, svg);
-else if (readFileSync(file, "utf8") !== svg) {
-  console.error("docs/images/performance.svg is out of date. Run npm run chart");
-  process.exit(1);
-}
+writeOrCheck("chart", "docs/images/performance.svg", svg);

@@ -1,24 +1,19 @@
-// Generates the command reference in docs/reference/cli.md from each command's --help output:
-//  node scripts/write-cli-docs.mjs           run after a build
-//  node scripts/write-cli-docs.mjs --check   fail if the page is out of date
+// Generates the command reference in docs/reference/cli.md from each command's --help output. --check verifies
+// it instead.
 import { execFileSync } from "node:child_process";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
+import { writeOrCheck } from "./generated-file.mjs";
 
 const page = new URL("../docs/reference/cli.md", import.meta.url);
 const program = new URL("../dist/bundle/main.cjs", import.meta.url).pathname;
-const marker = "<!-- What follows is made by `npm run cli-docs`. -->\n";
+const marker = "<!-- What follows is made by `npm run generate cli-docs`. -->\n";
 
 const helps = new Map();
 
 const written = readFileSync(page, "utf8");
 const prose = written.slice(0, written.indexOf(marker) + marker.length);
 const text = `${prose}\n${commandsBelow([]).map(section).join("\n")}`;
-if (process.argv.includes("--check")) {
-  if (text !== written) {
-    console.error("docs/reference/cli.md is out of date. Run `npm run cli-docs`");
-    process.exit(1);
-  }
-} else writeFileSync(page, text);
+writeOrCheck("cli-docs", "docs/reference/cli.md", text);
 
 function section(path) {
   const help = helpOf(path).replace(/^Usage: .*\n\n/, "");

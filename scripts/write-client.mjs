@@ -1,18 +1,18 @@
 // Generates src/api/client/weft-client.ts from the daemon's routes; --check verifies it instead. The client
 // can't import the routes at runtime, because loading zod and hono would slow CLI startup.
 import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { z } from "zod";
 import { FiltersParam, Tail } from "../dist/src/api/http/route.js";
 import { routes } from "../dist/src/api/http/routes/index.js";
 import * as schemas from "../dist/src/api/schema/index.js";
+import { writeOrCheck } from "./generated-file.mjs";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const path = "src/api/client/weft-client.ts";
 const schemaNames = new Map(Object.entries(schemas).map(([name, schema]) => [schema, `api.${name}`]));
 
-const text = formatted(`// Generated from src/api/http/routes by \`npm run openapi\`. Do not edit.
+const text = formatted(`// Generated from src/api/http/routes by \`npm run generate openapi\`. Do not edit.
 import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import type * as api from "../schema/index.ts";
@@ -33,11 +33,7 @@ ${routes.map(methodOf).join("\n")}
 }
 `);
 
-if (!process.argv.includes("--check")) writeFileSync(root + path, text);
-else if (!existsSync(root + path) || readFileSync(root + path, "utf8") !== text) {
-  console.error(`${path} is out of date. Run npm run openapi`);
-  process.exit(1);
-}
+writeOrCheck("openapi", path, text);
 
 function methodOf(route) {
   const parameters = parametersOf(route);

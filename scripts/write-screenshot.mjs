@@ -1,4 +1,4 @@
-// Captures docs/images/map.png from a live lab with Chromium. Run as root: npm run screenshot
+// Captures docs/images/map.png from a live lab with Chromium. Run as root: npm run generate screenshot
 import { join } from "node:path";
 import { startLabShop } from "../dist/examples/demo/lab-shop.js";
 import { Shell } from "../dist/examples/demo/shell.js";

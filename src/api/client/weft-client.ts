@@ -1,4 +1,4 @@
-// Generated from src/api/http/routes by `npm run openapi`. Do not edit.
+// Generated from src/api/http/routes by `npm run generate openapi`. Do not edit.
 import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import type * as api from "../schema/index.ts";
