@@ -1,5 +1,5 @@
 // The cluster core handles nodes, identity and networks. Everything else plugs in as a `ClusterFeature`. See
-// CONTRIBUTING.md for an example.
+// docs/contributing/cluster-features.md for an example.
 
 import type { Clock, Id, Job, JobSchedule, Jobs, Random, Unsubscribe } from "../core/index.ts";
 import type { Store, StoreReader } from "../core/store/index.ts";

@@ -1,4 +1,5 @@
-// The CONTRIBUTING.md example: nodes post notes, every node receives them, and the leader expires them.
+// The example in docs/contributing/cluster-features.md: nodes post notes, every node receives them, and
+// the leader expires them.
 import { z } from "zod";
 import { type ClusterFeature, ClusterTable, nodeRoute } from "../../src/cluster/index.ts";
 import { recordOf } from "../../src/core/store/index.ts";

@@ -87,10 +87,14 @@ test("rejects two cluster extensions that use the same key prefix in the store",
   assert.throws(() => tablesWith([noteFeature, noteFeature]), /duplicate table prefix notes\//);
 });
 
-test("the example in CONTRIBUTING.md matches example-feature.ts", () => {
+test("the example in the docs matches example-feature.ts", () => {
   const read = (path: string) => readFileSync(join(repositoryDir(), path), "utf8");
   const example = read("test/cluster/example-feature.ts");
-  assert.ok(read("CONTRIBUTING.md").includes(example.slice(example.indexOf("const lifetimeMs"))));
+  assert.ok(
+    read("docs/contributing/cluster-features.md").includes(
+      example.slice(example.indexOf("const lifetimeMs")),
+    ),
+  );
 });
 
 test("the code in src/cluster does not reference the service orchestration layer", () => {

@@ -7,7 +7,7 @@ import { type KernelNeed, unmetNeeds } from "./kernel-needs.ts";
  *     needsKernel("802.1Q", "ipvlan");
  *
  * scripts/test.mjs parses the call without running the file. If the local kernel is missing a feature, the
- * file runs in a VM with Debian's kernel (CONTRIBUTING.md, "Tests that need kernel features").
+ * file runs in a VM with Debian's kernel (see docs/contributing/testing.md).
  */
 export function needsKernel(...names: readonly KernelNeed[]): void {
   const missing = unmetNeeds(names);
