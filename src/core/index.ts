@@ -25,6 +25,7 @@ export * from "./mac.ts";
 export { memoize } from "./memoize.ts";
 export * from "./name-pattern.ts";
 export * from "./plain-data.ts";
+export * from "./port-mapping.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
 export * from "./programs.ts";

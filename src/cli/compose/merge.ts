@@ -1,6 +1,7 @@
 // Merge rules for Compose override files and `extends` (compose-spec, 13-merge.md).
 
 import { resolve } from "node:path";
+import { splitPortMapping } from "../../core/index.ts";
 import { splitAtEquals } from "../weft-command.ts";
 import { type ComposeNode, changeAt, composeText, itemsOf, memberOf, textOf } from "./compose-node.ts";
 
@@ -119,10 +120,11 @@ function mergeKeyOf(key: string, item: ComposeNode): string {
   const text = textOf(item);
   const field = (name: string) => textOf(memberOf(item, name));
   if (key === "ports") {
-    const [ports = "", protocol = field("protocol") ?? "tcp"] = text?.split(/\/(?=[a-z]+$)/i) ?? []; // a subnet has a slash too
-    const [target, published] =
-      text === undefined ? [field("target"), field("published")] : ports.split(":").reverse();
-    return `${published && published !== "0" ? published : `:${target}`}/${protocol}`;
+    const { hostPorts, ports, protocol } =
+      text === undefined
+        ? { hostPorts: field("published"), ports: field("target"), protocol: field("protocol") }
+        : splitPortMapping(text);
+    return `${hostPorts && hostPorts !== "0" ? hostPorts : `:${ports}`}/${protocol || "tcp"}`;
   }
   if (key === "tmpfs") return resolve("/", text?.split(":")[0] ?? "");
   if (!["volumes", "devices", "secrets", "configs"].includes(key)) return text ?? composeText(item);

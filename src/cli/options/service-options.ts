@@ -1,6 +1,13 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
-import { compact, messageOf, parseSelector } from "../../core/index.ts";
+import {
+  compact,
+  expandPortMapping,
+  messageOf,
+  type PortFields,
+  parseSelector,
+  splitPortMapping,
+} from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import {
   addFieldOptions,
@@ -340,57 +347,50 @@ export function choice<const Choice extends string>(
 const portForm =
   "Expected [[IP:]PUBLISHED:]TARGET[/tcp|udp|sctp] or published=PORT,target=PORT,protocol=tcp|udp|sctp,mode=ingress|host,host-ip=IP. IP can also be a subnet or an interface.";
 
-const shortPort =
-  /^(?:(?:(?<address>[^=,]*):)?(?<published>[\d-]*):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/;
-
-/** Parses a port's bind address, subnet or interface. Empty means all. Throws InvalidArgumentError. */
-export function hostAddressOf(text: string): Pick<ServicePort, "HostAddress"> {
+/** Runs a parser from `core`, and converts its error to a sentence in an InvalidArgumentError. */
+function asArgument<T>(parse: () => T): T {
   try {
-    return text === "" ? {} : compact({ HostAddress: parseSelector(text.replace(/^\[(.*)\]$/, "$1")) });
+    return parse();
   } catch (error) {
     throw new InvalidArgumentError(`${messageOf(error).replace(/^./, (first) => first.toUpperCase())}.`);
   }
 }
 
-/** Parses `--publish`. Port ranges must have equal lengths. Throws InvalidArgumentError. */
-export function publishedPorts(value: string): ServicePort[] {
-  const short = shortPort.exec(value)?.groups;
-  const { address = "", ...fields } = short ?? {};
-  const {
-    published = "0",
-    target,
-    protocol = "tcp",
-    mode = "ingress",
-    "host-ip": hostIp = address,
-    ...unknown
-  } = short ? fields : Object.fromEntries(csvFields(value).map(splitAtEquals));
-  const Protocol = (["tcp", "udp", "sctp"] as const).find((one) => one === protocol);
-  if (
-    target === undefined ||
-    Protocol === undefined ||
-    (mode !== "ingress" && mode !== "host") ||
-    Object.keys(unknown).length > 0
-  )
-    throw new InvalidArgumentError(portForm);
-  const targets = portRange(target);
-  const numbers =
-    published === "0" || (short && published === "") ? targets.map(() => 0) : portRange(published);
-  if (numbers.length !== targets.length)
-    throw new InvalidArgumentError("The published and target port ranges must be the same size.");
-  const where = hostAddressOf(hostIp);
-  return targets.map((Target, at) => ({
-    ...where,
-    Published: numbers[at] ?? 0,
-    Target,
-    Protocol,
-    Mode: mode,
-  }));
+/** Parses a port's bind address, subnet or interface. Empty means all. Throws InvalidArgumentError. */
+export function hostAddressOf(text: string): Pick<ServicePort, "HostAddress"> {
+  if (text === "") return {};
+  return compact({ HostAddress: asArgument(() => parseSelector(text.replace(/^\[(.*)\]$/, "$1"))) });
 }
 
-function portRange(value: string): readonly number[] {
-  const [, from, to = from] = /^(\d+)(?:-(\d+))?$/.exec(value) ?? [];
-  const [first, last] = [Number(from), Number(to)];
-  if (!(first >= 1 && first <= last && last <= 65_535))
-    throw new InvalidArgumentError("Ports must be between 1 and 65535.");
-  return Array.from({ length: last - first + 1 }, (_, i) => first + i);
+/** Parses `--publish`. Port ranges must have equal lengths. Throws InvalidArgumentError. */
+export function publishedPorts(value: string): ServicePort[] {
+  const fields = value.includes("=")
+    ? longPortFields(value)
+    : { ...splitPortMapping(value), mode: "ingress" };
+  const { host, hostPorts, ports, mode } = fields;
+  if ((mode !== "ingress" && mode !== "host") || !/^[\d-]+$/.test(hostPorts + ports))
+    throw new InvalidArgumentError(portForm);
+  // Unlike a container, a service accepts a published port of 0 for a whole range.
+  const mappings = asArgument(() =>
+    expandPortMapping({ ...fields, hostPorts: hostPorts === "0" ? "" : hostPorts }, value),
+  );
+  const where = hostAddressOf(host);
+  return mappings.map(({ protocol, port, hostPorts: published }) => {
+    if (published?.first !== published?.last)
+      throw new InvalidArgumentError("The published and target port ranges must be the same size.");
+    return { ...where, Published: published?.first ?? 0, Target: port, Protocol: protocol, Mode: mode };
+  });
+}
+
+function longPortFields(value: string): PortFields & { readonly mode: string } {
+  const {
+    published = "",
+    target,
+    protocol = "",
+    mode = "ingress",
+    "host-ip": host = "",
+    ...unknown
+  } = Object.fromEntries(csvFields(value).map(splitAtEquals));
+  if (target === undefined || Object.keys(unknown).length > 0) throw new InvalidArgumentError(portForm);
+  return { host, hostPorts: published, ports: target, protocol, mode };
 }

@@ -1,4 +1,4 @@
-import { maxPort } from "./port-binding.ts";
+import { maxPort } from "../../core/index.ts";
 import type { PortRange } from "./port-records.ts";
 
 /** The host ports available for allocation when the user does not specify one. */

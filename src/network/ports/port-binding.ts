@@ -1,8 +1,6 @@
 import { familyOf, type IpAddress, isIpv6, WeftError } from "../../core/index.ts";
 import type { PortBinding } from "./port-records.ts";
 
-export const maxPort = 65_535;
-
 export function isUnspecified(address: IpAddress): boolean {
   return address === "0.0.0.0" || address === "::";
 }

@@ -1,5 +1,5 @@
-import { familyOf, type IpAddress } from "../../core/index.ts";
-import { type HostPort, isUnspecified, maxPort } from "./port-binding.ts";
+import { familyOf, type IpAddress, maxPort } from "../../core/index.ts";
+import { type HostPort, isUnspecified } from "./port-binding.ts";
 import type { PortProtocol } from "./port-protocol.ts";
 
 interface Entry<T> {

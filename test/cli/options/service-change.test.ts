@@ -14,6 +14,7 @@ test("--publish accepts Docker's short and long syntax", () => {
     ["127.0.0.1:81:80", "127.0.0.1 81 80 tcp ingress"],
     ["[0::1]::80/udp", "::1 0 80 udp ingress"],
     ["10.0.0.0/24:1-2:1-2", "10.0.0.0/24 1 1 tcp ingress,10.0.0.0/24 2 2 tcp ingress"],
+    ["0:80-81", "0 80 tcp ingress,0 81 tcp ingress"],
     ["[::]:81:80", "81 80 tcp ingress"],
     ["target=80,host-ip=eth0", "eth0 0 80 tcp ingress"],
   ] as const)
@@ -31,11 +32,12 @@ test("--publish accepts Docker's short and long syntax", () => {
     "target=80,address=eth0",
     "80/icmp",
     "1-3:1-2",
+    "1-3:80",
     "published=80",
     "target=80,mode=x",
     "target=80,x=y",
   ])
-    assert.throws(() => publishedPorts(text), /Expected|must/, text);
+    assert.throws(() => publishedPorts(text), /Expected|must|valid ports are|Use tcp/, text);
 });
 
 const previous = ServiceSpec.parse({
