@@ -47,6 +47,8 @@ export interface SandboxOptions extends NetnsOptions {
   readonly dnsOptions?: readonly string[];
   /** Ports to publish, in Docker's syntax: `8080:80`, `127.0.0.1::53/udp`, `[::1]:8000-8010:80`. */
   readonly ports?: readonly string[];
+  /** Ports that are already parsed, instead of `ports`. @internal */
+  readonly portSpecs?: readonly PortSpec[];
   /** Ports the container listens on, such as `80/tcp`. `publishAll` maps them to free host ports. */
   readonly exposedPorts?: readonly string[];
   readonly publishAll?: boolean;
@@ -253,10 +255,11 @@ const maxPublishAll = 1024;
 /** Returns `ports`, plus the remaining exposed ports if `publishAll` is set. Throws INVALID_PORT. */
 function wantedPorts({
   ports = [],
+  portSpecs,
   exposedPorts = [],
   publishAll = false,
 }: SandboxOptions): readonly PortSpec[] {
-  const explicit = parsePortSpecs(ports);
+  const explicit = portSpecs ?? parsePortSpecs(ports);
   const count = exposedPorts
     .map(parseExposedRange)
     .reduce((sum, { first, last }) => sum + last - first + 1, 0);
