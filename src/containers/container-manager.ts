@@ -1,10 +1,4 @@
-import type {
-  ContainerCreate,
-  ContainerOperations,
-  Created,
-  EndpointConfig,
-  NewEvent,
-} from "../api/index.ts";
+import type { ContainerOperations, Created, EndpointConfig, NewEvent } from "../api/index.ts";
 import {
   type Id,
   KeyedLock,
@@ -18,7 +12,13 @@ import {
 import { type Controller, checkName } from "../network/cnm/index.ts";
 import { ContainerLifecycle, type ContainerLifecycleInit } from "./container-lifecycle.ts";
 import { ContainerNetworks, type EngineMetadata } from "./container-networks.ts";
-import { assertAttachable, type ContainerRecord, requireCommand, stopSignalOf } from "./container-record.ts";
+import {
+  assertAttachable,
+  type ContainerConfig,
+  type ContainerRecord,
+  requireCommand,
+  stopSignalOf,
+} from "./container-record.ts";
 import type { ContainerDefaults } from "./container-request.ts";
 import {
   checkCapabilities,
@@ -84,7 +84,7 @@ export class ContainerManager implements ContainerOperations {
 
   /** Creates a container and, with `start`, waits until it is running. Rolls back on failure. */
   async createContainer(
-    request: ContainerCreate,
+    request: ContainerConfig,
     { start, handover, awaitsLabels }: CreateOptions,
   ): Promise<Created> {
     const { registry, random, clock, controller, images } = this.#init;

@@ -1,7 +1,7 @@
 import type { EndpointConfig } from "../api/index.ts";
 import { deepEqual, type IpAddress, WeftError } from "../core/index.ts";
 import { type Controller, type Endpoint, isConnected } from "../network/cnm/index.ts";
-import { type PortBinding, parsePortSpecs } from "../network/ports/index.ts";
+import { formatPortSpec, type PortBinding, type PortSpec } from "../network/ports/index.ts";
 import { type ContainerRecord, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
@@ -24,7 +24,7 @@ export interface EngineMetadata {
   /** The addresses from the container's `--dns` and `--add-host` options. */
   readonly machines?: readonly IpAddress[];
   /** Ports to publish. Only valid while none of the container's networks publishes ports. */
-  readonly ports?: readonly string[];
+  readonly ports?: readonly PortSpec[];
   /** DNS aliases, keyed by network name. Networks not listed keep their aliases. */
   readonly aliases?: Readonly<Record<string, readonly string[]>>;
 }
@@ -134,7 +134,7 @@ export class ContainerNetworks {
         dns,
         aliases,
         configuredHosts: machines,
-        ports: ports && parsePortSpecs(ports),
+        ports,
         // Every engine reports labels after the container starts, when its sysctls are in effect.
         ...(labels && {
           followEngine: true,

@@ -3,7 +3,15 @@ import { ContainerCreate, EndpointConfig } from "../api/index.ts";
 import { WeftError } from "../core/index.ts";
 import { arrayOf, IdText, recordOf, withoutLimits } from "../core/store/index.ts";
 import type { ContainerLabels } from "../network/cnm/index.ts";
+import { PortSpec } from "../network/ports/index.ts";
 import type { ProcessIdentity } from "./runtime/index.ts";
+
+/**
+ * A create request whose ports may be structured, as they are for tasks and Docker's containers. A user's
+ * ports stay as typed, because `weft inspect` shows them that way.
+ */
+const ContainerConfig = ContainerCreate.extend({ Ports: arrayOf(z.union([z.string(), PortSpec])) });
+export type ContainerConfig = z.infer<typeof ContainerConfig>;
 
 const ContainerExit = recordOf({
   /** The exit code: 128 + n for signal n, or null if unknown. */
@@ -40,7 +48,7 @@ export const ContainerRecord = recordOf({
   /** Unix time in ms. */
   created: z.number(),
   /** Not checked against the API's limits, since daemon defaults (e.g. log size) may be outside them. */
-  config: withoutLimits(ContainerCreate),
+  config: withoutLimits(ContainerConfig),
   /** The image ID. The image's defaults are already merged into `config`. */
   image: IdText.optional(),
   /** The image name reported by an external engine. For display only. */

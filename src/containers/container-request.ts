@@ -1,9 +1,9 @@
 import { existsSync, realpathSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
-import type { CommandConfig, ContainerCreate, EndpointConfig, Mount } from "../api/index.ts";
+import type { CommandConfig, EndpointConfig, Mount } from "../api/index.ts";
 import { compact, parseByteSize, WeftError } from "../core/index.ts";
 import type { Network } from "../network/cnm/index.ts";
-import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
+import { type ContainerConfig, type ContainerRecord, stopSignalOf } from "./container-record.ts";
 import {
   type ContainerInit,
   checkContainer,
@@ -30,7 +30,7 @@ export interface ContainerDefaults {
 }
 
 /** Fills in a request's unset fields from the daemon config. */
-export function withDefaults(request: ContainerCreate, config: ContainerDefaults): ContainerCreate {
+export function withDefaults(request: ContainerConfig, config: ContainerDefaults): ContainerConfig {
   const or = (own: readonly string[], fallback: readonly string[]) =>
     own.length > 0 ? [...own] : [...fallback];
   const options = config["log-opts"];
@@ -72,7 +72,7 @@ export function parseNetworkMode(text: string): NetworkMode {
 const defaultNetwork = "bridge";
 
 /** Returns the networks of a new container. Throws INVALID_OPTION for an invalid network mode. */
-export function initialNetworks({ NetworkMode, Networks }: ContainerCreate): readonly EndpointConfig[] {
+export function initialNetworks({ NetworkMode, Networks }: ContainerConfig): readonly EndpointConfig[] {
   const { mode } = parseNetworkMode(NetworkMode);
   if (mode === "host" || mode === "none") return [{ Network: mode }];
   if (mode === "shared") return [];
@@ -142,7 +142,7 @@ function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
 }
 
 /** Throws INVALID_OPTION for conflicting options. */
-function checkCombination(config: ContainerCreate): void {
+function checkCombination(config: ContainerConfig): void {
   const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
   const message = [
     Command?.Image !== undefined && Command.Rootfs !== "" && "cannot specify both an image and a rootfs",
@@ -175,7 +175,7 @@ function sharedNamespaceConflict({
   PublishAllPorts,
   ExposedPorts,
   Sysctls,
-}: ContainerCreate): string | undefined {
+}: ContainerConfig): string | undefined {
   if (Hostname !== "") return "conflicting options: hostname and the network mode";
   if (Dns.length + DnsSearch.length + DnsOptions.length > 0)
     return "conflicting options: dns and the network mode";
@@ -191,7 +191,7 @@ function sharedNamespaceConflict({
 }
 
 /** Returns the namespaces that a container gets when it isn't sharing another container's. */
-export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): SandboxNamespaces {
+export function namespacesOf({ NetworkMode, Netns, Command }: ContainerConfig): SandboxNamespaces {
   const hostNetns = parseNetworkMode(NetworkMode).mode === "host";
   const isNew = !hostNetns && Netns === "";
   return {
@@ -204,7 +204,7 @@ export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): 
  * Validates a container's capabilities, and returns a warning if any would have no effect. `owner` is the
  * container whose namespaces it runs in, usually itself. Throws INVALID_CAPABILITY.
  */
-export function checkCapabilities({ Command }: ContainerCreate, owner: ContainerCreate): string[] {
+export function checkCapabilities({ Command }: ContainerConfig, owner: ContainerConfig): string[] {
   if (Command === undefined) return [];
   const privileges = privilegesOf(Command);
   const ineffective = entersUserNamespace(privileges, namespacesOf(owner))
@@ -221,7 +221,7 @@ function privilegesOf({ CapAdd, CapDrop, Privileged }: CommandConfig): Privilege
 }
 
 /** Returns warnings about options that may not behave as the user expects. */
-export function warningsFor(config: ContainerCreate, networks: readonly Network[]): string[] {
+export function warningsFor(config: ContainerConfig, networks: readonly Network[]): string[] {
   const etc = config.Command?.Mounts.find(
     ({ Type, Target }) => Type === "bind" && resolve(Target) === "/etc",
   );
@@ -239,7 +239,7 @@ export function warningsFor(config: ContainerCreate, networks: readonly Network[
 
 /** Returns a Docker-style warning if none of a new container's networks can publish its ports. */
 function discardedPorts(
-  { Ports, PublishAllPorts, NetworkMode }: ContainerCreate,
+  { Ports, PublishAllPorts, NetworkMode }: ContainerConfig,
   networks: readonly Network[],
 ): string[] {
   const wantsPorts = Ports.length > 0 || PublishAllPorts;

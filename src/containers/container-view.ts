@@ -9,7 +9,7 @@ import type {
 } from "../api/index.ts";
 import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
 import { activeAddresses, type EndpointRecord, type Sandbox as ModelSandbox } from "../network/cnm/index.ts";
-import type { PortBinding } from "../network/ports/index.ts";
+import { formatPortSpec, type PortBinding } from "../network/ports/index.ts";
 import { engineOf, isEngineOwned } from "./container-engine.ts";
 import type { ContainerRecord } from "./container-record.ts";
 
@@ -36,6 +36,7 @@ export function containerView(
   logPath: string,
 ): Container {
   const endpoints = model?.endpoints() ?? [];
+  const Ports = record.config.Ports.map((port) => (typeof port === "string" ? port : formatPortSpec(port)));
   return {
     Id: record.id,
     Name: record.name,
@@ -43,7 +44,7 @@ export function containerView(
     Labels: record.config.Labels,
     ...(record.image !== undefined && { Image: record.image }),
     State: { ...stateView(record), ...(health && { Health: health }) },
-    Config: { ...record.config, Name: record.name, Networks: [...record.networks] },
+    Config: { ...record.config, Name: record.name, Networks: [...record.networks], Ports },
     SandboxKey: model?.key ?? "",
     LogPath: record.config.Command === undefined ? "" : logPath,
     NetworkMode: record.config.NetworkMode,

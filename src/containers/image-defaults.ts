@@ -1,6 +1,7 @@
 import { resolve } from "node:path";
-import { type CommandConfig, type ContainerCreate, Mount } from "../api/index.ts";
+import { type CommandConfig, Mount } from "../api/index.ts";
 import { compact, hostArchitecture, WeftError } from "../core/index.ts";
+import type { ContainerConfig } from "./container-record.ts";
 import type { ImageRecord } from "./images/index.ts";
 
 /**
@@ -8,7 +9,7 @@ import type { ImageRecord } from "./images/index.ts";
  * (docs.docker.com/engine/containers/run, "Overriding image defaults"). Throws INVALID_COMMAND if neither
  * specifies a command.
  */
-export function withImage(request: ContainerCreate, { config: image }: ImageRecord): ContainerCreate {
+export function withImage(request: ContainerConfig, { config: image }: ImageRecord): ContainerConfig {
   const { Command, NetworkMode } = request;
   if (Command === undefined) return request;
   const { Entrypoint, Args } = effectiveCommand(Command, image);

@@ -11,7 +11,7 @@ export type { ContainerRunner } from "./container-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";
 export type { EngineMetadata } from "./container-networks.ts";
 export { containerProcesses } from "./container-process.ts";
-export { type ContainerRecord, requireProcess, volumesOf } from "./container-record.ts";
+export { type ContainerConfig, type ContainerRecord, requireProcess, volumesOf } from "./container-record.ts";
 export { ContainerRegistry, parseContainer } from "./container-registry.ts";
 export { checkCapabilities, checkRequest, namespacesOf } from "./container-request.ts";
 export {

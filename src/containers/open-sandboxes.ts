@@ -18,6 +18,7 @@ import {
   type Sandbox as ModelSandbox,
   type NewSandbox,
 } from "../network/cnm/index.ts";
+import { parsePortSpecs } from "../network/ports/index.ts";
 import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
@@ -178,7 +179,7 @@ function unprivilegedSysctls() {
   };
 }
 
-/** Converts a container record to sandbox options. Throws INVALID_OPTION or NETWORK_NOT_FOUND. */
+/** Converts a container record to sandbox options. Throws INVALID_OPTION, INVALID_PORT or NETWORK_NOT_FOUND. */
 function sandboxOptions(
   controller: Pick<Controller, "network">,
   { id, name, config, networks, imageLabels, awaitsLabels }: ContainerRecord,
@@ -193,7 +194,7 @@ function sandboxOptions(
     dnsSearch: config.DnsSearch,
     dnsOptions: config.DnsOptions,
     extraHosts: extraHosts(config.ExtraHosts),
-    ports: config.Ports,
+    portSpecs: parsePortSpecs(config.Ports),
     exposedPorts: config.ExposedPorts,
     publishAll: config.PublishAllPorts,
     labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),

@@ -1,5 +1,6 @@
 import { type Attach, ContainerCreate, containerLabel } from "../api/index.ts";
 import type {
+  ContainerConfig,
   ContainerManager,
   ContainerRecord,
   ContainerRegistry,
@@ -10,6 +11,10 @@ import { isPodmanNetns } from "../containers/index.ts";
 import type { HostNetworks } from "../containers/networking/index.ts";
 import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
 import type { Controller, Endpoint, EndpointRecord } from "../network/cnm/index.ts";
+import { formatPortSpec, type PortSpec, parsePortSpecs } from "../network/ports/index.ts";
+
+/** An attach request. Docker's plugin passes structured ports, and the HTTP API passes text. */
+type AttachRequest = Omit<Attach, "Ports"> & Pick<ContainerConfig, "Ports">;
 
 export interface AttachmentsInit {
   readonly controller: Pick<Controller, "network">;
@@ -31,9 +36,13 @@ export class Attachments {
   }
 
   /** Connects a container to a network, creating its sandbox if needed. Throws if either step fails. */
-  attach({ Container, Endpoint, ...config }: Attach, handover?: HandoverOptions): Promise<Endpoint> {
+  attach(
+    { Container, Endpoint, Ports, ...config }: AttachRequest,
+    handover?: HandoverOptions,
+  ): Promise<Endpoint> {
     const { controller, registry, manager, networks } = this.#init;
     return this.#lock.run(Container, async () => {
+      const ports = parsePortSpecs(Ports);
       let record = this.#recordOf(Container);
       // After a reboot, engines reattach the same container ID without detaching it first.
       if (record !== undefined && record.config.Netns !== config.Netns) {
@@ -42,15 +51,18 @@ export class Attachments {
       }
       if (record === undefined) {
         const Labels = { ...config.Labels, [containerLabel]: Container };
-        const request = ContainerCreate.parse({ ...config, Labels, Networks: [Endpoint] });
+        const request = {
+          ...ContainerCreate.parse({ ...config, Labels, Networks: [Endpoint] }),
+          Ports: ports,
+        };
         const awaitsLabels = handover !== undefined || isPodmanNetns(config.Netns);
         record = registry.find(
           (await manager.createContainer(request, { start: false, handover, awaitsLabels })).Id,
         );
       } else {
         const published = this.portsOf(Container);
-        if (published !== undefined) rejectLatePorts(published, config.Ports);
-        else if (config.Ports.length > 0) await manager.describe(record.id, { ports: config.Ports });
+        if (published !== undefined) rejectLatePorts(published, ports);
+        else if (ports.length > 0) await manager.describe(record.id, { ports });
         const { Network, ...options } = Endpoint;
         await networks.connect(Network, { ...options, Container: record.id }, handover);
       }
@@ -112,12 +124,12 @@ export class Attachments {
   }
 
   /** Returns a container's published ports, or undefined if none of its networks can publish ports. */
-  portsOf(container: string): readonly string[] | undefined {
+  portsOf(container: string): readonly PortSpec[] | undefined {
+    const { controller, manager } = this.#init;
     const record = this.#recordOf(container);
-    const canPublish = ({ networkId }: Endpoint) => this.#init.controller.network(networkId).publishesPorts;
-    return record !== undefined && this.#endpointsOf(record).some(canPublish)
-      ? record.config.Ports
-      : undefined;
+    const sandbox = record && manager.openSandboxes.get(record.id);
+    const canPublish = ({ networkId }: Endpoint) => controller.network(networkId).publishesPorts;
+    return sandbox?.endpoints().some(canPublish) ? sandbox.info().ports : undefined;
   }
 
   #recordOf(container: string): ContainerRecord | undefined {
@@ -132,8 +144,9 @@ export class Attachments {
 }
 
 /** Throws INVALID_PORT if an additional network requests ports that aren't already published. */
-function rejectLatePorts(published: readonly string[], ports: readonly string[]): void {
-  const late = ports.find((port) => !published.includes(port));
+function rejectLatePorts(published: readonly PortSpec[], ports: readonly PortSpec[]): void {
+  const known = new Set(published.map(formatPortSpec));
+  const late = ports.map(formatPortSpec).find((port) => !known.has(port));
   if (late !== undefined)
     throw new WeftError(
       "INVALID_PORT",

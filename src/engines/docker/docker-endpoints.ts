@@ -17,7 +17,7 @@ import type { Attachments } from "../attachments.ts";
 import type { DockerIpam } from "./docker-ipam.ts";
 import type { DockerNetworks } from "./docker-networks.ts";
 import { checkOnePublisher, joinResponse, prefixFor, publisherOf } from "./join-response.ts";
-import { type EndpointRequest, formatPort, type JoinRequest, withoutLength } from "./messages.ts";
+import { type EndpointRequest, type JoinRequest, portSpecOf, withoutLength } from "./messages.ts";
 
 /** Poll interval for a container's interfaces. Docker 27 and earlier don't signal when they're ready. */
 const interfacePollMs = 5;
@@ -104,11 +104,14 @@ export class DockerEndpoints {
       Name: created.name ?? Container,
       Netns: SandboxKey,
       Endpoint: endpointConfig(created),
-      Ports: publisher === "weft" ? Options.published.map(formatPort) : [],
     });
+    const Ports = publisher === "weft" ? Options.published.map(portSpecOf) : [];
     checkOnePublisher(network, publisher, attachments.portsOf(Container));
     const handover = { ipv6Route: publisher === "docker" };
-    const endpoint = await attachments.attach(request, { id, handover, onlyStaticAddresses: true });
+    const endpoint = await attachments.attach(
+      { ...request, Ports },
+      { id, handover, onlyStaticAddresses: true },
+    );
     this.#created.delete(id);
     for (const address of addresses) await ipam.release(network, address);
     const sandbox = this.#sandboxWith(id);

@@ -1,6 +1,7 @@
 import { defaultPrefix, isIpv4, isIpv6, WeftError } from "../../core/index.ts";
 import { type EndpointRecord, handedOverLink, type Network } from "../../network/cnm/index.ts";
-import { formatPort, type JoinRequest } from "./messages.ts";
+import { formatPortSpec, type PortSpec } from "../../network/ports/index.ts";
+import { type JoinRequest, portSpecOf } from "./messages.ts";
 
 /** Network label that makes Docker list exposed but unpublished ports, which Traefik relies on. */
 const exposedPortsLabel = "weft.docker.list-exposed-ports";
@@ -30,7 +31,7 @@ export function publisherOf(
   if (hostAddress !== undefined && hostAddress !== "0.0.0.0" && wildcard !== undefined)
     throw new WeftError(
       "INVALID_PORT",
-      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would bind to all addresses. Use -p ${formatPort({ ...wildcard, HostIP: hostAddress })}`,
+      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would bind to all addresses. Use -p ${formatPortSpec({ ...portSpecOf(wildcard), hostAddress })}`,
     );
   const listsExposed = exposes && network.info().labels[exposedPortsLabel] === "true";
   return published.length > 0 || listsExposed ? "docker" : "nobody";
@@ -44,7 +45,7 @@ export function publisherOf(
 export function checkOnePublisher(
   { name }: Pick<Network, "name">,
   publisher: Publisher,
-  weftPorts: readonly string[] | undefined,
+  weftPorts: readonly PortSpec[] | undefined,
 ): void {
   if (weftPorts === undefined || publisher === "nobody" || (publisher === "weft") === weftPorts.length > 0)
     return;

@@ -1,7 +1,8 @@
 // The fields weft reads from Docker's network and IPAM plugin API (github.com/moby/moby, libnetwork/docs).
 
 import { z } from "zod";
-import { type Id, isId, protocolNumbers } from "../../core/index.ts";
+import { type Id, isId, parsePortProtocol, protocolNumbers } from "../../core/index.ts";
+import { type PortSpec, parseHostAddress } from "../../network/ports/index.ts";
 
 /** Go encodes nil slices and maps as null. */
 const listOf = <T>(item: z.ZodType<T>) =>
@@ -108,17 +109,19 @@ export const JoinRequest = EndpointMessage.extend({
 });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
-const protocols = new Map<number, string>(
+const protocolNames = new Map<number, string>(
   Object.entries(protocolNumbers).map(([name, number]) => [number, name]),
 );
 
-/** Formats a port mapping for `weft run --publish`. Host port 0 means any free port. */
-export function formatPort({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): string {
-  const host = HostIP.includes(":") ? `[${HostIP}]:` : HostIP === "" ? "" : `${HostIP}:`;
-  const range =
-    HostPortEnd > HostPort ? `${HostPort}-${HostPortEnd}` : HostPort === 0 ? "" : String(HostPort);
-  const hostPart = host === "" && range === "" ? "" : `${host}${range}:`;
-  return `${hostPart}${Port}/${protocols.get(Proto) ?? Proto}`;
+/** Converts a Docker port mapping, in which host port 0 means any free port. Throws INVALID_PORT. */
+export function portSpecOf({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): PortSpec {
+  const protocol = protocolNames.get(Proto) ?? String(Proto);
+  return {
+    protocol: parsePortProtocol(protocol, `${Port}/${protocol}`),
+    port: Port,
+    ...(HostIP !== "" && { hostAddress: parseHostAddress(HostIP, `for port ${Port}`) }),
+    ...(HostPort !== 0 && { hostPorts: { first: HostPort, last: Math.max(HostPort, HostPortEnd) } }),
+  };
 }
 
 export function withoutLength(address: string): string {

@@ -23,9 +23,11 @@ export { PortBinding, PortSpec } from "./port-records.ts";
 export type { PortSockets } from "./port-sockets.ts";
 export {
   type ExposedPort,
+  formatPortSpec,
   mergeExposed,
   parseExposed,
   parseExposedRange,
+  parseHostAddress,
   parsePortSpecs,
 } from "./port-spec.ts";
 export { hostPortsConflict } from "./port-table.ts";

@@ -43,11 +43,10 @@ export function parsePortSpec(text: string): readonly PortSpec[] {
   return specs.map((spec) => ({ ...spec, hostAddress }));
 }
 
-/** Parses a list with {@link parsePortSpec} and removes duplicates. Throws INVALID_PORT. */
-export function parsePortSpecs(texts: readonly string[]): readonly PortSpec[] {
-  const specs = new Map<string, PortSpec>();
-  for (const text of texts) for (const spec of parsePortSpec(text)) specs.set(formatPortSpec(spec), spec);
-  return [...specs.values()];
+/** Parses the entries that are still text, and removes duplicates. Throws INVALID_PORT. */
+export function parsePortSpecs(ports: readonly (string | PortSpec)[]): readonly PortSpec[] {
+  const specs = ports.flatMap((port) => (typeof port === "string" ? parsePortSpec(port) : port));
+  return [...new Map(specs.map((spec) => [formatPortSpec(spec), spec])).values()];
 }
 
 /** Expands Dockerfile EXPOSE syntax (`port[-end][/protocol]`) into single ports. Throws INVALID_PORT. */
@@ -91,7 +90,7 @@ export function formatRange({ first, last }: PortRange): string {
 }
 
 /** Parses the IP address to publish a port on. `where` completes the error message. Throws INVALID_PORT. */
-function parseHostAddress(host: string, where: string): IpAddress {
+export function parseHostAddress(host: string, where: string): IpAddress {
   const reject = (advice: string) => invalid(`invalid IP address: ${host} ${where}. ${advice}`);
   const address = unlessError("INVALID_ADDRESS", () => parseAddress(host));
   if (address === undefined) throw reject("Use a host IP address, not a hostname");

@@ -8,6 +8,7 @@ import {
 import type { ImageArchive, Images, UnusedImage } from "../../containers/images/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import {
+  type ContainerConfig,
   type ContainerRecord,
   checkRunner,
   execCall,
@@ -17,7 +18,7 @@ import {
 import { execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
-import { compact, isWeftError, selectorPrefix, taskLabel } from "../../core/index.ts";
+import { compact, isWeftError, parseAddress, taskLabel } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig } from "../model/protocol.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
@@ -160,17 +161,19 @@ export class RuntimeExecutor implements TaskExecutor {
   }
 }
 
-/** Converts a task to the equivalent `weft run` request. */
+/** Converts a task to the equivalent `weft run` request. Its ports must have passed `withHostAddresses`. */
 export function containerRequest({
   name,
   container,
   ports,
-}: Pick<FilledTask, "name" | "container" | "ports">): ContainerCreate {
-  const Ports = ports.map(
-    ({ HostAddress, Published, Target, Protocol }) =>
-      `${selectorPrefix(HostAddress)}${Published}:${Target}/${Protocol}`,
-  );
+}: Pick<FilledTask, "name" | "container" | "ports">): ContainerConfig {
+  const Ports = ports.map(({ HostAddress, Published, Target, Protocol }) => ({
+    protocol: Protocol,
+    port: Target,
+    ...(HostAddress !== undefined && { hostAddress: parseAddress(HostAddress) }),
+    hostPorts: { first: Published, last: Published },
+  }));
   const NetworkMode = container.NetworkMode === "bridge" ? "" : container.NetworkMode; // `bridge` is already the default
   const Health = { Args: [] }; // the task runner handles health checks itself
-  return ContainerCreate.parse({ ...container, Name: name, NetworkMode, Ports, Health });
+  return { ...ContainerCreate.parse({ ...container, Name: name, NetworkMode, Health }), Ports };
 }

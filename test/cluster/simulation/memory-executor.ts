@@ -3,6 +3,7 @@ import { programOf, type Writer, writtenBy } from "../../../src/containers/index
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import { type AttachedProcess, WeftError } from "../../../src/core/index.ts";
 import type { Controller, Sandbox } from "../../../src/network/cnm/index.ts";
+import { parsePortSpecs } from "../../../src/network/ports/index.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "../../../src/services/agent/executor.ts";
 import { containerRequest } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
@@ -120,7 +121,7 @@ export class MemoryExecutor implements TaskExecutor {
     containers.sandboxes.add(task.name);
     await controller.createSandbox(task.name, {
       endpoints,
-      ports: Ports,
+      portSpecs: parsePortSpecs(Ports),
       labels: { given: Labels, ofImage: {} },
     });
     await life.clock.sleep(delayMs);

@@ -6,14 +6,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
-import { formatPort, JoinRequest } from "../../../src/engines/docker/messages.ts";
+import { JoinRequest, portSpecOf } from "../../../src/engines/docker/messages.ts";
 import { method, servePlugin } from "../../../src/engines/docker/plugin-server.ts";
+import { formatPortSpec } from "../../../src/network/ports/index.ts";
 import { call } from "./plugin-call.ts";
 
 test("serves known methods and survives unknown, malformed and truncated requests", async () => {
   const dir = mkdtempSync(join(tmpdir(), "weft-plugin-"));
   const socketPath = join(dir, "plugins/weft.sock");
-  const ports = method(JoinRequest, ({ Options }) => ({ ports: Options.published.map(formatPort) }));
+  const ports = method(JoinRequest, ({ Options }) => ({
+    ports: Options.published.map(portSpecOf).map(formatPortSpec),
+  }));
   const close = await servePlugin(socketPath, { "NetworkDriver.Join": ports });
   try {
     const mapping = { Proto: 6, Port: 80, HostPort: 0 };

@@ -51,7 +51,7 @@ containerTest(
     await manager.createContainer(withCommand("other"), { start: true });
     assert.deepEqual(
       [await executor.tasks(), await executor.find("t2"), fixture.record("web.1").config.Ports],
-      [["t1"], undefined, ["8080:80/tcp"]],
+      [["t1"], undefined, [{ protocol: "tcp", port: 80, hostPorts: { first: 8080, last: 8080 } }]],
     );
 
     const container = (await executor.find("t1")) ?? assert.fail();
