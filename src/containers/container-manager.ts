@@ -9,9 +9,9 @@ import {
   shortId,
   WeftError,
 } from "../core/index.ts";
-import { type Controller, checkName } from "../network/cnm/index.ts";
+import { type Controller, checkName, type SandboxUpdate } from "../network/cnm/index.ts";
 import { ContainerLifecycle, type ContainerLifecycleInit } from "./container-lifecycle.ts";
-import { ContainerNetworks, type EngineMetadata } from "./container-networks.ts";
+import { ContainerNetworks } from "./container-networks.ts";
 import {
   assertAttachable,
   type ContainerConfig,
@@ -45,8 +45,6 @@ export interface ContainerManagerInit
 interface CreateOptions {
   readonly start: boolean;
   readonly handover?: HandoverOptions | undefined;
-  /** Set if the engine will report the labels later. See {@link ContainerManager.describe}. */
-  readonly awaitsLabels?: boolean;
 }
 
 /** Implements the daemon's container operations, serialized per container. */
@@ -83,10 +81,7 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Creates a container and, with `start`, waits until it is running. Rolls back on failure. */
-  async createContainer(
-    request: ContainerConfig,
-    { start, handover, awaitsLabels }: CreateOptions,
-  ): Promise<Created> {
+  async createContainer(request: ContainerConfig, { start, handover }: CreateOptions): Promise<Created> {
     const { registry, random, clock, controller, images } = this.#init;
     if (request.Name !== "") checkName("container", request.Name);
     const name = request.Name === "" ? registry.generateName(random) : request.Name;
@@ -104,7 +99,6 @@ export class ContainerManager implements ContainerOperations {
         image: image.id,
         imageLabels: Object.keys(merged.Labels).filter((key) => !Object.hasOwn(request.Labels, key)),
       }),
-      ...(awaitsLabels && { awaitsLabels }),
       // Refer to networks by name, since one may be recreated while the container is stopped.
       networks: initialNetworks(config).map((endpoint) => ({
         ...endpoint,
@@ -261,12 +255,23 @@ export class ContainerManager implements ContainerOperations {
     });
   }
 
-  /** Applies the name, labels and aliases reported by an engine. Throws CONTAINER_EXISTS, INVALID_NAME. */
-  describe(reference: string, description: EngineMetadata): Promise<void> {
+  /**
+   * Applies what an engine reports about its container, either completely or not at all. Only the sandbox is
+   * written, since it owns this metadata. Throws CONTAINER_EXISTS or any error from `Sandbox.update`.
+   */
+  describe(reference: string, update: SandboxUpdate): Promise<void> {
+    const { registry } = this.#init;
     return this.#locked(reference, async (record) => {
-      const { name = record.name } = description;
-      await this.#networks.describe(record, description);
-      if (name !== record.name) this.#emit("rename", { ...record, name }, { oldName: record.name });
+      const { name = record.name } = update;
+      const isRenamed = name !== record.name;
+      if (isRenamed) registry.claim(name, record.id); // a stopped container has a name but no sandbox
+      try {
+        await this.#openSandboxes.get(record.id)?.update(update);
+      } finally {
+        if (isRenamed) registry.unclaim(name, record.id);
+        this.#openSandboxes.readMetadata(record);
+      }
+      if (isRenamed) this.#emit("rename", { ...record, name }, { oldName: record.name });
     });
   }
 

@@ -1,33 +1,10 @@
 import type { EndpointConfig } from "../api/index.ts";
-import { deepEqual, type IpAddress, WeftError } from "../core/index.ts";
+import { WeftError } from "../core/index.ts";
 import { type Controller, type Endpoint, isConnected } from "../network/cnm/index.ts";
-import { formatPortSpec, type PortBinding, type PortSpec } from "../network/ports/index.ts";
-import { type ContainerRecord, labelsByOrigin } from "./container-record.ts";
+import type { ContainerRecord } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";
 import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./open-sandboxes.ts";
-
-/** Container metadata that an engine reports after connecting. Omitted fields are left unchanged. */
-export interface EngineMetadata {
-  readonly name?: string;
-  /** The image name. */
-  readonly image?: string | undefined;
-  readonly labels?: Readonly<Record<string, string>>;
-  /** The keys in `labels` that were inherited from the image. */
-  readonly imageLabels?: readonly string[];
-  /** Host ports published by the engine itself. Ignored unless `labels` is set. */
-  readonly engineBindings?: readonly PortBinding[];
-  /** Names of all the container's networks, including non-weft ones. Ignored unless `labels` is set. */
-  readonly networks?: readonly string[];
-  /** Upstream DNS servers. */
-  readonly dns?: readonly string[];
-  /** The addresses from the container's `--dns` and `--add-host` options. */
-  readonly machines?: readonly IpAddress[];
-  /** Ports to publish. Only valid while none of the container's networks publishes ports. */
-  readonly ports?: readonly PortSpec[];
-  /** DNS aliases, keyed by network name. Networks not listed keep their aliases. */
-  readonly aliases?: Readonly<Record<string, readonly string[]>>;
-}
 
 /**
  * Connects and disconnects containers, updating both their records and the controller. The caller must hold
@@ -89,65 +66,6 @@ export class ContainerNetworks {
       throw error;
     }
     return network.name;
-  }
-
-  /** Applies engine-reported metadata to an external container. Throws CONTAINER_EXISTS, INVALID_NAME. */
-  async describe(
-    record: ContainerRecord,
-    {
-      name = record.name,
-      image,
-      labels,
-      imageLabels = [],
-      engineBindings,
-      networks = [],
-      dns,
-      machines,
-      ports,
-      aliases = {},
-    }: EngineMetadata,
-  ): Promise<void> {
-    const { id } = record;
-    const sandbox = this.#openSandboxes.get(id);
-    const { awaitsLabels: _, ...rest } = record;
-    const updated: ContainerRecord = {
-      ...(labels === undefined ? record : { ...rest, imageLabels }),
-      name,
-      ...(image !== undefined && { engineImage: image }),
-      config: {
-        ...record.config,
-        Labels: { ...(labels ?? record.config.Labels) },
-        Dns: [...(dns ?? record.config.Dns)],
-        Ports: [...(ports ?? record.config.Ports)],
-      },
-      networks: record.networks.map((one) => ({
-        ...one,
-        Aliases: [...(aliases[one.Network] ?? one.Aliases ?? [])],
-      })),
-    };
-    const engineNetworks = networks.filter((one) => !record.networks.some(({ Network }) => Network === one));
-    const isRenamed = name !== record.name;
-    if (isRenamed) this.#registry.claim(name, id);
-    try {
-      await sandbox?.update({
-        name,
-        dns,
-        aliases,
-        configuredHosts: machines,
-        ports,
-        // Every engine reports labels after the container starts, when its sysctls are in effect.
-        ...(labels && {
-          followEngine: true,
-          labels: labelsByOrigin(labels, imageLabels),
-          engine: { engineBindings: engineBindings ?? [], engineNetworks },
-        }),
-      });
-      if (!deepEqual(updated, record)) await this.#registry.put(updated);
-    } catch (error) {
-      if (isRenamed) this.#registry.unclaim(name, id);
-      throw error;
-    }
-    if (isRenamed) this.#registry.unclaim(record.name, id);
   }
 
   /**

@@ -41,6 +41,9 @@ export type RunningProcess = z.infer<typeof RunningProcess>;
  * A container's stored configuration and process state. Its network namespace and endpoints belong to a
  * sandbox in the controller. The sandbox has the same ID and exists only while the container is "open"
  * (running or restarting). A container without a command is always open.
+ *
+ * An engine's container is stored without its name, labels, DNS servers, ports and aliases, which belong to
+ * its sandbox. See engine-metadata.ts.
  */
 export const ContainerRecord = recordOf({
   id: IdText,
@@ -51,12 +54,8 @@ export const ContainerRecord = recordOf({
   config: withoutLimits(ContainerConfig),
   /** The image ID. The image's defaults are already merged into `config`. */
   image: IdText.optional(),
-  /** The image name reported by an external engine. For display only. */
-  engineImage: z.string().optional(),
   /** Keys of the labels inherited from the image. Policies don't trust these labels. */
   imageLabels: arrayOf(z.string()).optional(),
-  /** Set until the container's engine reports its labels. */
-  awaitsLabels: z.literal(true).optional(),
   /** The networks to attach while the container runs. Updated by connect and disconnect. */
   networks: arrayOf(withoutLimits(EndpointConfig)),
   process: RunningProcess.optional(),

@@ -11,6 +11,7 @@ import {
 import { readRecord, type StoreEntry } from "../core/store/index.ts";
 import { type AppRecords, findIgnoringCase } from "../network/cnm/index.ts";
 import { ContainerRecord, isOpen } from "./container-record.ts";
+import { storedPart } from "./engine-metadata.ts";
 
 /** Parses a stored container record. Throws STORE if it is corrupt. */
 export function parseContainer({ key, value }: StoreEntry): ContainerRecord {
@@ -34,10 +35,15 @@ export class ContainerRegistry {
   constructor(store: AppRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
     this.#store = store;
     this.#adviceFor = adviceFor;
-    for (const record of Array.from(store.range(), parseContainer)) {
-      this.#records.set(record.id, record);
-      this.#names.set(record.name, record.id);
-    }
+    for (const entry of store.range()) this.cache(parseContainer(entry));
+  }
+
+  /** Replaces a record in memory and indexes its name. Only for changes that are already stored. */
+  cache(record: ContainerRecord): void {
+    const previous = this.#records.get(record.id);
+    if (previous !== undefined) this.unclaim(previous.name, record.id);
+    this.#records.set(record.id, record);
+    this.#names.set(record.name, record.id);
   }
 
   /** Returns all records, in no particular order. */
@@ -123,7 +129,7 @@ export class ContainerRegistry {
 
   /** Writes a record. It becomes visible once committed. */
   async put(record: ContainerRecord): Promise<void> {
-    await this.#store.transact((transaction) => transaction.put(record.id, record));
+    await this.#store.transact((transaction) => transaction.put(record.id, storedPart(record)));
     this.#records.set(record.id, record);
     this.#dirty.delete(record.id);
   }
@@ -155,7 +161,7 @@ export class ContainerRegistry {
     const record = this.#records.get(id);
     await this.#store.transact((transaction) => {
       if (record === undefined) transaction.delete(id);
-      else transaction.put(id, record);
+      else transaction.put(id, storedPart(record));
     });
     this.#dirty.delete(id);
   }

@@ -113,7 +113,7 @@ function portsView(bindings: readonly PortBinding[]): Container["Ports"] {
 export function summaryView(details: ContainerDetails, now: number): ContainerSummary {
   const { record, model, networkName } = details;
   const endpoints = model?.endpoints().map((endpoint) => endpoint.record()) ?? [];
-  const { Image = record.engineImage, Entrypoint = [], Args = [] } = record.config.Command ?? {};
+  const { Image = model?.info().engineImage, Entrypoint = [], Args = [] } = record.config.Command ?? {};
   const Engine = engineOf(record.config, model?.info().handover === true);
   return {
     Id: record.id,

@@ -5,13 +5,18 @@
 
 export { checkOwner } from "./check-owner.ts";
 export { configuredIps } from "./configured-ips.ts";
-export { isPodmanNetns } from "./container-engine.ts";
+export { isEngineOwned, isPodmanNetns } from "./container-engine.ts";
 export { checkRunner, execCall } from "./container-exec.ts";
 export type { ContainerRunner } from "./container-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";
-export type { EngineMetadata } from "./container-networks.ts";
 export { containerProcesses } from "./container-process.ts";
-export { type ContainerConfig, type ContainerRecord, requireProcess, volumesOf } from "./container-record.ts";
+export {
+  type ContainerConfig,
+  type ContainerRecord,
+  labelsByOrigin,
+  requireProcess,
+  volumesOf,
+} from "./container-record.ts";
 export { ContainerRegistry, parseContainer } from "./container-registry.ts";
 export { checkCapabilities, checkRequest, namespacesOf } from "./container-request.ts";
 export {

@@ -19,9 +19,11 @@ import {
   type NewSandbox,
 } from "../network/cnm/index.ts";
 import { parsePortSpecs } from "../network/ports/index.ts";
+import { engineOf, isEngineOwned } from "./container-engine.ts";
 import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
+import { withMetadata } from "./engine-metadata.ts";
 
 /** Options for an endpoint whose interface Docker moves into the container. Not persisted. */
 export type HandoverOptions = Required<
@@ -66,9 +68,19 @@ export class OpenSandboxes {
       const sandbox = orphans.get(record.id);
       orphans.delete(record.id);
       if (sandbox !== undefined) this.#open.set(record.id, sandbox);
+      this.readMetadata(record);
       if (isOpen(record)) this.#restoreGuest(record);
     }
     return [...orphans.values()];
+  }
+
+  /** Refreshes the cached record of an engine's container from its sandbox. Ignores other containers. */
+  readMetadata(record: ContainerRecord): void {
+    const sandbox = this.#open.get(record.id);
+    if (sandbox === undefined || !isEngineOwned(record.config)) return;
+    // After a crash, the sandbox may still be leaving a network that is being deleted.
+    const networkName = (id: Id) => unlessError("NETWORK_NOT_FOUND", () => this.#controller.network(id).name);
+    this.#registry.cache(withMetadata(record, sandbox, networkName));
   }
 
   /**
@@ -81,16 +93,16 @@ export class OpenSandboxes {
     let sandbox = this.#open.get(record.id);
     if (sandbox === undefined) {
       const options = sandboxOptions(this.#controller, record, this.#registry.stoppedStaticIps());
-      sandbox = await this.#controller.createSandbox(
-        record.name,
-        handover === undefined
-          ? options
-          : {
-              ...options,
-              handover: true,
-              endpoints: (options.endpoints ?? []).map((one) => ({ ...one, ...handover })),
-            },
-      );
+      const engine = engineOf(record.config, handover !== undefined);
+      sandbox = await this.#controller.createSandbox(record.name, {
+        ...options,
+        // These engines report a container's labels only after it has started.
+        ...((engine === "docker" || engine === "podman") && { labels: "unknown" }),
+        ...(handover && {
+          handover: true,
+          endpoints: (options.endpoints ?? []).map((one) => ({ ...one, ...handover })),
+        }),
+      });
       this.#open.set(record.id, sandbox);
     }
     return sandbox;
@@ -182,7 +194,7 @@ function unprivilegedSysctls() {
 /** Converts a container record to sandbox options. Throws INVALID_OPTION, INVALID_PORT or NETWORK_NOT_FOUND. */
 function sandboxOptions(
   controller: Pick<Controller, "network">,
-  { id, name, config, networks, imageLabels, awaitsLabels }: ContainerRecord,
+  { id, name, config, networks, imageLabels }: ContainerRecord,
   avoidedAddresses: readonly IpAddress[] = [],
 ): NewSandbox {
   const { mode } = parseNetworkMode(config.NetworkMode);
@@ -197,7 +209,7 @@ function sandboxOptions(
     portSpecs: parsePortSpecs(config.Ports),
     exposedPorts: config.ExposedPorts,
     publishAll: config.PublishAllPorts,
-    labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),
+    labels: labelsByOrigin(config.Labels, imageLabels),
     ...namespacesOf(config),
     // Don't apply default sysctls to a namespace that weft didn't create.
     defaultSysctls: mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls(),

@@ -4,17 +4,29 @@ import type {
   ContainerManager,
   ContainerRecord,
   ContainerRegistry,
-  EngineMetadata,
   HandoverOptions,
 } from "../containers/index.ts";
-import { isPodmanNetns } from "../containers/index.ts";
+import { isEngineOwned, labelsByOrigin } from "../containers/index.ts";
 import type { HostNetworks } from "../containers/networking/index.ts";
-import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
-import type { Controller, Endpoint, EndpointRecord } from "../network/cnm/index.ts";
-import { formatPortSpec, type PortSpec, parsePortSpecs } from "../network/ports/index.ts";
+import { compact, isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
+import type { Controller, Endpoint, EndpointRecord, SandboxUpdate } from "../network/cnm/index.ts";
+import { formatPortSpec, type PortBinding, type PortSpec, parsePortSpecs } from "../network/ports/index.ts";
 
 /** An attach request. Docker's plugin passes structured ports, and the HTTP API passes text. */
 type AttachRequest = Omit<Attach, "Ports"> & Pick<ContainerConfig, "Ports">;
+
+/** What an engine's API reports about a container after it has connected. */
+export interface EngineMetadata extends Pick<SandboxUpdate, "name" | "dns" | "configuredHosts" | "aliases"> {
+  /** The image name. */
+  readonly image?: string | undefined;
+  readonly labels: Readonly<Record<string, string>>;
+  /** The keys in `labels` that were inherited from the image. */
+  readonly imageLabels: readonly string[];
+  /** Host ports published by the engine itself. */
+  readonly engineBindings?: readonly PortBinding[];
+  /** Names of all the container's networks, including non-weft ones. */
+  readonly networks: readonly string[];
+}
 
 export interface AttachmentsInit {
   readonly controller: Pick<Controller, "network">;
@@ -55,10 +67,7 @@ export class Attachments {
           ...ContainerCreate.parse({ ...config, Labels, Networks: [Endpoint] }),
           Ports: ports,
         };
-        const awaitsLabels = handover !== undefined || isPodmanNetns(config.Netns);
-        record = registry.find(
-          (await manager.createContainer(request, { start: false, handover, awaitsLabels })).Id,
-        );
+        record = registry.find((await manager.createContainer(request, { start: false, handover })).Id);
       } else {
         const published = this.portsOf(Container);
         if (published !== undefined) rejectLatePorts(published, ports);
@@ -95,25 +104,29 @@ export class Attachments {
    * Updates an attached container's name, labels and aliases from its engine. On a name collision, appends
    * the short ID to the name. Does nothing if the container has no sandbox.
    */
-  describe(
-    container: string,
-    description: EngineMetadata & Required<Pick<EngineMetadata, "labels">>,
-  ): Promise<void> {
+  describe(container: string, metadata: EngineMetadata): Promise<void> {
     const { manager } = this.#init;
     return this.#lock.run(container, async () => {
       const record = this.#recordOf(container);
       if (record === undefined) return;
-      const labels = { ...description.labels, [containerLabel]: container };
+      const { image, labels, imageLabels, engineBindings = [], networks, ...settings } = metadata;
+      const engineNetworks = networks.filter(
+        (one) => !record.networks.some(({ Network }) => Network === one),
+      );
+      const update: SandboxUpdate = {
+        ...settings,
+        labels: labelsByOrigin({ ...labels, [containerLabel]: container }, imageLabels),
+        engine: compact({ engineImage: image, engineBindings, engineNetworks }),
+        // Setting the labels unblocks the container's traffic, so all its interfaces must be known by then.
+        // Every engine reports labels after the container starts, when its sysctls are in effect.
+        followEngine: true,
+      };
       try {
-        await manager.describe(record.id, { ...description, labels });
+        await manager.describe(record.id, update);
       } catch (error) {
         if (!isWeftError(error, "CONTAINER_EXISTS") && !isWeftError(error, "SANDBOX_EXISTS"))
           return ignoreNotFound(error);
-        await manager.describe(record.id, {
-          ...description,
-          labels,
-          name: `${description.name}-${shortId(record.id)}`,
-        });
+        await manager.describe(record.id, { ...update, name: `${update.name}-${shortId(record.id)}` });
       }
     });
   }
@@ -134,7 +147,7 @@ export class Attachments {
 
   #recordOf(container: string): ContainerRecord | undefined {
     for (const record of this.#init.registry.all())
-      if (record.config.Labels[containerLabel] === container && record.config.Netns !== "") return record;
+      if (record.config.Labels[containerLabel] === container && isEngineOwned(record.config)) return record;
     return undefined;
   }
 

@@ -250,7 +250,9 @@ export class HostEngines implements EngineOperations {
    * Retries fetching missing Podman labels. Policies block traffic until the labels are known. Never rejects.
    */
   async refreshLabels(): Promise<void> {
-    const awaiting = [...this.#init.registry.all()].filter(({ awaitsLabels }) => awaitsLabels);
+    const { controller, registry } = this.#init;
+    const unlabeled = controller.sandboxes().filter((sandbox) => sandbox.info().labels === undefined);
+    const awaiting = unlabeled.flatMap(({ id }) => registry.get(id) ?? []);
     if (awaiting.length === 0) this.#warned.clear();
     for (const { name: Name, config } of awaiting)
       await this.#fetchFromPodman({ ...config, Name, Container: config.Labels[containerLabel] ?? "" });

@@ -1,8 +1,9 @@
 import { existsSync } from "node:fs";
 import { z } from "zod";
 import type { Attach } from "../api/index.ts";
-import { configuredIps, type EngineMetadata, isPodmanNetns } from "../containers/index.ts";
+import { configuredIps, isPodmanNetns } from "../containers/index.ts";
 import { findBinary, WeftError } from "../core/index.ts";
+import type { EngineMetadata } from "./attachments.ts";
 import { EngineApi } from "./engine-api.ts";
 import { imageLabelsOf, LabeledConfig } from "./image-labels.ts";
 import { podmanVersion } from "./podman-version.ts";
@@ -53,7 +54,7 @@ export async function describePodmanContainer(
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(inspected.NetworkSettings?.Networks ?? {}),
-    machines: configuredIps(inspected.HostConfig),
+    configuredHosts: configuredIps(inspected.HostConfig),
     ...(Dns.length === 0 && dns.length > 0 && { dns }),
   } satisfies EngineMetadata;
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { suite } from "node:test";
+import { containerLabel } from "../../src/api/index.ts";
 import { statusOf, summaryView } from "../../src/containers/container-view.ts";
 import { parseAddress, WeftError } from "../../src/core/index.ts";
 import { type ContainerFixture, containerTest, request, withCommand } from "./container-fixture.ts";
@@ -697,11 +698,12 @@ containerTest(
 
 containerTest("updates a container's name, image and ports as reported by Docker", async (fixture) => {
   const { manager } = fixture;
-  const { Id } = await manager.createContainer(request({ Name: "docker-1f" }), { start: false });
+  const attached = { Name: "docker-1f", Netns: "/run/netns/1f", Labels: { [containerLabel]: "1f" } };
+  const { Id } = await manager.createContainer(request(attached), { start: false });
   const engineBindings = [
     { protocol: "tcp", port: 80, hostAddress: parseAddress("0.0.0.0"), hostPort: 8080 },
   ] as const;
-  await manager.describe(Id, { name: "web", image: "nginx", labels: {}, engineBindings });
+  await manager.describe(Id, { name: "web", engine: { engineImage: "nginx", engineBindings } });
   await manager.describe(Id, {});
   const record = fixture.record("web");
   const { Image, Ports } = summaryView(

@@ -48,7 +48,7 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(Networks ?? {}),
     engineBindings: bindingsOf(Ports),
-    machines: configuredIps(inspected.HostConfig ?? {}),
+    configuredHosts: configuredIps(inspected.HostConfig ?? {}),
     aliases: Object.fromEntries(aliases),
   });
 }

@@ -49,3 +49,5 @@ export type { HostDrift } from "./recovery/drift.ts";
 export { networkRuleSets } from "./rule-sets.ts";
 export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
 export { Sandbox } from "./sandboxes/sandbox.ts";
+
+export type { SandboxUpdate } from "./sandboxes/update-sandbox.ts";
