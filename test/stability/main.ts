@@ -46,9 +46,12 @@ async function populate(daemon: TestDaemon): Promise<void> {
 }
 
 function addUplink({ netns }: TestDaemon): void {
-  netns.exec("ip", "link", "add", "eth0", "type", "bridge");
-  netns.exec("ip", "link", "set", "eth0", "addrgenmode", "none");
-  netns.exec("ip", "link", "set", "eth0", "up");
+  // Not a bridge: a purge would leave forwarding on for it.
+  netns.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "switch");
+  for (const link of ["eth0", "switch"]) {
+    netns.exec("ip", "link", "set", link, "addrgenmode", "none");
+    netns.exec("ip", "link", "set", link, "up");
+  }
   netns.exec("ip", "address", "add", "192.0.2.1/24", "dev", "eth0");
 }
 
