@@ -98,6 +98,7 @@ export function createContext(
     hostPorts: deps.hostPorts,
     lostPorts: new Map(),
     staleFlows: new StaleFlows(),
+    unconfirmedBackends: new Set(),
     vipSlots: new Map(),
     backendChanges: new KeyedBatches(),
     policyState: newPolicyState(),

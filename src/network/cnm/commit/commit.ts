@@ -36,7 +36,7 @@ const kinds = {
   /** For records that a restart can derive again, or that the cluster sends again. */
   deferred: { write: "later", plans: "apply" },
   /** An intermediate step that leaves nothing for recovery to clean up. */
-  draft: { write: "never", plans: "apply or undo" },
+  memory: { write: "never", plans: "apply or undo" },
   /** Host facts. The desired state is updated, and differences show up as drift. */
   observed: { write: "first", plans: "stage" },
   /** Recovery's corrections to the records, before it plans everything. */

@@ -74,8 +74,9 @@ const dependencies: { readonly [Name in TableName]: Row<Records[Name]> } = {
   endpoints(view, endpoint, before, after) {
     const connected = [before, after].filter(isConnected);
     const [first, second] = connected;
-    // Policies apply to a leaving endpoint until its link is gone.
-    if (first === undefined) return [before?.state === "leaving" && { local: [{ plan: "policies" }] }];
+    // Policies apply for as long as the link may exist, which is until the endpoint loses its join.
+    if (first === undefined)
+      return [before?.join !== undefined && after?.join === undefined && { local: [{ plan: "policies" }] }];
     const sandbox: PlanRef = { plan: "sandbox", id: first.join.sandbox };
     const backends = connected.map(asServing).filter(({ backend }) => backend !== undefined);
     if (second === undefined) {

@@ -58,6 +58,7 @@ export interface CnmContext extends PlanView {
   readonly remoteHosts: () => readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: Map<Id, ReadonlyMap<string, TakenPort>>;
+  readonly unconfirmedBackends: Set<Id>;
   readonly policyState: PolicyState;
   /** Addresses reserved for future endpoints, keyed by network and address. See reserve-address.ts. */
   readonly reservations: Map<string, AddressRecord>;

@@ -143,5 +143,5 @@ function asJson(value: unknown): string {
  * know about a call that a crash interrupts. The built-in drivers keep none, which saves a disk write.
  */
 export function writeAhead({ capabilities }: Driver): CommitKind {
-  return capabilities.imperative ? "final" : "draft";
+  return capabilities.imperative ? "final" : "memory";
 }

@@ -1,5 +1,5 @@
 // An operation holds the lock of every record that it commits, from the time that it reads it. To avoid deadlock,
-// locks are taken in this order: a name, networks by ID, a sandbox, an endpoint.
+// locks are taken in this order: names, networks by ID, a sandbox, an endpoint.
 
 import { deepEqual, type Id } from "../../../core/index.ts";
 import type { CommitKind, Committed } from "../commit/commit.ts";
@@ -26,28 +26,41 @@ export async function withAllLocks<T>(
   id: Id,
   work: (endpoints: readonly ConnectedEndpoint[]) => Promise<T>,
 ): Promise<T> {
-  const networks = [...new Set(context.tables.endpointsIn(id).map(({ network }) => network))].sort();
-  const inner = () =>
+  const networks = context.tables.endpointsIn(id).map(({ network }) => networkOwner(network));
+  const done = await withKeys(context, networks, () =>
     context.locks.run(sandboxOwner(id), async () => {
       const endpoints = context.tables.endpointsIn(id);
-      const unlocked = endpoints.some(({ network }) => !networks.includes(network));
-      return unlocked ? undefined : { result: await work(endpoints) };
-    });
-  const acquire = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
-    network === undefined ? inner() : context.locks.run(networkOwner(network), () => acquire(others));
-  const done = await acquire(networks);
+      const isLocked = endpoints.every(({ network }) => networks.includes(networkOwner(network)));
+      return isLocked ? { result: await work(endpoints) } : undefined;
+    }),
+  );
   // If the sandbox joined another network while we waited, retry with that network's lock too.
   return done === undefined ? withAllLocks(context, id, work) : done.result;
 }
 
-/** Runs `work` while nothing else can take a network or container name. */
-export function withNameLock<T>(
+/** Runs `work` holding several locks of one kind, which it takes in sorted order. */
+export function withKeys<T>(
   { locks }: CnmContext,
-  of: "network" | "container",
-  name: string,
+  keys: readonly string[],
   work: () => Promise<T>,
 ): Promise<T> {
-  return locks.run(`name of ${of} ${nameKey(name)}`, work);
+  const acquire = ([key, ...rest]: readonly string[]): Promise<T> =>
+    key === undefined ? work() : locks.run(key, () => acquire(rest));
+  return acquire([...new Set(keys)].sort());
+}
+
+/** Runs `work` while nothing else can take these network or container names. */
+export function withNameLocks<T>(
+  context: CnmContext,
+  of: "network" | "container",
+  names: readonly string[],
+  work: () => Promise<T>,
+): Promise<T> {
+  return withKeys(
+    context,
+    names.map((name) => `name of ${of} ${nameKey(name)}`),
+    work,
+  );
 }
 
 /**

@@ -2,7 +2,6 @@ import {
   addressPart,
   type Family,
   familyOf,
-  type Id,
   type IpAddress,
   isWeftError,
   WeftError,
@@ -13,7 +12,6 @@ import type { CnmContext } from "../context/context.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
 import { networkOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
-import { endpointOf, networkOf } from "../records/lookups.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { allocateAddress, releaseAddresses } from "./allocate-address.ts";
 import type { EndpointOptions } from "./endpoint-options.ts";
@@ -99,7 +97,7 @@ export interface AddressGuard {
 }
 
 /**
- * Probes an endpoint's addresses if its network has a physical link. For a new endpoint, pass its options as `given`,
+ * Probes an endpoint's addresses on `link`. For a new endpoint, pass its options as `given`,
  * so that automatic addresses can be replaced. Throws ADDRESS_CONFLICT, ABORTED or KernelError.
  *
  * The guard then defends the addresses: it detects new conflicts and responds to other machines' probes. The kernel
@@ -107,25 +105,17 @@ export interface AddressGuard {
  */
 export async function probeAddresses(
   context: CnmContext,
-  id: Id,
+  search: Omit<AddressSearch, "chosen" | "avoidedAddresses">,
   given: EndpointOptions | undefined,
-  signal: AbortSignal | undefined,
-): Promise<AddressGuard | undefined> {
-  const found = endpointOf(context, id);
-  const network = networkOf(context, found.network);
-  const link = probedLink(context, network);
-  if (link === undefined) return undefined;
+): Promise<AddressGuard> {
+  const { link } = search;
   const chosen = ([4, 6] as const).filter((family) => given && given[`ipv${family}Address`] === undefined);
-  const search = {
-    network,
-    link,
-    endpoint: found,
+  const endpoint = await withUnusedAddresses(context, {
+    ...search,
     chosen,
     avoidedAddresses: given?.avoidedAddresses,
-    signal,
-  };
-  const endpoint = await withUnusedAddresses(context, search);
-  if (endpoint !== found) await context.commit({ endpoints: [endpoint] }, "draft");
+  });
+  if (endpoint !== search.endpoint) await context.commit({ endpoints: [endpoint] }, "memory");
 
   const { macAddress } = endpoint;
   const guard = context.facts.guardAddresses(link, {

@@ -2,6 +2,7 @@ import { compact, deepEqual, type Id } from "../../../core/index.ts";
 import type { Backend } from "../../load-balancer/index.ts";
 import { reportIfFailed } from "../commit/apply.ts";
 import type { Committed } from "../commit/commit.ts";
+import type { RecordChanges } from "../commit/save.ts";
 import type { CnmContext } from "../context/context.ts";
 import { followDisabledIpv6 } from "../host-facts/changed-facts.ts";
 import { endpointOwner, networkOwner } from "../plans/owners.ts";
@@ -37,11 +38,22 @@ export function setBackend(context: CnmContext, id: Id, requested: Backend): Pro
     // A task gets its first traffic only if its rules load. After that, a broken sandbox must not block draining.
     const changes = { endpoints: [{ ...endpoint, join: { ...join, backend } }] };
     if (backend.weight > 0 && (join.backend === undefined || join.backend.isStarting))
-      return context.commit(changes);
+      return admitBackend(context, id, changes);
     const committed = await context.commit(changes, "final");
     reportIfFailed(context, "services", committed);
     return committed;
   });
+}
+
+/** Commits a backend that is ready for traffic. No load balancer uses it unless the commit succeeds. */
+async function admitBackend(context: CnmContext, id: Id, changes: RecordChanges): Promise<Committed> {
+  const { unconfirmedBackends } = context;
+  unconfirmedBackends.add(id);
+  try {
+    return await context.commit(changes, "atomic", async () => void unconfirmedBackends.delete(id));
+  } finally {
+    unconfirmedBackends.delete(id);
+  }
 }
 
 /** Runs `change` with the endpoint's locks, and then waits for the load balancers. */

@@ -5,6 +5,7 @@
 import { type Id, WeftError } from "../../../core/index.ts";
 import { isKernelError } from "../../../linux/kernel/index.ts";
 import type { Driver, JoinResult } from "../../drivers/index.ts";
+import type { RecordChanges } from "../commit/save.ts";
 import type { CnmContext } from "../context/context.ts";
 import { callDriver, parseJoinResult, writeAhead } from "../context/driver-calls.ts";
 import { updateEndpoint, withLocks } from "../context/locks.ts";
@@ -15,11 +16,11 @@ import { endpointOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
 import { assertEnforceable } from "../policies/gaps.ts";
 import { rebind } from "../published-ports/port-bindings.ts";
-import { markedConnected, withoutState } from "../records/endpoint-state.ts";
+import { type ConnectedEndpoint, markedConnected, withoutState } from "../records/endpoint-state.ts";
 import { attachmentsOf, endpointOf, networkOf, sandboxOf } from "../records/lookups.ts";
 import { freeInterfaceName } from "../records/names.ts";
 import type { EndpointRecord, JoinRecord, SandboxRecord } from "../records/records.ts";
-import { type AddressGuard, probeAddresses } from "./address-conflicts.ts";
+import { probeAddresses, probedLink } from "./address-conflicts.ts";
 import { allocateEndpoint, createInDriver } from "./create-endpoint.ts";
 import {
   checkJoin,
@@ -29,8 +30,8 @@ import {
   rejectConfigOnly,
   withInterfaceName,
 } from "./endpoint-options.ts";
-import { syncGateway } from "./gateway.ts";
-import { dropStaleRemotes, watchRemotes } from "./remote-endpoints.ts";
+import { offerGateway } from "./gateway.ts";
+import { dropStaleRemotes, unwatchRemotes, watchRemotes } from "./remote-endpoints.ts";
 import { discardIfAllocated, rollBackEndpoint } from "./remove-endpoint.ts";
 
 export interface ConnectRequest {
@@ -42,7 +43,8 @@ export interface ConnectRequest {
 }
 
 export interface NewEndpoint extends EndpointOptions {
-  readonly name: string;
+  /** Default: the container name. */
+  readonly name?: string | undefined;
 }
 
 /**
@@ -53,64 +55,81 @@ export interface NewEndpoint extends EndpointOptions {
  * failure, a new endpoint is deleted and an existing one stays disconnected.
  */
 export async function connect(context: CnmContext, request: ConnectRequest): Promise<EndpointRecord> {
-  const { endpoint: given } = request;
   await updateNetworkFacts(context, request.network);
   await context.policyState.changing; // so that a new stack's first task isn't left unprotected
+  const probed = await probeFirst(context, request);
 
-  // Allocate a name and addresses.
-  const { id } = await withLocks(context, request.network, request.sandbox, async () => {
-    const { network } = await validate(context, request);
-    return typeof given === "string"
-      ? endpointOf(context, given)
-      : allocateEndpoint(context, network, given.name, given);
+  const connected = withLocks(context, request.network, request.sandbox, async () => {
+    // Validate, and allocate a name and addresses.
+    probed?.guard.check();
+    const { network, sandbox, options } = await validate(context, request);
+    const { id } = probed ?? (await findOrAllocate(context, request, sandbox));
+    try {
+      // Get the gateways and routes from the driver, and reserve the ports that this network publishes.
+      const endpoint = await joinNetwork(context, id, sandbox, options);
+      const attachments = [...attachmentsOf(context, sandbox.id), { endpoint, network }];
+      const ports = await rebind(context, sandbox, attachments);
+      await dropStaleRemotes(context, endpoint);
+
+      // Commit. A new sandbox is written together with its first endpoint.
+      const state = sandbox.state === "draft" ? "creating" : sandbox.state;
+      const changes: RecordChanges = { endpoints: [endpoint], sandboxes: [{ ...ports.sandbox, state }] };
+      await context
+        .commit(changes, "atomic", () => offerGateway(context, endpoint))
+        .catch(ports.releaseAndThrow);
+    } catch (error) {
+      const explained = explainError(context, endpointOf(context, id), error);
+      await rollBackEndpoint(context, id, error);
+      unwatchRemotes(context, network, id);
+      throw explained;
+    }
+    await updateEndpoint(context, id, markedConnected, "deferred");
+    return endpointOf(context, id);
   });
+  return connected.finally(probed?.end);
+}
 
-  // On a physical network, check that no other machine uses them. That is slow, so it holds no lock.
-  let guard: AddressGuard | undefined;
+/**
+ * On a physical network, allocates the addresses early and checks that no other machine uses them. That is slow,
+ * so it holds no lock. Call `end` once the connect has succeeded or failed. Returns undefined for other networks.
+ */
+async function probeFirst(context: CnmContext, request: ConnectRequest) {
+  const network = networkOf(context, request.network);
+  const link = network.configOnly ? undefined : probedLink(context, network);
+  if (link === undefined) return undefined;
+  const endpoint = await withLocks(context, request.network, request.sandbox, async () =>
+    findOrAllocate(context, request, (await validate(context, request)).sandbox),
+  );
+  const given = typeof request.endpoint === "string" ? undefined : request.endpoint;
   try {
-    guard = await probeAddresses(
+    const guard = await probeAddresses(
       context,
-      id,
-      typeof given === "string" ? undefined : given,
-      request.join.signal,
+      { network, link, endpoint, signal: request.join.signal },
+      given,
     );
-    return await withLocks(context, request.network, request.sandbox, async () => {
-      guard?.check();
-      const { network, sandbox, options } = await validate(context, request); // they may have changed meanwhile
-      try {
-        // Get the gateways and routes from the driver, and reserve the ports that this network publishes.
-        const join = await joinNetwork(context, id, sandbox, options);
-        const endpoint: EndpointRecord = {
-          ...withoutState(endpointOf(context, id)),
-          state: "connecting",
-          join,
-        };
-        const ports = await rebind(context, sandbox, [
-          ...attachmentsOf(context, sandbox.id),
-          { endpoint, network },
-        ]);
-        await dropStaleRemotes(context, endpoint);
-
-        // Commit. A new sandbox is written together with its first endpoint.
-        const bound: SandboxRecord =
-          sandbox.state === "draft" ? { ...ports.sandbox, state: "creating" } : ports.sandbox;
-        await context
-          .commit({ endpoints: [endpoint], sandboxes: [bound] }, "atomic", () =>
-            syncGateway(context, sandbox.id),
-          )
-          .catch(ports.releaseAndThrow);
-      } catch (error) {
-        const explained = explainError(context, endpointOf(context, id), error);
-        await rollBackEndpoint(context, id, error);
-        throw explained;
-      }
-      await updateEndpoint(context, id, markedConnected, "deferred");
-      return endpointOf(context, id);
-    });
-  } finally {
-    guard?.stop();
-    await discardIfAllocated(context, id);
+    const end = () => {
+      guard.stop();
+      return discardIfAllocated(context, endpoint.id);
+    };
+    return { id: endpoint.id, guard, end };
+  } catch (error) {
+    await discardIfAllocated(context, endpoint.id);
+    throw error;
   }
+}
+
+async function findOrAllocate(
+  context: CnmContext,
+  { network, endpoint }: ConnectRequest,
+  sandbox: SandboxRecord,
+): Promise<EndpointRecord> {
+  if (typeof endpoint === "string") return endpointOf(context, endpoint);
+  return allocateEndpoint(
+    context,
+    networkOf(context, network),
+    endpoint.name ?? sandbox.containerId,
+    endpoint,
+  );
 }
 
 /**
@@ -137,23 +156,26 @@ async function validate(context: CnmContext, { endpoint: given, ...request }: Co
   return { network, sandbox, options };
 }
 
-/** Calls the driver's createEndpoint if the endpoint is new, and then its join. Leaves the endpoint `joining`. */
+/**
+ * Calls the driver's createEndpoint if the endpoint is new, and then its join. Leaves the endpoint `joining`, and
+ * returns the record that connects it.
+ */
 async function joinNetwork(
   context: CnmContext,
   id: Id,
   sandbox: SandboxRecord,
   options: JoinOptions,
-): Promise<JoinRecord> {
+): Promise<ConnectedEndpoint> {
   const found = endpointOf(context, id);
   const network = networkOf(context, found.network);
   const driver = driverOf(context, network.driver);
   const isNew = found.state === "allocated";
   const created = isNew ? await createInDriver(context, found, options.signal, sandbox.ports) : found;
 
+  await watchRemotes(context, network, id);
   const afterLeave = isNew ? "deleting" : "disconnected";
   const joining = { ...withoutState(created), state: "joining", afterLeave } as const;
   await context.commit({ endpoints: [joining] }, writeAhead(driver));
-  await watchRemotes(context, network, id);
   const target = { sandboxId: sandbox.id, netns: sandboxNetns(context.paths, sandbox) };
   const call = () =>
     driver.join(driverNetwork(network), driverEndpoint(joining, sandbox.ports), target, options.signal);
@@ -166,8 +188,8 @@ async function joinNetwork(
     join = withoutIpv6(join);
   }
   // If a rollback leaves objects in the kernel, recovery finds them through the join.
-  await context.commit({ endpoints: [{ ...joining, join }] }, "draft");
-  return join;
+  await context.commit({ endpoints: [{ ...joining, join }] }, "memory");
+  return { ...withoutState(created), state: "connecting", join };
 }
 
 /** Builds the record of a join, and picks its interface name. Throws INTERFACE_NAME_IN_USE. */

@@ -68,7 +68,7 @@ export async function allocateEndpoint(
     aliases: [...(options.aliases ?? [])],
     options: { ...options.options },
   };
-  await context.commit({ endpoints: [endpoint] }, "draft");
+  await context.commit({ endpoints: [endpoint] }, "memory");
   try {
     for (const [family, requested] of wanted) {
       const take = async () =>
@@ -78,7 +78,7 @@ export async function allocateEndpoint(
       const address = await allocateOrWait(context, take);
       if (address === undefined) continue;
       endpoint = { ...endpoint, addresses: [...endpoint.addresses, address] };
-      await context.commit({ endpoints: [endpoint] }, "draft");
+      await context.commit({ endpoints: [endpoint] }, "memory");
     }
     return endpoint;
   } catch (error) {

@@ -101,7 +101,7 @@ export class Endpoint {
     );
   }
 
-  /** Replaces a connected endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. */
+  /** Replaces a connected endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. @experimental */
   setAliases(aliases: readonly string[]): Promise<void> {
     return this.#context.operations.run(async () => setAliases(this.#context, this.id, aliases));
   }

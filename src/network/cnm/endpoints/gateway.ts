@@ -10,6 +10,7 @@ import { gatewayFor, inGatewayOrder } from "../plans/default-route.ts";
 import { driverEndpoint, driverNetwork } from "../plans/driver-views.ts";
 import { endpointOwner } from "../plans/owners.ts";
 import { driverOf } from "../plans/view.ts";
+import type { ConnectedEndpoint } from "../records/endpoint-state.ts";
 import { attachmentsOf, type EndpointAttachment } from "../records/lookups.ts";
 import type { EndpointRecord, JoinRecord } from "../records/records.ts";
 
@@ -23,6 +24,12 @@ export async function syncGateway(context: CnmContext, sandbox: Id): Promise<voi
   if (toProgram !== undefined) await programGateway(context, toProgram);
 }
 
+/** Like {@link syncGateway}, but only if a newly connected endpoint has become the gateway. */
+export async function offerGateway(context: CnmContext, { id, join }: ConnectedEndpoint): Promise<void> {
+  if (gatewayCalls(context, join.sandbox).gateway?.endpoint.id === id)
+    await syncGateway(context, join.sandbox);
+}
+
 /** Decides which calls the plugins still need. A gateway that may already be programmed is revoked first. */
 export function gatewayCalls(context: CnmContext, sandbox: Id) {
   const ordered = inGatewayOrder(attachmentsOf(context, sandbox));
@@ -32,7 +39,7 @@ export function gatewayCalls(context: CnmContext, sandbox: Id) {
       driverOf(context, one.network.driver).capabilities.imperative &&
       one.endpoint.join?.gatewayState !== (one === gateway ? "programmed" : undefined),
   );
-  return { toRevoke: stale, toProgram: stale.find((one) => one === gateway) };
+  return { gateway, toRevoke: stale, toProgram: stale.find((one) => one === gateway) };
 }
 
 /** Tells an endpoint's driver that it is no longer the gateway, if the driver may think so. */

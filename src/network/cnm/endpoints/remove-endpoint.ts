@@ -119,7 +119,7 @@ export async function discardIfAllocated(context: CnmContext, id: Id): Promise<v
   await releaseAddresses(context, networkOf(context, endpoint.network), endpoint.addresses).catch(
     (error: unknown) => context.events.emit({ event: "removal-failed", what: endpointOwner(id), error }),
   );
-  await context.commit({ removed: { endpoints: [id] } }, "draft");
+  await context.commit({ removed: { endpoints: [id] } }, "memory");
 }
 
 /** Completes a disconnect, a deletion or both. The endpoint's interface must be gone. */
@@ -141,7 +141,7 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(endpoint)));
   const left = (latest: EndpointRecord): EndpointRecord =>
     latest.state === "leaving" ? { ...withoutState(latest), state: latest.afterLeave } : latest;
-  const { removed } = await updateEndpoint(context, id, left, "final");
+  const { removed } = await updateEndpoint(context, id, left, "forced");
   await removed; // its policy rules must be gone before another container gets the address
 }
 

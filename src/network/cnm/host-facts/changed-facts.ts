@@ -1,6 +1,6 @@
 import type { Id } from "../../../core/index.ts";
 import type { CnmContext } from "../context/context.ts";
-import { changeSandbox } from "../context/locks.ts";
+import { changeSandbox, withKeys } from "../context/locks.ts";
 import { ifIpv6DisabledLater } from "../plans/disabled-ipv6.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
 import { networkOwner } from "../plans/owners.ts";
@@ -44,31 +44,22 @@ type When = "now" | "later";
 
 /** Refreshes the host facts of every network whose facts have changed. The caller must not hold network locks. */
 export async function updateChanged(context: CnmContext, when: When): Promise<void> {
-  let done = false;
-  while (!done)
-    done = await updateWithLocks(context, new Set(changedNetworks(context).map(({ id }) => id)), when);
+  const ids = changedNetworks(context).map(({ id }) => id);
+  if (ids.length === 0) return;
+  // The last lock blocks the creation of new networks, which might share a link.
+  const isDone = await withKeys(context, ids.map(networkOwner), () =>
+    context.locks.run(nativeDriversLock, () => updateLocked(context, ids, when)),
+  );
+  if (!isDone) await updateChanged(context, when);
 }
 
 /** Serializes network creation by built-in drivers, which check other networks for conflicts. */
 export const nativeDriversLock = "native drivers";
 
-/** Locks and updates the networks in `ids`. Returns false if another network needs updating too. */
-async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: When): Promise<boolean> {
-  if (ids.size === 0) return true;
-  const { locks } = context;
-  // This lock is acquired last. It blocks the creation of new networks, which might share a link.
-  let work = () => locks.run(nativeDriversLock, () => updateLocked(context, ids, when));
-  // Always acquire multiple network locks in ID order to avoid deadlock.
-  for (const id of [...ids].sort().reverse()) {
-    const inner = work;
-    work = () => locks.run(networkOwner(id), inner);
-  }
-  return work();
-}
-
-async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: When): Promise<boolean> {
+/** Updates the `locked` networks. Returns false without doing so if another one needs updating too. */
+async function updateLocked(context: CnmContext, locked: readonly Id[], when: When): Promise<boolean> {
   const changed = changedNetworks(context);
-  if (changed.some(({ id }) => !locked.has(id))) return false;
+  if (changed.some(({ id }) => !locked.includes(id))) return false;
   const { affected } = await context.commit({ networks: changed }, "observed");
   if (when === "later") return true;
   const local = affected.local?.filter(({ plan }) => plan !== "endpoint") ?? [];

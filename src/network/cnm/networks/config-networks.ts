@@ -2,7 +2,7 @@ import { addressPart, newId, WeftError } from "../../../core/index.ts";
 import { type AllocatedPool, parseNetworkConfig } from "../../ipam/index.ts";
 import type { CnmContext } from "../context/context.ts";
 import { findIpamDriver } from "../context/find-driver.ts";
-import { withNameLock } from "../context/locks.ts";
+import { withNameLocks } from "../context/locks.ts";
 import { networkOwner } from "../plans/owners.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { NetworkOptions } from "./network-options.ts";
@@ -43,7 +43,7 @@ export async function createConfigNetwork(
     ipamOptions: { ...ipam.options },
     pools: [],
   };
-  await withNameLock(context, "network", name, async () => {
+  await withNameLocks(context, "network", [name], async () => {
     context.tables.assertNetworkNameFree(name);
     await context.commit({ networks: [network] });
   });

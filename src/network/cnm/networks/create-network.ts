@@ -12,7 +12,7 @@ import {
 } from "../context/context.ts";
 import { callDriver, parseNetworkResult } from "../context/driver-calls.ts";
 import { findDriver, findIpamDriver } from "../context/find-driver.ts";
-import { withNameLock } from "../context/locks.ts";
+import { withNameLocks } from "../context/locks.ts";
 import { assertHostAddressesFree, checkProbeOption } from "../endpoints/address-conflicts.ts";
 import { nativeDriversLock } from "../host-facts/changed-facts.ts";
 import { driverNetwork } from "../plans/driver-views.ts";
@@ -70,7 +70,7 @@ export async function makeNetwork(
       `network ${name} needs a parent interface to reach other nodes. Set the parent=INTERFACE option on it or on its configuration network`,
     );
   const internal = isIsolated || draft.internal;
-  return withNameLock(context, "network", name, async () => {
+  return withNameLocks(context, "network", [name], async () => {
     context.tables.assertNetworkNameFree(name);
     return context.locks.run(networkOwner(draft.id), () =>
       build(context, driver, { ...draft, internal }, { ...options, skipGateway }),
@@ -170,7 +170,7 @@ function callCreateNetwork(
       signal,
     );
     const created = { ...network, driverState: parseNetworkResult(driver, result) };
-    await context.commit({ networks: [created] }, "draft");
+    await context.commit({ networks: [created] }, "memory");
     return created;
   };
   if (driver.capabilities.imperative) return create();

@@ -22,6 +22,8 @@ export interface PlanView {
   readonly engineDirs: EngineDirs;
   readonly hostPorts: Pick<HostPorts, "has">;
   readonly lostPorts: LostPorts;
+  /** The endpoints that are about to get their first traffic, and whose own rules are still being loaded. */
+  readonly unconfirmedBackends: ReadonlySet<Id>;
   readonly staleFlows: Pick<StaleFlows, "has">;
   /** Slot assignments by service. Not stored, because a restart can safely reorder the slots. */
   readonly vipSlots: ReadonlyMap<Id, ServiceSlots>;

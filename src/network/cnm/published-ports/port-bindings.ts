@@ -59,7 +59,7 @@ export async function rebind(
   try {
     // A port that moves to another host address must be unpublished first.
     if (blocksNewPorts(sandbox, kept, missing))
-      await context.commit({ sandboxes: [{ ...sandbox, bindings: kept }] }, "draft");
+      await context.commit({ sandboxes: [{ ...sandbox, bindings: kept }] }, "memory");
     if (missing.length > 0)
       added = hostPorts.allocate(sandbox.id, missing, (hostPort) =>
         isLostByAnother(lostPorts, sandbox.id, hostPort),

@@ -10,7 +10,8 @@
 //   deleting      The driver's deleteEndpoint is called, and then the addresses are released.
 //
 // Only `connecting` and `connected` endpoints have a plan. After an error or a crash, `creating` and `joining`
-// are rolled back by `abandoned`. Recovery completes `connecting`, `leaving` and `deleting`.
+// are rolled back by `abandoned`. A commit of `connecting` that fails goes back to `joining` by itself. Recovery
+// completes `connecting`, `leaving` and `deleting`.
 
 import type { EndpointRecord, JoinRecord } from "./records.ts";
 

@@ -12,7 +12,7 @@ import { extraAddresses } from "../../policy-rules/index.ts";
 import { type PortSpec, parseExposed, parseExposedRange, parsePortSpecs } from "../../ports/index.ts";
 import type { CommitKind } from "../commit/commit.ts";
 import { type CnmContext, throwIfAborted } from "../context/context.ts";
-import { withNameLock } from "../context/locks.ts";
+import { withNameLocks } from "../context/locks.ts";
 import { connect } from "../endpoints/connect.ts";
 import {
   checkEndpoint,
@@ -83,10 +83,10 @@ export async function createSandbox(
     checkName("container", containerId);
     await waitForPreviousSandboxes(context, options);
     // The draft reserves the name and the namespace.
-    const { id } = await withNameLock(context, "container", containerId, async () => {
+    const { id } = await withNameLocks(context, "container", [containerId], async () => {
       const draft = draftSandbox(context, containerId, options);
       context.tables.assertContainerNameFree(containerId);
-      await context.commit({ sandboxes: [draft] }, "draft");
+      await context.commit({ sandboxes: [draft] }, "memory");
       return draft;
     });
     const setState = (state: SandboxRecord["state"], kind: CommitKind) =>
@@ -94,8 +94,8 @@ export async function createSandbox(
         context.commit({ sandboxes: [{ ...sandboxOf(context, id), state }] }, kind),
       );
     try {
-      for (const { network, name = containerId, ...rest } of endpoints)
-        await connect(context, { network, sandbox: id, endpoint: { ...rest, name }, join: rest });
+      for (const { network, ...rest } of endpoints)
+        await connect(context, { network, sandbox: id, endpoint: rest, join: rest });
       if (endpoints.length === 0) await setState("creating", "atomic");
     } catch (error) {
       await rollBackSandbox(context, id);

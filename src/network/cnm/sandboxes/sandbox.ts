@@ -58,13 +58,12 @@ export class Sandbox {
     network: { readonly id: Id },
     options: EndpointOptions & JoinOptions & { readonly name?: string } = {},
   ): Promise<Endpoint> {
-    const name = options.name ?? this.containerId;
     const record = await this.#context.operations.run(
       () =>
         connect(this.#context, {
           network: network.id,
           sandbox: this.id,
-          endpoint: { ...options, name },
+          endpoint: options,
           join: options,
         }),
       "sandbox connect",
@@ -72,12 +71,12 @@ export class Sandbox {
     return new Endpoint(this.#context, record);
   }
 
-  /** Renames the sandbox and its endpoints. Throws INVALID_NAME, SANDBOX_EXISTS or ENDPOINT_EXISTS. */
+  /** Renames the sandbox and its endpoints. Throws INVALID_NAME, SANDBOX_EXISTS or ENDPOINT_EXISTS. @experimental */
   rename(containerId: string): Promise<void> {
     return this.update({ name: containerId });
   }
 
-  /** Replaces the sandbox's DNS servers. Throws INVALID_ADDRESS. */
+  /** Replaces the sandbox's DNS servers. Throws INVALID_ADDRESS. @experimental */
   setDns(servers: readonly string[]): Promise<void> {
     return this.update({ dns: servers });
   }
@@ -85,6 +84,7 @@ export class Sandbox {
   /**
    * Sets the ports to publish at the next connect. Use this only while none of the sandbox's networks
    * supports port publishing. Throws INVALID_PORT.
+   * @experimental
    */
   async setPorts(ports: readonly string[]): Promise<void> {
     await this.update({ ports: parsePortSpecs(ports) });

@@ -1,8 +1,8 @@
 import { compact, type Id, type IpAddress, parseAddress } from "../../../core/index.ts";
 import type { PortSpec } from "../../ports/index.ts";
 import type { CnmContext } from "../context/context.ts";
-import { changeSandbox, withNameLock } from "../context/locks.ts";
-import { networkOf } from "../records/lookups.ts";
+import { changeSandbox, withNameLocks } from "../context/locks.ts";
+import { networkOf, sandboxOf } from "../records/lookups.ts";
 import { checkName } from "../records/names.ts";
 import type { ContainerLabels, SandboxRecord } from "../records/records.ts";
 import { withEngineChanges } from "./follow-engine.ts";
@@ -23,7 +23,7 @@ export interface SandboxUpdate {
   readonly ports?: readonly PortSpec[] | undefined;
   /** DNS aliases by network name. Networks that the sandbox isn't on are ignored. */
   readonly aliases?: Readonly<Record<string, readonly string[]>> | undefined;
-  /** Whether to look for the namespace and interfaces that the engine has created. See {@link followEngine}. */
+  /** Whether to look for the namespace and interfaces that the engine has created. See follow-engine.ts. */
   readonly followEngine?: boolean | undefined;
 }
 
@@ -57,5 +57,9 @@ export async function updateSandbox(context: CnmContext, id: Id, update: Sandbox
         }),
       };
     });
-  await (name === undefined ? change() : withNameLock(context, "container", name, change));
+  if (name === undefined) return change();
+  // Lock the old name too, because a failed rename takes it back. Only renames change it, so run them one by one.
+  await context.locks.run(`rename of ${id}`, async () =>
+    withNameLocks(context, "container", [sandboxOf(context, id).containerId, name], change),
+  );
 }

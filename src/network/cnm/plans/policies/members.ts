@@ -108,8 +108,7 @@ const remoteMember = memoize(
 export function localMembers({ tables }: PlanView, network: Id): readonly LocalMember[] {
   const members = [];
   for (const endpoint of tables.endpointsOn(network)) {
-    const sandbox =
-      endpoint.state === "joining" ? undefined : endpoint.join && tables.sandboxes.get(endpoint.join.sandbox);
+    const sandbox = endpoint.join && tables.sandboxes.get(endpoint.join.sandbox);
     if (sandbox !== undefined) members.push(localMember(endpoint)(sandbox));
   }
   return members;

@@ -128,13 +128,14 @@ export function asServing(endpoint: EndpointRecord): ServingEndpoint {
 
 /**
  * Lists a network's backends by service. A backend has weight 0 while a conntrack flush is pending for its
- * address.
+ * address, and counts as starting until its own rules are loaded.
  */
 export function backendsOn(view: PlanView, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
-  const local = view.tables
-    .endpointsOn(network)
-    .filter((one) => isConnected(one) && one.join.backend !== undefined)
-    .map(asServing);
+  const local = view.tables.endpointsOn(network).flatMap((one): ServingEndpoint | [] => {
+    if (!isConnected(one) || one.join.backend === undefined) return [];
+    const starting = { ...one.join.backend, weight: 0, isStarting: true } as const;
+    return view.unconfirmedBackends.has(one.id) ? { ...asServing(one), backend: starting } : asServing(one);
+  });
   const backends = new Map<Id, ServingEndpoint[]>();
   for (const endpoint of [...local, ...view.tables.remotesOn(network)]) {
     if (endpoint.backend === undefined) continue;
