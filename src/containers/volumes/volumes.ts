@@ -24,7 +24,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { type Store, Table } from "../../core/store/index.ts";
-import { isKernelError, sys } from "../../linux/kernel/index.ts";
+import { sys, unlessErrno } from "../../linux/kernel/index.ts";
 import { removeTree } from "../runtime/index.ts";
 import { checkVolume, mountVolume } from "./volume-mount.ts";
 
@@ -200,11 +200,8 @@ export class Volumes implements VolumeOperations {
   #unmount(name: string): void {
     const dir = join(this.#mounts, name);
     if (!existsSync(dir)) return;
-    try {
-      sys.umount(join(dir, "_data"), sys.MNT_DETACH);
-    } catch (error) {
-      if (!isKernelError(error, "EINVAL", "ENOENT")) throw error; // both mean not mounted
-    }
+    // Both errors mean that it is not mounted.
+    unlessErrno(["EINVAL", "ENOENT"], () => sys.umount(join(dir, "_data"), sys.MNT_DETACH));
     if (existsSync(join(dir, "_data"))) rmdirSync(join(dir, "_data")); // fails safely if not empty
     rmSync(dir, { recursive: true });
   }

@@ -6,13 +6,13 @@ import {
   familyOf,
   type IpAddress,
   isLinkLocal,
-  isWeftError,
   lengthOf,
   networkOf,
   overlaps,
   type Prefix,
   parseAddress,
   parseInterfaceAddress,
+  unlessError,
   WeftError,
 } from "../../core/index.ts";
 import { mapOf, recordOf } from "../../core/store/index.ts";
@@ -203,22 +203,12 @@ export function isSizeOnly(subnet: Prefix): boolean {
 }
 
 function readPrefix(text: string): { prefix: Prefix; canonical: boolean } | undefined {
-  const address = attempt(() => parseInterfaceAddress(text));
+  const address = unlessError("INVALID_PREFIX", () => parseInterfaceAddress(text));
   if (address === undefined) return undefined;
   const prefix = networkOf(address);
   return { prefix, canonical: prefix === String(address) };
 }
 
 function readAddress(text: string): IpAddress | undefined {
-  return attempt(() => parseAddress(text));
-}
-
-/** Returns the result of `read`, or undefined when it throws a WeftError. */
-function attempt<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch (error) {
-    if (isWeftError(error)) return undefined;
-    throw error;
-  }
+  return unlessError("INVALID_ADDRESS", () => parseAddress(text));
 }

@@ -18,7 +18,7 @@ import {
 import { execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
-import { compact, isWeftError, parseAddress, taskLabel } from "../../core/index.ts";
+import { compact, parseAddress, taskLabel, unlessError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig } from "../model/protocol.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
@@ -74,13 +74,8 @@ export class RuntimeExecutor implements TaskExecutor {
   }
 
   async imageConfig(image: string): Promise<ImageConfig | undefined> {
-    try {
-      const { Entrypoint, Cmd, Volumes } = this.#init.images.find(image).config;
-      return { Entrypoint, Cmd, Volumes };
-    } catch (error) {
-      if (isWeftError(error, "IMAGE_NOT_FOUND")) return undefined;
-      throw error;
-    }
+    const config = unlessError("IMAGE_NOT_FOUND", () => this.#init.images.find(image).config);
+    return config && { Entrypoint: config.Entrypoint, Cmd: config.Cmd, Volumes: config.Volumes };
   }
 
   async unusedImages(): Promise<readonly UnusedImage[]> {

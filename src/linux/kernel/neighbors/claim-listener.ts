@@ -1,5 +1,5 @@
 import { type Family, familyOf, type IpAddress } from "../../../core/index.ts";
-import { isKernelError } from "../kernel-error.ts";
+import { isKernelError, unlessErrno } from "../kernel-error.ts";
 import { inNetns } from "../netns.ts";
 import * as sys from "../syscalls.ts";
 import { claimFilter } from "./claim-filter.ts";
@@ -91,11 +91,7 @@ export class ClaimListener {
   send(family: Family, frame: Uint8Array): void {
     const fd = this.#sockets.get(family);
     if (fd === undefined) return;
-    try {
-      sys.sendNow(fd, frame, frame.length);
-    } catch (error) {
-      if (!isKernelError(error, "ENOBUFS")) throw error;
-    }
+    unlessErrno(["ENOBUFS"], () => sys.sendNow(fd, frame, frame.length));
   }
 
   /** Delivers newly received claims to subscribers. Throws KernelError (ENETDOWN if the link went down). */

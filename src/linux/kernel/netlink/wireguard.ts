@@ -9,7 +9,7 @@ import {
   type Prefix,
   prefixOf,
 } from "../../../core/index.ts";
-import { isKernelError } from "../kernel-error.ts";
+import { unlessErrno } from "../kernel-error.ts";
 import { socketAddress } from "../sockets.ts";
 import * as sys from "../syscalls.ts";
 import {
@@ -140,15 +140,11 @@ export function setWireguard(family: number, change: WireguardChange): NetlinkRe
 export function getWireguard(socket: NetlinkSocket, name: string): WireguardDevice | undefined {
   const family = wireguardFamily(socket);
   if (family === undefined) return undefined;
-  try {
-    const dump = request(family, WG_CMD_GET_DEVICE, "WG_CMD_GET_DEVICE", { name });
-    return joinParts(
-      socket.dump(dump, ({ payload }) => readableAttributes.read(payload.subarray(genlmsghdr.size))),
-    );
-  } catch (error) {
-    if (isKernelError(error, "ENODEV", "EOPNOTSUPP")) return undefined;
-    throw error;
-  }
+  const dump = request(family, WG_CMD_GET_DEVICE, "WG_CMD_GET_DEVICE", { name });
+  const parts = unlessErrno(["ENODEV", "EOPNOTSUPP"], () =>
+    socket.dump(dump, ({ payload }) => readableAttributes.read(payload.subarray(genlmsghdr.size))),
+  );
+  return parts && joinParts(parts);
 }
 
 /** Merges a multipart dump. Device settings come first, and a peer's allowed IPs can span messages. */
