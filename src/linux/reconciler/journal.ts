@@ -47,20 +47,14 @@ const JournalEntry = recordOf({
 });
 export type JournalEntry = z.infer<typeof JournalEntry>;
 
-/** A write-ahead record of original values, so that they can be restored even after a restart. */
-export interface Journal {
-  get(identity: Identity): JournalEntry | undefined;
-  entries(): Iterable<JournalEntry>;
-  /** Writes the entries. Resolves when they are durable. */
-  record(entries: readonly JournalEntry[]): Promise<void>;
-  forget(identities: readonly Identity[]): Promise<void>;
-}
-
-/** Journal entries, tagged with the host and boot they belong to. See {@link StoreJournal.startOn}. */
+/** Journal entries, tagged with the host and boot they belong to. See {@link Journal.startOn}. */
 const table = new Table("journal", recordOf({ ...JournalEntry.unwrap().shape, host: z.string().optional() }));
 
-/** A journal backed by the controller's store. Reads throw STORE if an entry is corrupt. */
-export class StoreJournal implements Journal {
+/**
+ * A write-ahead record of original values, kept in the controller's store so that they can be restored even
+ * after a restart. Reads throw STORE if an entry is corrupt.
+ */
+export class Journal {
   readonly #store: Store;
   #host: string | undefined;
 
@@ -77,6 +71,7 @@ export class StoreJournal implements Journal {
     return table.list(this.#store).map(withoutHost);
   }
 
+  /** Writes the entries. Resolves when they are durable. */
   async record(entries: readonly JournalEntry[]): Promise<void> {
     await this.#store.transact((transaction) => {
       for (const entry of entries)

@@ -8,7 +8,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import { egressMtuOf, type Feature, selectedAddresses } from "../../linux/facts/index.ts";
-import { StoreJournal } from "../../linux/reconciler/index.ts";
+import { Journal } from "../../linux/reconciler/index.ts";
 import type { HostPart } from "../drivers/index.ts";
 import { FastPath, type FastPathStatus } from "../fast-path/index.ts";
 import { BuiltinAllocator } from "../ipam/index.ts";
@@ -91,7 +91,7 @@ export class Controller {
   readonly #deps: ControllerDeps;
   readonly #allocator: BuiltinAllocator;
   readonly #kernel: CountedKernel;
-  readonly #journal: StoreJournal;
+  readonly #journal: Journal;
   readonly #repair: SelfRepair;
   readonly #fastPath: FastPath | undefined;
   readonly #unsubscribers: (() => unknown)[] = [];
@@ -101,7 +101,7 @@ export class Controller {
     this.#deps = deps;
     this.#allocator = new BuiltinAllocator({ hostId: deps.hostId, localPools: deps.defaultAddressPools });
     this.#kernel = new CountedKernel(deps.kernel, deps.clock);
-    this.#journal = new StoreJournal(deps.store);
+    this.#journal = new Journal(deps.store);
     if (deps.fastPath?.state === "loaded")
       this.#fastPath = new FastPath({
         ...deps,

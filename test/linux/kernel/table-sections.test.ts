@@ -5,7 +5,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { hostNetns, type KernelObject } from "../../../src/linux/kernel/index.ts";
 import { nftables } from "../../../src/linux/kernel/netlink/index.ts";
 import { NETLINK_NETFILTER } from "../../../src/linux/kernel/netlink/socket.ts";
-import { Reconciler, StoreJournal } from "../../../src/linux/reconciler/index.ts";
+import { Journal, Reconciler } from "../../../src/linux/reconciler/index.ts";
 import { nodeGuardObjects } from "../../../src/network/drivers/firewall/overlay-guard.ts";
 import { element, hostTable } from "../../../src/network/drivers/firewall/table.ts";
 import { element as policyElement, policySection } from "../../../src/network/policy-rules/tables.ts";
@@ -23,7 +23,7 @@ const plans = {
 
 function withSections(work: (reconciler: Reconciler, host: TestNetns) => Promise<void>): Promise<void> {
   return onLinux(async ({ kernel, host }) => {
-    const reconciler = new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), handlers: [] });
+    const reconciler = new Reconciler({ kernel, journal: new Journal(new MemoryStore()), handlers: [] });
     await reconciler.change(new Map(Object.entries(plans)));
     await work(reconciler, host);
     assert.deepEqual(await reconciler.drift(), []);

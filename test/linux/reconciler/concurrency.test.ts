@@ -3,11 +3,11 @@ import { test } from "node:test";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { MemoryKernel } from "../../../src/linux/kernel/index.ts";
 import {
+  Journal,
   Reconciler,
   type ResourceHandler,
   type ResourceObject,
   resourceRanks,
-  StoreJournal,
 } from "../../../src/linux/reconciler/index.ts";
 import { element, fileDir, netnsDir, resource, table, wanted } from "./objects.ts";
 import { gate, kernelError } from "./reconciler-fixture.ts";
@@ -48,7 +48,7 @@ function slowWorld(delay: (written: Promise<void>) => Promise<void>) {
   const written = gate();
   const slow = new SlowHandler(log, delay(written.opened));
   const names = new SlowHandler(log, Promise.resolve(), "name", resourceRanks.name);
-  const journal = new StoreJournal(new MemoryStore());
+  const journal = new Journal(new MemoryStore());
   const reconciler = new Reconciler({ kernel, journal, handlers: [slow, names], netnsDir, fileDir });
   kernel.onOperation = ({ op, object }) => {
     log.push(`${op} ${object.kind}`);

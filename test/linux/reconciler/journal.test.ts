@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { identityOf, type KernelObject } from "../../../src/linux/kernel/index.ts";
-import { StoreJournal } from "../../../src/linux/reconciler/index.ts";
+import { Journal } from "../../../src/linux/reconciler/index.ts";
 import { needsJournal } from "../../../src/linux/reconciler/previous-values.ts";
 import {
   address,
@@ -166,14 +166,14 @@ test("skips restoring a sysctl whose interface no longer exists", async () => {
 
 test("stores one undo record per sysctl, even if the name has special characters", async () => {
   const store = new MemoryStore();
-  const journal = new StoreJournal(store);
+  const journal = new Journal(store);
   const odd = sysctl("näme with ümläuts/and spaces", "");
   await journal.record([
     { object: odd, previous: null },
     { object: logMartians("1"), previous: logMartians("0") },
   ]);
   await journal.record([{ object: odd, previous: null }]);
-  const again = new StoreJournal(store);
+  const again = new Journal(store);
   assert.deepEqual(again.get(identityOf(odd)), { object: odd, previous: null });
   assert.equal([...again.entries()].length, 2);
   await again.forget([identityOf(odd)]);
@@ -186,14 +186,14 @@ test("stores one undo record per sysctl, even if the name has special characters
 test("discards undo records from another host or an earlier boot", async () => {
   const store = new MemoryStore();
   const previous = (value: string) => ({ object: logMartians("1"), previous: logMartians(value) });
-  await new StoreJournal(store).record([previous("0")]); // no host ID yet
-  const journal = new StoreJournal(store);
+  await new Journal(store).record([previous("0")]); // no host ID yet
+  const journal = new Journal(store);
   await journal.startOn("first boot");
   assert.deepEqual([...journal.entries()], [previous("0")]);
-  const same = new StoreJournal(store);
+  const same = new Journal(store);
   await same.startOn("first boot");
   assert.deepEqual([...same.entries()], [previous("0")]);
-  const next = new StoreJournal(store);
+  const next = new Journal(store);
   await next.startOn("second boot");
   assert.deepEqual([...next.entries()], []);
   await next.record([previous("1")]);
@@ -363,7 +363,7 @@ test("names the corrupt undo record when loading fails", async () => {
   const store = new MemoryStore();
   const corrupt = { object: logMartians("1"), previous: { ...logMartians("0"), value: 0 } };
   await store.transact((transaction) => transaction.put("journal/key", corrupt));
-  await assert.rejects(new StoreJournal(store).startOn("boot"), {
+  await assert.rejects(new Journal(store).startOn("boot"), {
     code: "STORE",
     message: /journal\/key because field previous\.value is invalid/,
   });

@@ -1,7 +1,7 @@
 import { parseAddress, parseInterfaceAddress, parseMac } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { hostNetns, type KernelObject, LinuxKernel } from "../../../src/linux/kernel/index.ts";
-import { Reconciler, StoreJournal } from "../../../src/linux/reconciler/index.ts";
+import { Journal, Reconciler } from "../../../src/linux/reconciler/index.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { bridge, neighbor, port, up, wanted } from "./objects.ts";
 
@@ -62,7 +62,7 @@ export async function onTwoHosts(
         const kernel = new LinuxKernel(host.path);
         const reconciler = new Reconciler({
           kernel,
-          journal: new StoreJournal(new MemoryStore()),
+          journal: new Journal(new MemoryStore()),
           handlers: [],
         });
         reconcilers.push(reconciler);

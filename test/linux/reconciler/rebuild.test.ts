@@ -13,7 +13,7 @@ import {
 } from "../../../src/linux/kernel/index.ts";
 import { nftables } from "../../../src/linux/kernel/netlink/index.ts";
 import { NETLINK_NETFILTER } from "../../../src/linux/kernel/netlink/socket.ts";
-import { type Changes, Reconciler, StoreJournal } from "../../../src/linux/reconciler/index.ts";
+import { type Changes, Journal, Reconciler } from "../../../src/linux/reconciler/index.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { wanted } from "./objects.ts";
 
@@ -57,7 +57,7 @@ const port = (number: number, to = "10.0.0.2") => element("ports", { key: [numbe
 const impossible = (key: string): NftElementObject => ({ ...element("ifs", { key: [key] }), set: "none" });
 
 const start = (kernel: Kernel) =>
-  new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), handlers: [] });
+  new Reconciler({ kernel, journal: new Journal(new MemoryStore()), handlers: [] });
 const plan = (...objects: readonly KernelObject[]): Changes => new Map([["a", wanted(...objects)]]);
 
 const elements = async (kernel: Kernel) => {

@@ -3,12 +3,12 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { type Identity, KernelError, MemoryKernel, type Operation } from "../../../src/linux/kernel/index.ts";
 import {
   identityOfPlanned,
+  Journal,
   type PlannedObject,
   Reconciler,
   type ReconcilerEvent,
   type ResourceHandler,
   type ResourceObject,
-  StoreJournal,
 } from "../../../src/linux/reconciler/index.ts";
 import { fileDir, netnsDir } from "./objects.ts";
 
@@ -44,7 +44,7 @@ export class LoggingHandler implements ResourceHandler {
 export interface World {
   readonly kernel: MemoryKernel;
   readonly store: MemoryStore;
-  readonly journal: StoreJournal;
+  readonly journal: Journal;
   readonly handler: LoggingHandler;
   readonly reconciler: Reconciler;
   readonly events: ReconcilerEvent[];
@@ -53,7 +53,7 @@ export interface World {
 }
 
 export function newWorld(kernel = new MemoryKernel(), store = new MemoryStore()): World {
-  const journal = new StoreJournal(store);
+  const journal = new Journal(store);
   const handler = new LoggingHandler();
   const reconciler = new Reconciler({ kernel, journal, handlers: [handler], netnsDir, fileDir });
   const events: ReconcilerEvent[] = [];
