@@ -39,15 +39,16 @@ const statusTimeoutMs = 3000;
  * A node's RPC client for the managers. It fails over when the current manager is slow or down.
  * manager-selection.ts decides which addresses to try.
  *
- * TLS authenticates the manager, so any address is safe to use. Calls and the record stream share one
- * connection, so if a proxy stalls the stream, heartbeats stall too and fail over.
+ * A node stays only at an address from its records. A search can find a manager at another one, which is used
+ * just to fetch a snapshot that lists the manager. That address may be inside the WireGuard tunnel, where the
+ * manager can't detect a clone or tell a node that it was removed.
  */
 export class Managers implements ManagerCaller {
   readonly #init: ManagersInit;
   /** The manager host that responded last. */
   #current: string | undefined;
-  /** Whether a search found `#current`. If not, it is used only as long as the records list it. */
-  #isDiscovered = false;
+  /** An address that the records don't list, where a search found a manager. */
+  #unrecorded: string | undefined;
   #stream = new AbortController();
   /** Counts searches, so that each one tries different workers. */
   #round = 0;
@@ -89,6 +90,8 @@ export class Managers implements ManagerCaller {
   /** Streams a snapshot and then changes from one manager. Ends on failover. */
   async *records(signal: AbortSignal): AsyncIterable<RecordChanges> {
     if (this.#current !== undefined || this.#managers.length > 1) await this.#search();
+    const fetched = await this.#fetchUnrecorded(signal);
+    if (fetched !== undefined) yield fetched;
     const [host = ""] = this.#hosts();
     const manager = this.#connect(host);
     const stream = new AbortController();
@@ -201,6 +204,26 @@ export class Managers implements ManagerCaller {
     if (found !== undefined) this.#switchTo(found);
   }
 
+  /** Tries to fetch one record snapshot from the manager at `#unrecorded`. Throws NODE_REMOVED. */
+  async #fetchUnrecorded(signal: AbortSignal): Promise<RecordChanges | undefined> {
+    const host = this.#unrecorded;
+    if (host === undefined) return undefined;
+    this.#unrecorded = this.#current = undefined;
+    const done = new AbortController();
+    const first = async () => {
+      for await (const all of this.#connect(host).records(AbortSignal.any([signal, done.signal]))) return all;
+      return undefined;
+    };
+    try {
+      return await within(this.#init.clock, statusTimeoutMs, first());
+    } catch (error) {
+      if (isWeftError(error, "NODE_REMOVED")) throw error;
+      return undefined; // fall back to recorded managers; the next search may retry this host
+    } finally {
+      done.abort();
+    }
+  }
+
   /** Returns each host's status, or undefined where no live manager responds in time. */
   #statuses(hosts: readonly string[]): Promise<readonly (ManagerStatus | undefined)[]> {
     const { clock } = this.#init;
@@ -245,15 +268,15 @@ export class Managers implements ManagerCaller {
 
   #switchTo(host: string): void {
     if (host !== this.#current) this.#stream.abort();
-    this.#isDiscovered = !selection.recordedHosts(this.#view).includes(host);
-    this.#current = host;
+    if (this.#hosts().includes(host)) this.#current = host;
+    else this.#unrecorded = host;
   }
 
   /** Returns candidate manager addresses, best first. */
   #hosts(): readonly string[] {
     const current = this.#current;
     const recorded = selection.recordedHosts(this.#view);
-    if (current === undefined || !(this.#isDiscovered || recorded.includes(current))) return recorded;
+    if (current === undefined || !recorded.includes(current)) return recorded;
     return [current, ...recorded.filter((host) => host !== current)];
   }
 

@@ -13,7 +13,7 @@ import { DaemonLife } from "../simulation/daemon-life.ts";
 import { MemorySocket } from "../simulation/memory-socket.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 
-const [recorded, worker, moved] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
+const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
 
 /** A proxy between the node and the manager, and how the node learned the proxy's address. */
 interface ManagerProxy {
@@ -23,8 +23,6 @@ interface ManagerProxy {
   readonly joinedAt: string;
   /** Whether host3 is a demoted manager. */
   readonly isDemoted?: boolean;
-  /** Whether the proxy stops forwarding once the node asks for records. */
-  readonly stalls?: boolean;
   /** Runs before the proxy forwards the first records. */
   readonly beforeRecords?: () => Promise<unknown>;
 }
@@ -39,7 +37,6 @@ async function callsWith({
   gossiped,
   joinedAt,
   isDemoted,
-  stalls,
   beforeRecords,
 }: ManagerProxy): Promise<readonly string[]> {
   const fixture = await ServiceFixture.create();
@@ -60,13 +57,10 @@ async function callsWith({
     await clock.sleep(100);
     if (!stream.destroyed) calls.add(`changes at ${host}`);
   };
-  let isStalled = false;
   const dial: NodeNetwork["dial"] = async ({ host }) => {
     if (!reachable.has(host)) throw new WeftError("MANAGER_UNREACHABLE", `cannot reach ${host}`);
     const [socket, accepted] = MemorySocket.pair(life, life);
     new RpcConnection(accepted, "manager", async ({ name }) => {
-      isStalled ||= stalls === true && host === at && name === "records";
-      if (isStalled && host === at) await new Promise(() => {});
       if (name === managerRoutes.leave.name) calls.add(`request at ${host}`);
       if (name !== "records") return { kind: "result", value: { HasQuorum: true, Restored: 0 } };
       if (host === at) await beforeRecords?.();
@@ -97,8 +91,8 @@ async function callsWith({
   return [...calls].sort();
 }
 
-const allCallsAt = (host: string) => ["changes", "records", "request"].map((what) => `${what} at ${host}`);
-const byGossip: ManagerProxy = { at: moved, gossiped: moved, joinedAt: recorded };
+const direct = ["changes", "records", "request"].map((what) => `${what} at ${recorded}`);
+const byGossip: ManagerProxy = { at: forged, gossiped: forged, joinedAt: recorded };
 
 for (const [what, proxy] of Object.entries({
   "an address known only from gossip": byGossip,
@@ -110,22 +104,25 @@ for (const [what, proxy] of Object.entries({
     isDemoted: true,
   },
 }))
-  test(`a node switches to a manager that responds only at ${what}`, async () => {
-    assert.deepEqual(await callsWith(proxy), allCallsAt(proxy.at));
+  test(`a node uses ${what} only to fetch the initial cluster state`, async () => {
+    assert.deepEqual(await callsWith(proxy), [...direct, `records at ${proxy.at}`].sort());
   });
 
-test("connects directly to the manager when a proxy stalls the connection", async () => {
-  const calls = await callsWith({ ...byGossip, stalls: true });
-  assert.deepEqual(calls, [...allCallsAt(recorded), `request at ${moved}`]);
+test("connects directly to the manager when a proxy stalls cluster state updates", async () => {
+  const beforeRecords = () => new Promise(() => {});
+  assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
 });
 
 test("a removed node is told of its removal after the manager's address changes", async () => {
   const removed = new WeftError("NODE_REMOVED", "it was removed");
   const calls = await callsWith({ ...byGossip, beforeRecords: () => Promise.reject(removed) });
-  assert.deepEqual(calls, [`${removed}`, `request at ${moved}`]);
+  assert.deepEqual(calls, [`${removed}`, ...direct]);
 });
 
 test("a node keeps using the manager address it joined with, even if a worker claims that address", async () => {
-  for (const at of [moved, worker])
-    assert.deepEqual(await callsWith({ at, gossiped: recorded, joinedAt: at }), allCallsAt(at));
+  for (const at of [forged, worker])
+    assert.deepEqual(
+      await callsWith({ at, gossiped: recorded, joinedAt: at }),
+      ["changes", "records", "request"].map((what) => `${what} at ${at}`),
+    );
 });
