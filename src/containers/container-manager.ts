@@ -45,6 +45,8 @@ export interface ContainerManagerInit
 interface CreateOptions {
   readonly start: boolean;
   readonly handover?: HandoverOptions | undefined;
+  /** Set if the engine will report the labels later. See {@link ContainerManager.describe}. */
+  readonly awaitsLabels?: boolean;
 }
 
 /** Implements the daemon's container operations, serialized per container. */
@@ -81,7 +83,10 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Creates a container and, with `start`, waits until it is running. Rolls back on failure. */
-  async createContainer(request: ContainerConfig, { start, handover }: CreateOptions): Promise<Created> {
+  async createContainer(
+    request: ContainerConfig,
+    { start, handover, awaitsLabels }: CreateOptions,
+  ): Promise<Created> {
     const { registry, random, clock, controller, images } = this.#init;
     if (request.Name !== "") checkName("container", request.Name);
     const name = request.Name === "" ? registry.generateName(random) : request.Name;
@@ -99,6 +104,7 @@ export class ContainerManager implements ContainerOperations {
         image: image.id,
         imageLabels: Object.keys(merged.Labels).filter((key) => !Object.hasOwn(request.Labels, key)),
       }),
+      ...(awaitsLabels && { awaitsLabels }),
       // Refer to networks by name, since one may be recreated while the container is stopped.
       networks: initialNetworks(config).map((endpoint) => ({
         ...endpoint,
@@ -340,6 +346,7 @@ export class ContainerManager implements ContainerOperations {
     try {
       if (draft.config.Command === undefined) await registry.put(draft);
       else await this.#lifecycle.start(draft);
+      this.#openSandboxes.readMetadata(draft);
     } catch (error) {
       if (registry.get(draft.id) !== undefined) registry.stageDelete(draft);
       await this.#lifecycle.save(draft.id);

@@ -56,6 +56,8 @@ export const ContainerRecord = recordOf({
   image: IdText.optional(),
   /** Keys of the labels inherited from the image. Policies don't trust these labels. */
   imageLabels: arrayOf(z.string()).optional(),
+  /** Set until an engine reports its container's labels. The sandbox has none before that. */
+  awaitsLabels: z.literal(true).optional(),
   /** The networks to attach while the container runs. Updated by connect and disconnect. */
   networks: arrayOf(withoutLimits(EndpointConfig)),
   process: RunningProcess.optional(),

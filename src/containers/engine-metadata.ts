@@ -5,6 +5,7 @@
 //
 // An engine's container exists only as long as its sandbox, and the engine can change its metadata at any
 // time. Here the sandbox is the owner: the record is stored without the metadata, and is completed in memory.
+// As an exception, the record keeps the labels that it was created with until the engine reports them all.
 
 import { containerLabel } from "../api/index.ts";
 import { compact, type Id, shortId } from "../core/index.ts";
@@ -15,10 +16,11 @@ import type { ContainerRecord } from "./container-record.ts";
 /** Returns the part of a record to store. If an engine's sandbox is lost, the short ID serves as the name. */
 export function storedPart(record: ContainerRecord): ContainerRecord {
   if (!isEngineOwned(record.config)) return record;
+  const Labels = record.awaitsLabels ? record.config.Labels : engineIdLabel(record);
   return {
     ...record,
     name: shortId(record.id),
-    config: { ...record.config, Name: "", Labels: engineIdLabel(record), Dns: [], Ports: [], Networks: [] },
+    config: { ...record.config, Name: "", Labels, Dns: [], Ports: [], Networks: [] },
     networks: record.networks.map(({ Aliases: _, ...endpoint }) => endpoint),
   };
 }
@@ -30,13 +32,17 @@ export function withMetadata(
   networkName: (id: Id) => string | undefined,
 ): ContainerRecord {
   const { containerId: name, labels, dns, ports } = sandbox.info();
-  const Labels = { ...labels?.ofImage, ...labels?.given, ...engineIdLabel(record) };
+  const Labels =
+    labels === undefined
+      ? record.config.Labels
+      : { ...labels.ofImage, ...labels.given, ...engineIdLabel(record) };
   const aliases = new Map(
     sandbox.endpoints().map((one) => [networkName(one.networkId), one.record().aliases]),
   );
   return {
     ...record,
     name,
+    awaitsLabels: labels === undefined ? true : undefined,
     config: { ...record.config, Labels, Dns: [...dns], Ports: ports },
     networks: record.networks.map((one) => ({ ...one, Aliases: [...(aliases.get(one.Network) ?? [])] })),
   };

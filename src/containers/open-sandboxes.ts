@@ -19,7 +19,7 @@ import {
   type NewSandbox,
 } from "../network/cnm/index.ts";
 import { parsePortSpecs } from "../network/ports/index.ts";
-import { engineOf, isEngineOwned } from "./container-engine.ts";
+import { isEngineOwned } from "./container-engine.ts";
 import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";
@@ -93,11 +93,8 @@ export class OpenSandboxes {
     let sandbox = this.#open.get(record.id);
     if (sandbox === undefined) {
       const options = sandboxOptions(this.#controller, record, this.#registry.stoppedStaticIps());
-      const engine = engineOf(record.config, handover !== undefined);
       sandbox = await this.#controller.createSandbox(record.name, {
         ...options,
-        // These engines report a container's labels only after it has started.
-        ...((engine === "docker" || engine === "podman") && { labels: "unknown" }),
         ...(handover && {
           handover: true,
           endpoints: (options.endpoints ?? []).map((one) => ({ ...one, ...handover })),
@@ -194,7 +191,7 @@ function unprivilegedSysctls() {
 /** Converts a container record to sandbox options. Throws INVALID_OPTION, INVALID_PORT or NETWORK_NOT_FOUND. */
 function sandboxOptions(
   controller: Pick<Controller, "network">,
-  { id, name, config, networks, imageLabels }: ContainerRecord,
+  { id, name, config, networks, imageLabels, awaitsLabels }: ContainerRecord,
   avoidedAddresses: readonly IpAddress[] = [],
 ): NewSandbox {
   const { mode } = parseNetworkMode(config.NetworkMode);
@@ -209,7 +206,7 @@ function sandboxOptions(
     portSpecs: parsePortSpecs(config.Ports),
     exposedPorts: config.ExposedPorts,
     publishAll: config.PublishAllPorts,
-    labels: labelsByOrigin(config.Labels, imageLabels),
+    labels: awaitsLabels ? "unknown" : labelsByOrigin(config.Labels, imageLabels),
     ...namespacesOf(config),
     // Don't apply default sysctls to a namespace that weft didn't create.
     defaultSysctls: mode === "host" || config.Netns !== "" ? {} : unprivilegedSysctls(),

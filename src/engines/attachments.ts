@@ -6,7 +6,7 @@ import type {
   ContainerRegistry,
   HandoverOptions,
 } from "../containers/index.ts";
-import { isEngineOwned, labelsByOrigin } from "../containers/index.ts";
+import { isEngineOwned, isPodmanNetns, labelsByOrigin } from "../containers/index.ts";
 import type { HostNetworks } from "../containers/networking/index.ts";
 import { compact, isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
 import type { Controller, Endpoint, EndpointRecord, SandboxUpdate } from "../network/cnm/index.ts";
@@ -67,7 +67,10 @@ export class Attachments {
           ...ContainerCreate.parse({ ...config, Labels, Networks: [Endpoint] }),
           Ports: ports,
         };
-        record = registry.find((await manager.createContainer(request, { start: false, handover })).Id);
+        // Docker and Podman report a container's labels only after it has started.
+        const awaitsLabels = handover !== undefined || isPodmanNetns(config.Netns);
+        const { Id } = await manager.createContainer(request, { start: false, handover, awaitsLabels });
+        record = registry.find(Id);
       } else {
         const published = this.portsOf(Container);
         if (published !== undefined) rejectLatePorts(published, ports);

@@ -85,6 +85,39 @@ containerTest("a failure in the middle of describing a container changes nothing
   assert.deepEqual(state(), before);
 });
 
+const podman = request({
+  Name: "pod",
+  Netns: "/run/netns/netns-9",
+  Labels: { [containerLabel]: "2e", tier: "first-tier" },
+  Dns: ["2001:DB8:0::1"],
+  Networks: [{ Network: "app" }],
+});
+
+containerTest("keeps a container's initial labels until its engine reports them", async (fixture) => {
+  await fixture.world.controller.createNetwork("bridge", "app");
+  const { Id } = await fixture.manager.createContainer(podman, { start: false, awaitsLabels: true });
+  await fixture.crash();
+  assert.deepEqual(fixture.record(Id).config.Labels, podman.Labels);
+  assert.equal(fixture.world.controller.sandbox(Id).info().labels, undefined);
+  await fixture.manager.describe(Id, { labels: { given: { role: "db" }, ofImage: {} } });
+  await fixture.crash();
+  assert.deepEqual(fixture.record(Id).config.Labels, { [containerLabel]: "2e", role: "db" });
+});
+
+containerTest("a sandbox that only looks like Podman's does not wait for labels", async (fixture) => {
+  await fixture.world.controller.createNetwork("bridge", "app");
+  const { Id } = await fixture.manager.createContainer(podman, { start: false });
+  assert.deepEqual(fixture.world.controller.sandbox(Id).info().labels?.given, podman.Labels);
+});
+
+containerTest("reports the same metadata before and after a restart", async (fixture) => {
+  await fixture.world.controller.createNetwork("bridge", "app");
+  await fixture.manager.createContainer(podman, { start: false });
+  const before = metadataOf(fixture, "pod");
+  await fixture.crash();
+  assert.deepEqual(metadataOf(fixture, "pod"), before);
+});
+
 containerTest("removes an engine's container whose sandbox is gone at startup", async (fixture) => {
   await fixture.world.controller.sandbox(await attach(fixture)).delete();
   await fixture.crash();
