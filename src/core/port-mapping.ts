@@ -50,15 +50,19 @@ export function expandPortMapping(
   const outside = /^0*$/.test(hostPorts) ? undefined : parsePortRange(hostPorts, "hostPort");
   const length = sizeOf(inside);
   if (length === 1) return [{ protocol, port: inside.first, ...(outside && { hostPorts: outside }) }];
-  if (hostPorts !== "" && (outside === undefined || sizeOf(outside) !== length))
-    throw invalid(
-      `invalid ranges specified for container and host Ports: ${ports} and ${hostPorts} (ranges must be the same size)`,
-    );
+  if (hostPorts !== "" && (outside === undefined || sizeOf(outside) !== length)) throw rangeMismatch(fields);
   return Array.from({ length }, (_, i) => ({
     protocol,
     port: inside.first + i,
     ...(outside && { hostPorts: { first: outside.first + i, last: outside.first + i } }),
   }));
+}
+
+/** Returns the INVALID_PORT error for host and container port ranges of different sizes. */
+export function rangeMismatch({ ports, hostPorts }: Pick<PortFields, "ports" | "hostPorts">): WeftError {
+  return invalid(
+    `invalid ranges specified for container and host Ports: ${ports} and ${hostPorts} (ranges must be the same size)`,
+  );
 }
 
 /** Parses a protocol name in any case. As in Docker, `80/` means TCP. Throws INVALID_PORT, quoting `text`. */

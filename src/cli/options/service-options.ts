@@ -6,6 +6,7 @@ import {
   messageOf,
   type PortFields,
   parseSelector,
+  rangeMismatch,
   splitPortMapping,
 } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
@@ -352,8 +353,12 @@ function asArgument<T>(parse: () => T): T {
   try {
     return parse();
   } catch (error) {
-    throw new InvalidArgumentError(`${messageOf(error).replace(/^./, (first) => first.toUpperCase())}.`);
+    throw argumentError(error);
   }
+}
+
+function argumentError(error: unknown): InvalidArgumentError {
+  return new InvalidArgumentError(`${messageOf(error).replace(/^./, (first) => first.toUpperCase())}.`);
 }
 
 /** Parses a port's bind address, subnet or interface. Empty means all. Throws InvalidArgumentError. */
@@ -376,8 +381,7 @@ export function publishedPorts(value: string): ServicePort[] {
   );
   const where = hostAddressOf(host);
   return mappings.map(({ protocol, port, hostPorts: published }) => {
-    if (published?.first !== published?.last)
-      throw new InvalidArgumentError("The published and target port ranges must be the same size.");
+    if (published?.first !== published?.last) throw argumentError(rangeMismatch(fields));
     return { ...where, Published: published?.first ?? 0, Target: port, Protocol: protocol, Mode: mode };
   });
 }

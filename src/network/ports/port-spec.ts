@@ -93,7 +93,8 @@ export function formatRange({ first, last }: PortRange): string {
 export function parseHostAddress(host: string, where: string): IpAddress {
   const reject = (advice: string) => invalid(`invalid IP address: ${host} ${where}. ${advice}`);
   const address = unlessError("INVALID_ADDRESS", () => parseAddress(host));
-  if (address === undefined) throw reject("Use a host IP address, not a hostname");
+  if (address === undefined)
+    throw reject(`Use a host IP address, not a ${host.includes("/") ? "subnet" : "hostname"}`);
   if (address.startsWith("::ffff:")) throw reject("Use the IPv4 address without the ::ffff: prefix");
   if (isIpv6(address) && isLinkLocal(address))
     throw reject("Ports cannot be published on link-local addresses");

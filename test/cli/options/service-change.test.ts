@@ -40,6 +40,11 @@ test("--publish accepts Docker's short and long syntax", () => {
     assert.throws(() => publishedPorts(text), /Expected|must|valid ports are|Use tcp/, text);
 });
 
+test("--publish reports ranges of different sizes the same way, whichever is larger", () => {
+  for (const text of ["8080-8081:80", "8080:80-81"])
+    assert.throws(() => publishedPorts(text), /Invalid ranges specified .*must be the same size/, text);
+});
+
 const previous = ServiceSpec.parse({
   Name: "web",
   Ports: publishedPorts("80-81:80-81"),

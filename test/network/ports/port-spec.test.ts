@@ -59,6 +59,7 @@ test("parsePortSpec rejects invalid input with Docker's message and a hint", () 
     ["8000:80-81", /invalid ranges specified for container and host Ports: 80-81 and 8000/],
     ["0:80-81", /invalid ranges specified for container and host Ports: 80-81 and 0/],
     ["localhost:80:80", /invalid IP address: localhost .*not a hostname/],
+    ["10.0.0.0/8::80", /invalid IP address: 10\.0\.0\.0\/8 .*not a subnet/],
     ["1.2.3:80:80", /invalid IP address: 1\.2\.3/],
     ["01.2.3.4:80:80", /invalid IP address: 01\.2\.3\.4/],
     ["::1:80:80", /invalid IP address: ::1 .*Enclose IPv6 addresses in brackets, as in \[::1\]/],
