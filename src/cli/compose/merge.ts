@@ -124,7 +124,7 @@ function mergeKeyOf(key: string, item: ComposeNode): string {
       text === undefined
         ? { hostPorts: field("published"), ports: field("target"), protocol: field("protocol") }
         : splitPortMapping(text);
-    return `${hostPorts && hostPorts !== "0" ? hostPorts : `:${ports}`}/${protocol || "tcp"}`;
+    return `${hostPorts && hostPorts !== "0" ? hostPorts : `:${ports}`}/${protocol?.toLowerCase() || "tcp"}`;
   }
   if (key === "tmpfs") return resolve("/", text?.split(":")[0] ?? "");
   if (!["volumes", "devices", "secrets", "configs"].includes(key)) return text ?? composeText(item);

@@ -248,6 +248,7 @@ const merges: readonly (readonly [first: string, later: string, field: string, v
   ["ports: [eth0:81:80, eth1:81:80]", "ports: [82:80]", "Services.0.Ports.length", 3],
   ["ports: [81:80]", "ports: [10.0.0.0/8:81:80/tcp]", "Services.0.Ports.0.HostAddress", "10.0.0.0/8"],
   ["ports: [81:80]", "ports: [81:80/tcp, 81:80/udp]", "Services.0.Ports.length", 2],
+  ["ports: [81:80/udp]", "ports: [81:90/UDP]", "Services.0.Ports.0.Target", 90],
   [
     "ports: [81:80]",
     "ports: [81:90]",
