@@ -106,7 +106,9 @@ function select(names) {
   const known = generators.map(({ name }) => name);
   const unknown = names.find((name) => !known.includes(name));
   if (unknown !== undefined)
-    throw new Error(`unknown generator "${unknown}": must be one of ${known.join(", ")}`);
+    throw new Error(
+      `unknown generator "${unknown}": must be one of ${known.join(", ")}. For details, run: npm run generate -- --help`,
+    );
   return generators.filter(({ name }) => names.includes(name));
 }
 

@@ -40,7 +40,7 @@ test("updates an outdated file, unless --check is set", (t) => {
 });
 
 for (const [args, message] of [
-  [["chart", "eror"], /^unknown generator "eror": must be one of openapi, errors, .*\n$/],
+  [["chart", "eror"], /^unknown generator "eror": must be one of openapi, errors, .*generate -- --help\n$/],
   [["screenshot", "--check"], /^cannot use --check with screenshot: .*\n$/],
 ] as const)
   test(`rejects "generate ${args.join(" ")}" before running anything`, (t) => {
