@@ -95,8 +95,8 @@ function serviceChanges(context: CnmContext, wanted: readonly VirtualService[]):
   const { services } = context.tables;
   const ids = new Set(wanted.map(({ id }) => id));
   const gone = [...services.all()].filter(({ id }) => !ids.has(id));
-  // Keep a port open when it moves between services, so no other process can grab it. Address-bound ports are
-  // not handed over, since two services may both want them.
+  // Keep a port open when it moves between services, so no other process can grab it. An address-bound port
+  // stays open only for the same service, since two services may both want it.
   const open = [...services.all()].flatMap(({ name, open }) => open.map((port) => ({ name, port })));
   const wasOpen = ({ name }: VirtualService, port: OpenMeshPort) =>
     open.some(

@@ -282,7 +282,7 @@ const related: nftables.ChainDefinition = {
   ]),
 };
 
-/** Matches a reset without the ACK flag, which answers a segment for an unknown connection (RFC 9293 §3.10.7.1). */
+/** Matches a reset without the ACK flag, the reply to a segment of an unknown connection (RFC 9293 §3.10.7.1). */
 const isBareReset = [
   match(payloadBits("transport", 104, 8), "==", 0x04),
   match(meta("l4proto"), "==", "tcp"),
