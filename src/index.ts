@@ -2,8 +2,8 @@
  * weft implements Docker's Container Network Model for Linux as a library. Use a {@link Controller} to create
  * networks, endpoints and sandboxes, and a {@link Launcher} to run processes in sandboxes.
  *
- * Stored records, the launcher and the driver interface are tagged as experimental, and may change in any
- * release.
+ * Anything tagged as experimental may change in any release. This includes stored records, the launcher and
+ * the driver interface.
  *
  * @module weft
  */

@@ -6,7 +6,7 @@ import { WeftError } from "../../core/index.ts";
 import type { KernelObject } from "../kernel/index.ts";
 import { conntrackDump, espState, link, loadTables, type Probe, runProbe, subInterface } from "./probes.ts";
 
-/** A kernel feature, and whether this host has it. */
+/** A kernel feature, and whether this host has it. @experimental */
 export interface Feature {
   readonly name: FeatureName;
   readonly available: boolean;

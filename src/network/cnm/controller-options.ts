@@ -26,7 +26,7 @@ export type NativeDriverSettings = Readonly<Record<string, never>>;
 export interface ControllerOptions {
   /** Absolute path of the state directory, created with mode 0700. Exclusive to one controller. */
   readonly root: string;
-  /** The built-in drivers to enable. Default: all. */
+  /** The built-in drivers to enable. Default: all. @experimental */
   readonly drivers?: { readonly [Name in NativeDriverName]?: NativeDriverSettings };
   /** Custom network drivers supplied by the application. @experimental */
   readonly extraDrivers?: readonly Driver[];
@@ -35,13 +35,23 @@ export interface ControllerOptions {
   /**
    * Pools to allocate subnets from. Default: Docker's 31 networks (moby:
    * daemon/libnetwork/ipamutils/utils.go).
+   * @experimental
    */
   readonly defaultAddressPools?: readonly AddressPoolConfig[];
-  /** Default options per driver. Not applied to predefined networks or those with `configFrom`. */
+  /**
+   * Default options per driver. Not applied to predefined networks or those with `configFrom`.
+   * @experimental
+   */
   readonly defaultNetworkOptions?: Readonly<Record<string, DriverOptions>>;
-  /** What `host-gateway` resolves to in extra hosts. Default: the `bridge` network's gateways. */
+  /**
+   * What `host-gateway` resolves to in extra hosts. Default: the `bridge` network's gateways.
+   * @experimental
+   */
   readonly hostGatewayAddresses?: readonly string[];
-  /** DNS servers that sandboxes use besides the host's. Subnet allocation avoids these addresses. */
+  /**
+   * DNS servers that sandboxes use besides the host's. Subnet allocation avoids these addresses.
+   * @experimental
+   */
   readonly nameservers?: readonly string[];
   /** Path of the network namespace to treat as the host. Default: the current namespace. */
   readonly hostNetns?: string;
@@ -51,13 +61,17 @@ export interface ControllerOptions {
    * Leave `bridge-nf-call-iptables` unchanged. Default: false. Normally, if br_netfilter is loaded and no
    * other firewall filters forwarded packets, weft disables the sysctl while it has networks, so traffic
    * within a network bypasses the IP rules.
+   * @experimental
    */
   readonly keepBridgeNetfilter?: boolean;
-  /** Forward established TCP connections with eBPF, if the kernel supports it. Default: false. */
+  /**
+   * Forward established TCP connections with eBPF, if the kernel supports it. Default: false.
+   * @experimental
+   */
   readonly fastPath?: boolean;
   /** Where to write network config files for container engines. By default, none are written. @internal */
   readonly engineDirs?: EngineDirs;
-  /** Path of the host's resolv.conf. Default: `/etc/resolv.conf`. */
+  /** Path of the host's resolv.conf. Default: `/etc/resolv.conf`. @experimental */
   readonly resolvConf?: string;
   /** Receives controller events, including those emitted during startup. */
   readonly onEvent?: (event: ControllerEvent) => void;

@@ -172,6 +172,7 @@ export class Controller {
    * Creates the predefined networks `host`, `none` and `bridge` if they are missing, and updates `bridge` to
    * the given settings. Throws NETWORK_HAS_ENDPOINTS if `bridge` is in use and its settings have changed, and
    * the errors of {@link Controller.createNetwork}.
+   * @experimental
    */
   ensurePredefined(networks: PredefinedNetworks): Promise<void> {
     return this.#run(() => ensurePredefined(this.#context, networks), "networks ensure");
@@ -214,6 +215,7 @@ export class Controller {
    * Validates sandbox options without creating anything. Throws the subset of
    * {@link Controller.createSandbox} errors that can be detected without allocating resources or modifying
    * the host.
+   * @experimental
    */
   checkSandbox(containerId: string, wanted: NewSandbox): void {
     const { options, endpoints } = withNetworkIds(wanted);
@@ -353,7 +355,10 @@ export class Controller {
     return statsOf(this.#context, this.#deps.threads ?? {}, this.#kernel, this.repairs);
   }
 
-  /** Returns the kernel features that weft can use, with the module to load for each missing one. */
+  /**
+   * Returns the kernel features that weft can use, with the module to load for each missing one.
+   * @experimental
+   */
   features(): readonly Feature[] {
     return this.#context.facts.features();
   }

@@ -10,7 +10,7 @@ export function formatSocketAddress(address: IpAddress, port: number): string {
   return isIpv6(address) ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
-/** A port binding together with the container address that it forwards to. */
+/** A port binding together with the container address that it forwards to. @experimental */
 export interface PublishedPort extends PortBinding {
   /** The container's address. If its family differs from `hostAddress`, the port needs the proxy. */
   readonly target: IpAddress;

@@ -9,6 +9,7 @@ const PortRange = recordOf({
   first: z.number(),
   last: z.number(),
 });
+/** @experimental */
 export type PortRange = z.infer<typeof PortRange>;
 
 /** A request to publish one container port. */
@@ -21,6 +22,7 @@ export const PortSpec = recordOf({
   /** The host port, or a range to pick the first free port from. Defaults to an ephemeral port. */
   hostPorts: PortRange.optional(),
 });
+/** @experimental */
 export type PortSpec = z.infer<typeof PortSpec>;
 
 /** A published port: maps a host address and port to a container port. */

@@ -18,7 +18,7 @@ import type { NetworkRecord } from "../records/records.ts";
 import { deleteNetwork } from "./delete-network.ts";
 import { ensureHostResolver, exposeNetwork, unexposeNetwork } from "./expose.ts";
 
-/** The state of a network on the host. */
+/** The state of a network on the host. @experimental */
 export interface NetworkStatus {
   /** The name of the network's interface on the host, such as its bridge. */
   readonly interfaceName: string | undefined;
@@ -47,7 +47,7 @@ export class Network {
     return networkOf(this.#context, this.id);
   }
 
-  /** Returns the network's interface, parent link and address usage. */
+  /** Returns the network's interface, parent link and address usage. @experimental */
   status(): NetworkStatus {
     const record = this.info();
     const driver = driverOf(this.#context, record.driver);
@@ -134,6 +134,7 @@ export class Network {
    * 127.0.0.77:153, until {@link unexpose} is called or the network is deleted. Rolls back on failure. Throws
    * NETWORK_UNREACHABLE, INVALID_NAME, PORT_IN_USE or, for an overlay, any error from joining this host to
    * it.
+   * @experimental
    */
   expose(): Promise<void> {
     return this.#context.operations.run(() => exposeNetwork(this.#context, this.id));
@@ -144,7 +145,7 @@ export class Network {
     return this.#context.operations.run(() => ensureHostResolver(this.#context));
   }
 
-  /** Undoes {@link expose}. A no-op if the network is not exposed. */
+  /** Undoes {@link expose}. A no-op if the network is not exposed. @experimental */
   unexpose(): Promise<void> {
     return this.#context.operations.run(() => unexposeNetwork(this.#context, this.id));
   }

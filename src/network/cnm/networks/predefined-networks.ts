@@ -9,6 +9,7 @@ import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf }
 import { deleteNetwork } from "./delete-network.ts";
 import type { NetworkOptions } from "./network-options.ts";
 
+/** @experimental */
 export interface PredefinedNetworks {
   /** Settings for the default `bridge` network, or `none` to disable it. */
   readonly bridge: DefaultBridge | "none";

@@ -39,7 +39,7 @@ export interface SandboxOptions extends NetnsOptions {
   readonly extraHosts?: Readonly<Record<string, string | readonly string[]>>;
   /** Network namespace sysctls in dotted form, such as `net.ipv4.ip_unprivileged_port_start`. */
   readonly sysctls?: Readonly<Record<string, string>>;
-  /** Like `sysctls`, which override them, but skipped if the kernel rejects them. */
+  /** Like `sysctls`, which override them, but skipped if the kernel rejects them. @experimental */
   readonly defaultSysctls?: Readonly<Record<string, string>>;
   /** Name servers, search domains and resolver options. Default: the host's. */
   readonly dns?: readonly string[];
@@ -55,6 +55,7 @@ export interface SandboxOptions extends NetnsOptions {
   /**
    * Labels for policy selectors. Default: none. With `unknown`, policies block the sandbox's traffic until
    * Sandbox.update() sets them.
+   * @experimental
    */
   readonly labels?: ContainerLabels | "unknown";
   readonly signal?: AbortSignal;

@@ -57,6 +57,7 @@ export type DummyParent = z.infer<typeof DummyParent>;
 
 /** A network's parent interface, as stored in its record. `mtu` caps the MTU of child links. */
 export const ParentState = z.discriminatedUnion("origin", [VlanParent, AdoptedParent, DummyParent]);
+/** @experimental */
 export type ParentState = z.infer<typeof ParentState>;
 
 /** A network that uses a parent interface. Networks that are being deleted still count. @experimental */

@@ -31,7 +31,7 @@ export interface AddressPool {
 /** The blocks that subnets are allocated from, per address family. Sorted and non-overlapping. */
 export type PredefinedPools = Readonly<Record<Family, readonly AddressPool[]>>;
 
-/** An unvalidated `default-address-pools` entry. */
+/** An unvalidated `default-address-pools` entry. @experimental */
 export interface AddressPoolConfig {
   readonly base: string;
   readonly size: number;
