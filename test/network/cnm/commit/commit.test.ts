@@ -1,11 +1,13 @@
 // What other operations, plugins and the kernel can see while a commit is running or being undone.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { parseAddress, WeftError } from "../../../../src/core/index.ts";
 import type { Store } from "../../../../src/core/store/index.ts";
-import { KernelError } from "../../../../src/linux/kernel/index.ts";
+import { type Kernel, KernelError } from "../../../../src/linux/kernel/index.ts";
 import { withOverrides } from "../../../../src/network/cnm/dry-run/with-overrides.ts";
 import { Policy } from "../../../../src/network/policy-rules/index.ts";
+import { gate } from "../../../linux/reconciler/reconciler-fixture.ts";
 import { FakePluginDriver } from "../../drivers/fake-plugin-driver.ts";
 import { FakeHostFacts } from "../dry-run/fake-host.ts";
 import { idOf } from "../samples.ts";
@@ -148,3 +150,45 @@ test("a plugin that failed to become the gateway doesn't fail a connect that lea
     await sandbox.connect(await controller.createNetwork("bridge", "inside", { internal: true }));
     assert.deepEqual(plugin.calls, []);
   }));
+
+test("a task's address isn't reused while another sandbox still balances to it", () => {
+  const [slowUpdateStarted, slowUpdateDone] = [gate(), gate()];
+  let slowNetns: string | undefined;
+  const kernel = (real: Kernel) =>
+    withOverrides(real, {
+      async apply(operations) {
+        if (operations.some(({ object }) => object.kind === "nft-slots" && object.netns === slowNetns)) {
+          slowUpdateStarted.open();
+          await slowUpdateDone.opened;
+        }
+        return real.apply(operations);
+      },
+    });
+  return withFakeHost(
+    async ({ controller }) => {
+      const network = await controller.createNetwork("bridge", "app", {
+        ipam: { subnets: [{ subnet: "10.1.0.0/24" }] },
+      });
+      const task = await controller.createSandbox("task", { endpoints: [{ network }] });
+      const client = await controller.createSandbox("client", { endpoints: [{ network }] });
+      const [id, vips] = [idOf("api"), [parseAddress("10.1.0.200")]];
+      await controller.setServices([
+        { id, network: network.id, name: "api", aliases: [], vips, ports: [], balance: "round-robin" },
+      ]);
+      await network.endpoint("task").setBackend({ service: id, weight: 1 });
+      const before = network.status().pools;
+
+      slowNetns = client.key;
+      const deleted = task.delete();
+      await slowUpdateStarted.opened;
+      for (let turn = 0; turn < 20; turn++) await setImmediate(); // enough for the in-memory removal to finish
+      const during = network.status().pools;
+      slowUpdateDone.open();
+      await deleted;
+      await controller.idle();
+      assert.deepEqual(during, before);
+      assert.notDeepEqual(network.status().pools, before);
+    },
+    { kernel },
+  );
+});

@@ -75,6 +75,10 @@ const cases: Readonly<Record<string, readonly [(tables: Tables) => RecordChanges
     },
     ["endpoint web-front", "on-front in web-front"],
   ],
+  "attaching the host to a network that has containers": [
+    (tables) => ({ networks: [{ ...tables.findNetwork("front"), meshAddresses: [] }] }),
+    ["network front", "service on-front"],
+  ],
   "a removed remote endpoint": [() => ({ removed: { remotes: [idOf("far-front")] } }), ["remote far-front"]],
   "a removed service": [
     () => ({ removed: { services: [idOf("on-front")] } }),
