@@ -28,9 +28,9 @@ export async function applyPlans(
     onFailure,
     announcedLast.length > 0 ? withoutAnnouncements : undefined,
   );
-  await applyRemotes(context, remotes);
-  await applyChange(context, announcedLast, onFailure);
-  await applyServices(context, services);
+  if (remotes.length > 0) await applyRemotes(context, remotes);
+  if (announcedLast.length > 0) await applyChange(context, announcedLast, onFailure);
+  if (services.length > 0) await applyServices(context, services);
   if (firewalls) await applyFirewalls(context);
   return applied;
 }
@@ -47,7 +47,7 @@ export function stagePlans(
 
 /** Applies services' plans without rolling back, so that one broken sandbox can't block the rest. Never rejects. */
 export async function applyServices(context: CommitContext, refs: readonly PlanRef[]): Promise<void> {
-  if (refs.length > 0) reportIfFailed(context, "services", await applyChange(context, refs, "continue"));
+  reportIfFailed(context, "services", await applyChange(context, refs, "continue"));
 }
 
 /** Computes plans from the current records, and passes them to the reconciler as one change. */

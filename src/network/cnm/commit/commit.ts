@@ -91,7 +91,7 @@ export async function commit(
   }
   for (const change of changes) forgetUnused(context, change);
 
-  const balanced = syncBackends(context, affected.backends ?? []);
+  const balanced = affected.backends?.length ? syncBackends(context, affected.backends) : Promise.resolve();
   const removed = balanced.then(() => applied.removed);
   removed.catch(() => {}); // not every caller waits for it
   return { affected, balanced, removed };

@@ -128,6 +128,7 @@ export function affectedBy(view: PlanView, changes: readonly Change[]): Affected
     return record === undefined ? [] : dependencies[table](view, record, before, after);
   };
   const all = changes.flatMap(row).filter((one) => one !== false);
+  if (all.length < 2) return all[0] ?? {};
   return {
     local: all.flatMap(({ local = [] }) => local),
     remotes: all.flatMap(({ remotes = [] }) => remotes),
@@ -164,6 +165,9 @@ function differsExcept<R extends object>(
   ...ignored: readonly (keyof R)[]
 ): boolean {
   if (before === undefined || after === undefined) return before !== after;
-  const same = Object.fromEntries(ignored.map((field) => [field, undefined]));
-  return !deepEqual({ ...before, ...same }, { ...after, ...same });
+  for (const field in before)
+    if (!ignored.includes(field) && !deepEqual(before[field], after[field])) return true;
+  for (const field in after)
+    if (!ignored.includes(field) && !(field in before) && after[field] !== undefined) return true;
+  return false;
 }

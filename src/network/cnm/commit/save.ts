@@ -22,24 +22,19 @@ export type Change<Name extends TableName = TableName> = {
 }[Name];
 
 type TablesByName = { readonly [Name in TableName]: CachedTable<Records[Name]> };
-type RecordsByTable = { [Name in TableName]?: readonly Records[Name][] };
 
 /** Pairs each requested record with its current version. A record that is already current is left out. */
 export function listChanges(tables: TablesByName, requested: RecordChanges): readonly Change[] {
-  const records: RecordsByTable = requested;
-  const changesIn = <Name extends TableName>(table: Name): readonly Change<Name>[] => {
-    const change = (id: Id, after?: Records[Name]): Change<Name> => ({
-      table,
-      id,
-      before: tables[table].get(id),
-      after,
-    });
-    return [
-      ...(requested.removed?.[table] ?? []).map((id) => change(id)),
-      ...(records[table] ?? []).map((record) => change(record.id, record)),
-    ];
+  const changes: Change[] = [];
+  const add = <Name extends TableName>(table: Name, id: Id, after?: Records[Name]) => {
+    const change: Change<Name> = { table, id, before: tables[table].get(id), after };
+    if (change.before !== after) changes.push(change as Change); // Change<Name> is one of its variants
   };
-  return tableNames.flatMap(changesIn).filter(({ before, after }) => before !== after);
+  for (const table of tableNames) {
+    for (const id of requested.removed?.[table] ?? []) add(table, id);
+    for (const record of requested[table] ?? []) add(table, record.id, record);
+  }
+  return changes;
 }
 
 /** Returns the request that reverses `changes`. */

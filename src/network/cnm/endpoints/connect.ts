@@ -5,7 +5,6 @@
 import { type Id, WeftError } from "../../../core/index.ts";
 import { isKernelError } from "../../../linux/kernel/index.ts";
 import type { Driver, JoinResult } from "../../drivers/index.ts";
-import type { RecordChanges } from "../commit/save.ts";
 import type { CnmContext } from "../context/context.ts";
 import { callDriver, parseJoinResult, writeAhead } from "../context/driver-calls.ts";
 import { updateEndpoint, withLocks } from "../context/locks.ts";
@@ -72,8 +71,9 @@ export async function connect(context: CnmContext, request: ConnectRequest): Pro
       await dropStaleRemotes(context, endpoint);
 
       // Commit. A new sandbox is written together with its first endpoint.
-      const state = sandbox.state === "draft" ? "creating" : sandbox.state;
-      const changes: RecordChanges = { endpoints: [endpoint], sandboxes: [{ ...ports.sandbox, state }] };
+      const isFirst = sandbox.state === "draft";
+      const bound: SandboxRecord = isFirst ? { ...ports.sandbox, state: "creating" } : ports.sandbox;
+      const changes = { endpoints: [endpoint], sandboxes: [bound] };
       await context
         .commit(changes, "atomic", () => offerGateway(context, endpoint))
         .catch(ports.releaseAndThrow);
