@@ -56,6 +56,7 @@ export function checkProbeOption(driver: Driver, options: NetworkRecord["options
 
 /** Returns the host link to probe for address conflicts, or undefined if the network isn't probed. */
 export function probedLink(context: CnmContext, network: NetworkRecord): string | undefined {
+  if (network.configOnly) return undefined;
   const driver = driverOf(context, network.driver);
   if (driver.underlay === undefined || !probesForConflicts(network.options)) return undefined;
   const { link, routed } = driver.underlay.of(driverNetwork(network)) ?? {};

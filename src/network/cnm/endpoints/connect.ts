@@ -54,9 +54,13 @@ export interface NewEndpoint extends EndpointOptions {
  * failure, a new endpoint is deleted and an existing one stays disconnected.
  */
 export async function connect(context: CnmContext, request: ConnectRequest): Promise<EndpointRecord> {
-  await updateNetworkFacts(context, request.network);
-  await context.policyState.changing; // so that a new stack's first task isn't left unprotected
-  const probed = await probeFirst(context, request);
+  // Await only what is pending, so that operations normally get the locks in the order of their calls.
+  const factsUpdate = updateNetworkFacts(context, request.network);
+  if (factsUpdate !== undefined) await factsUpdate;
+  // A policy update goes first, so that a new stack's first task isn't left unprotected.
+  if (context.policyState.changing !== undefined) await context.policyState.changing;
+  const link = probedLink(context, networkOf(context, request.network));
+  const probed = link === undefined ? undefined : await probeFirst(context, request, link);
 
   const connected = withLocks(context, request.network, request.sandbox, async () => {
     // Validate, and allocate a name and addresses.
@@ -90,13 +94,11 @@ export async function connect(context: CnmContext, request: ConnectRequest): Pro
 }
 
 /**
- * On a physical network, allocates the addresses early and checks that no other machine uses them. That is slow,
- * so it holds no lock. Call `end` once the connect has succeeded or failed. Returns undefined for other networks.
+ * Allocates the addresses early, and checks that no other machine on the physical network at `link` uses them. That
+ * is slow, so it holds no lock. Call `end` once the connect has succeeded or failed.
  */
-async function probeFirst(context: CnmContext, request: ConnectRequest) {
+async function probeFirst(context: CnmContext, request: ConnectRequest, link: string) {
   const network = networkOf(context, request.network);
-  const link = network.configOnly ? undefined : probedLink(context, network);
-  if (link === undefined) return undefined;
   const endpoint = await withLocks(context, request.network, request.sandbox, async () =>
     findOrAllocate(context, request, (await validate(context, request)).sandbox),
   );

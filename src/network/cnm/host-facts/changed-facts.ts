@@ -26,17 +26,18 @@ export async function stageChangedFacts(context: CnmContext): Promise<void> {
  * kernel could reject the new interface, for example after the parent's MTU changed. The network's own links,
  * such as a VLAN link, are updated immediately; other endpoints' links wait for the next repair.
  *
- * The caller must not hold any locks. Throws STORE, or KernelError if the host cannot be read.
+ * The caller must not hold any locks. Returns undefined if nothing changed, so the caller can skip the await.
+ * Throws STORE, or KernelError if the host cannot be read.
  */
-export async function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> {
+export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> | undefined {
   const network = context.tables.networks.get(id);
-  if (!isLive(network) || network.configOnly) return;
+  if (!isLive(network) || network.configOnly) return undefined;
   const driver = driverOf(context, network.driver);
   // A multi-host network is only set up on this host when its first endpoint joins. Other networks without a
   // parent link are refreshed whenever the host's links change.
   const isFirstJoin = driver.capabilities.scope === "global" && !isOnHost(context, id);
-  if (!isFirstJoin && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return;
-  if (withChangedFacts(context, network) !== undefined) await updateChanged(context, "now");
+  if (!isFirstJoin && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
+  return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
 }
 
 /** Whether to update the networks' own links immediately or leave them to the next repair. */

@@ -62,7 +62,7 @@ test("a rename that may still fail keeps its old name reserved", () =>
     );
   }));
 
-test("an endpoint gets the container's name even if a rename overtakes the connect", () =>
+test("an endpoint gets the container's name when a rename overlaps with the connect", () =>
   withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const sandbox = await controller.createSandbox("web");
@@ -71,6 +71,16 @@ test("an endpoint gets the container's name even if a rename overtakes the conne
       network.endpoints().map(({ name }) => name),
       ["site"],
     );
+  }));
+
+test("a connect goes ahead of a network deletion that is requested right after it", () =>
+  withFakeHost(async ({ controller }) => {
+    const network = await controller.createNetwork("bridge", "app");
+    const sandbox = await controller.createSandbox("web");
+    await Promise.all([
+      sandbox.connect(network),
+      assert.rejects(network.delete(), { code: "NETWORK_HAS_ENDPOINTS" }),
+    ]);
   }));
 
 test("an endpoint that failed to join on a full disk can join once there is space", () => {
