@@ -233,12 +233,15 @@ suite("Docker network plugins", () => {
         await daemon.ok("rm", "-f", "web");
         const purge = await daemon.weft("down", "--purge", "-f");
         assert.equal(purge.status, 1);
-        assert.match(purge.stderr, /^weft: warning: a driver could not clean up: /);
+        assert.match(purge.stderr, /^weft: warning: a driver could not clean up: /m);
         // These links belong to the plugin, so weft does not remove them.
         for (const id of Object.keys(networks))
           daemon.netns.exec("ip", "link", "delete", `wpb${id.slice(0, 8)}`);
         for (const id of Object.keys(endpoints))
           daemon.netns.exec("ip", "link", "delete", `wp${id.slice(0, 8)}`);
+        // Forwarding was kept for the plugin's bridge. Undo that as the warning advises.
+        const settings = /run "sysctl -w ([^"]+)"/.exec(purge.stderr)?.[1] ?? assert.fail(purge.stderr);
+        daemon.netns.exec("sysctl", "-w", ...settings.split(" "));
       } finally {
         await plugin.discard();
       }
