@@ -143,7 +143,7 @@ function hostAddressesFor(
   return families.filter(serves).map((family) => unspecified[family]);
 }
 
-/** Whether a binding that the sandbox no longer needs is in the way of a new one. */
+/** Whether a binding that the sandbox no longer needs blocks a new one. */
 function blocksNewPorts(
   { bindings }: SandboxRecord,
   kept: readonly PortBinding[],

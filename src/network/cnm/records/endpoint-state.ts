@@ -22,7 +22,7 @@ export function isConnected(endpoint: EndpointRecord | undefined): endpoint is C
   return endpoint?.state === "connecting" || endpoint?.state === "connected";
 }
 
-/** Whether an endpoint is on its way out. Its name is free, but its addresses are still in use. */
+/** Whether an endpoint has been deleted. Its name is free, but its addresses are still in use. */
 export function isDeleted(endpoint: EndpointRecord): boolean {
   return (endpoint.state === "leaving" ? endpoint.afterLeave : endpoint.state) === "deleting";
 }
