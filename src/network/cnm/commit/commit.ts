@@ -29,7 +29,7 @@ import { syncBackends } from "./sync-backends.ts";
 const kinds = {
   /** All or nothing. A store or kernel error undoes the commit and is thrown. */
   atomic: { write: "first", plans: "apply or undo" },
-  /** Stands once it is written, as a removal must. Kernel errors are reported through `removed`. */
+  /** Stands once it is written, like a removal or a write-ahead record. Kernel errors are reported through `removed`. */
   final: { write: "first", plans: "apply" },
   /** Like `final`, but written later if the disk is full. For steps that must not fail, such as a rollback. */
   forced: { write: "first if possible", plans: "apply" },

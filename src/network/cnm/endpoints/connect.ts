@@ -1,6 +1,6 @@
 // Connecting a container to a network, as `docker network connect` does. Like every operation, it only validates,
-// allocates and commits records. commit/commit.ts turns them into interfaces, routes, rules and DNS names.
-// records/endpoint-state.ts lists the states that the endpoint passes through.
+// allocates and commits records. plans/planner.ts turns them into interfaces, routes, rules and DNS names, which
+// commit/commit.ts applies. records/endpoint-state.ts lists the states that the endpoint passes through.
 
 import { type Id, WeftError } from "../../../core/index.ts";
 import { isKernelError } from "../../../linux/kernel/index.ts";
@@ -189,7 +189,7 @@ async function joinNetwork(
       throw new WeftError("INVALID_OPTION", `cannot disable IPv6 on the IPv6-only network ${network.name}`);
     join = withoutIpv6(join);
   }
-  // If a rollback leaves objects in the kernel, recovery finds them through the join.
+  // If the next commit is undone, this is the record that it stores. Recovery needs the join to find any leftovers.
   await context.commit({ endpoints: [{ ...joining, join }] }, "memory");
   return { ...withoutState(created), state: "connecting", join };
 }

@@ -23,6 +23,7 @@ import { unwatchRemotes } from "./remote-endpoints.ts";
 /**
  * Disconnects an endpoint from its sandbox. Resolves once its DNS names are withdrawn; the interface is
  * removed in the background. A committed disconnect always completes, at the next startup if necessary.
+ * The endpoint keeps its addresses, so `docker network disconnect` is this followed by {@link deleteEndpoint}.
  * Throws ENDPOINT_NOT_JOINED.
  */
 export async function disconnect(context: CnmContext, id: Id): Promise<void> {
@@ -92,6 +93,7 @@ export function deleteEndpoint(context: CnmContext, id: Id): Promise<void> {
         ? { ...latest, afterLeave: "deleting" }
         : { ...withoutState(latest), state: "deleting" };
     const committed = updateEndpoint(context, id, deleted, "final");
+    // An endpoint's jobs run in order, so this waits for a disconnect that is still finishing.
     finishLater(context, endpointOwner(id), committed, () => eraseEndpoint(context, id));
     await committed;
   });

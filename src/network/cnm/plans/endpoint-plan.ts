@@ -14,6 +14,7 @@ import { driverOf, type PlanView } from "./view.ts";
 
 /**
  * Plans everything that a connected endpoint needs: its interface, static routes, DNS names and announcement.
+ * Recovery also calls this for a leaving endpoint, to learn what to remove, so don't make it depend on the state.
  * Throws driver errors, or INTERNAL if a record is missing.
  */
 export function endpointPlan(view: PlanView, endpoint: EndpointRecord): readonly Wanted[] {

@@ -3,7 +3,8 @@
 //
 // To add something for each endpoint, sandbox or network, add it to endpoint-plan.ts, sandbox-plan.ts or
 // network-plan.ts. It is then created, rolled back, removed, restored and repaired with the rest of that plan. If
-// it reads a record that the plan didn't read before, also add that to commit/dependencies.ts.
+// it reads a record that the plan didn't read before, also add that to commit/dependencies.ts. A firewall rule
+// is usually an element of a set, which drivers/firewall/table.ts declares.
 
 import type { Id } from "../../../core/index.ts";
 import { connectionLimitObjects, type HostPart, hostParts, type TrafficSource } from "../../drivers/index.ts";

@@ -1,9 +1,9 @@
 // An endpoint's states, in the order that it passes through them:
 //
 //   allocated     It has a name and addresses. The driver doesn't know about it.
-//   creating      The driver's createEndpoint has been called.
+//   creating      The driver's createEndpoint may have been called. Stored only for plugins: see `writeAhead`.
 //   disconnected  It exists and has no sandbox. An endpoint that is created by a connect skips this state.
-//   joining       The driver's join has been called.
+//   joining       The driver's join may have been called.
 //   connecting    The join is on disk, but some kernel objects may be missing.
 //   connected     Its interface is up and its names are published.
 //   leaving       Its interface is being removed, and then the driver's leave is called. See `afterLeave`.
