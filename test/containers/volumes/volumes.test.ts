@@ -120,6 +120,14 @@ volumeTest("rejects invalid volumes without leaking passwords in errors", async 
   assert.deepEqual([readdirSync(join(root, "volumes")), readdirSync(join(root, "run/volumes"))], [[], []]);
 });
 
+volumeTest("an interrupted removal leaves no files for the next volume with that name", async (volumes) => {
+  const busy = join(await volumes.open(volume("data")), "busy");
+  mkdirSync(busy);
+  sys.mount("tmpfs", busy, "tmpfs", 0, null); // a mount point can't be deleted, so the removal stops partway
+  await assert.rejects(volumes.removeVolume("data"));
+  assert.deepEqual(readdirSync(await volumes.open(volume("data"))), []);
+});
+
 volumeTest("registers volume directories that have no record", async (volumes, root) => {
   for (const path of ["db/_data", "lost+found"]) mkdirSync(join(root, "volumes", path), { recursive: true });
   await volumes.restore();
