@@ -4,6 +4,7 @@ import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { type PullProgress, type RegistryAccess, ServiceSpec, type StackSpec } from "../../src/api/index.ts";
+import { CliContext } from "../../src/cli/context.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { type Call, sampleImage, sampleTask, sampleWebService } from "../api/fake-service.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";
@@ -191,6 +192,22 @@ test("stack config prints the merged Compose files without contacting the daemon
   });
   assert.match(stdout, /image: "?door:2.*\/srv:\/srv/s);
   assert.deepEqual(calls, []);
+});
+
+test("service update doesn't send credentials for an image that only a remote daemon named", async (t) => {
+  const env = await loggedIn(t);
+  const Spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image: "example.org/web" } } });
+  const service = { service: async () => ({ ...sampleWebService, Spec }) };
+  const sent = async (options: string) => {
+    const { calls } = await run(`service update -d ${options} web`, { env, service });
+    const request = calls.find(([name]) => name === "updateService")?.[2];
+    return (request as { readonly Registries: RegistryAccess }).Registries.AuthConfigs; // validated by the route
+  };
+  assert.deepEqual(await sent("--replicas 2"), [credentials]);
+  t.mock.getter(CliContext.prototype, "isRemote", () => true);
+  assert.deepEqual(await sent("--replicas 2"), []);
+  assert.deepEqual(await sent("--replicas 2 --with-registry-auth"), [credentials]);
+  assert.deepEqual(await sent("--image example.org/web:2"), [credentials]);
 });
 
 test("service update suggests --force when the image name is unchanged", async () => {
