@@ -164,12 +164,9 @@ export class Reconciler {
     this.#desired.accept(this.#desired.propose(changes));
   }
 
-  /**
-   * Like {@link stage}, but waits for running and queued changes to finish before calling `changes`, so that
-   * the callback sees consistent records.
-   */
-  stageAfterPending(changes: () => Changes): Promise<void> {
-    return this.#locked(async () => this.stage(changes()));
+  /** Like {@link stage}, but takes its turn after the running and queued changes. */
+  stageAfterPending(changes: Changes): Promise<void> {
+    return this.#locked(async () => this.stage(changes));
   }
 
   /**

@@ -40,9 +40,8 @@ export function stagePlans(
   context: CommitContext,
   { local = [], remotes = [], services = [] }: Affected,
 ): Promise<void> {
-  return context.reconciler.stageAfterPending(() =>
-    computePlans(context, [...local, ...remotes, ...services]),
-  );
+  // Plan now. A later plan could include another commit's removal, which would then find nothing to remove.
+  return context.reconciler.stageAfterPending(computePlans(context, [...local, ...remotes, ...services]));
 }
 
 /** Applies services' plans without rolling back, so that one broken sandbox can't block the rest. Never rejects. */
