@@ -20,11 +20,8 @@ test("reports a container whose DNS name collides with a service on the same net
   await fixture.serve("web", { Container: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
   // Docker and Podman add a task's hostname as an alias, which must not be reported as shadowed.
   const task =
-    controller
-      .sandboxes()
-      .flatMap((one) => one.endpoints())
-      .find((one) => one.record().join?.backend) ?? assert.fail();
-  await fixture.cluster.during(task.setAliases(["db"]));
+    controller.sandboxes().find((one) => one.endpoints()[0]?.record().join?.backend) ?? assert.fail();
+  await fixture.cluster.during(task.update({ aliases: { front: ["db"] } }));
   assert.deepEqual(
     shadowedNameFindings(controller).map(({ Check, Found }) => `${Check}: ${Found}`),
     [

@@ -9,14 +9,7 @@ import { endpointOwner, networkOwner } from "../plans/owners.ts";
 import { canReceiveIpv6 } from "../plans/services/mesh-ipv6.ts";
 import { isConnected } from "../records/endpoint-state.ts";
 import { endpointOf } from "../records/lookups.ts";
-import { checkName } from "../records/names.ts";
 import type { EndpointRecord } from "../records/records.ts";
-
-/** Replaces an endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. */
-export function setAliases(context: CnmContext, id: Id, aliases: readonly string[]): Promise<void> {
-  for (const alias of aliases) checkName("alias", alias);
-  return withEndpoint(context, id, (endpoint) => context.commit({ endpoints: [{ ...endpoint, aliases }] }));
-}
 
 /** Makes a connected endpoint a service backend, or updates it. See Endpoint.setBackend(). */
 export function setBackend(context: CnmContext, id: Id, requested: Backend): Promise<void> {

@@ -14,7 +14,7 @@ import { driverOf } from "../plans/view.ts";
 import { isConnected } from "../records/endpoint-state.ts";
 import { endpointOf, networkOf } from "../records/lookups.ts";
 import type { EndpointRecord } from "../records/records.ts";
-import { setAliases, setBackend } from "./change-endpoint.ts";
+import { setBackend } from "./change-endpoint.ts";
 import { connect } from "./connect.ts";
 import type { JoinOptions } from "./endpoint-options.ts";
 import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
@@ -99,11 +99,6 @@ export class Endpoint {
         }),
       "endpoint join",
     );
-  }
-
-  /** Replaces a connected endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. @experimental */
-  setAliases(aliases: readonly string[]): Promise<void> {
-    return this.#context.operations.run(async () => setAliases(this.#context, this.id, aliases));
   }
 
   /**

@@ -1,5 +1,5 @@
 import type { Id } from "../../../core/index.ts";
-import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
+import type { PortBinding } from "../../ports/index.ts";
 import type { CnmContext } from "../context/context.ts";
 import { connect } from "../endpoints/connect.ts";
 import { Endpoint } from "../endpoints/endpoint.ts";
@@ -69,25 +69,6 @@ export class Sandbox {
       "sandbox connect",
     );
     return new Endpoint(this.#context, record);
-  }
-
-  /** Renames the sandbox and its endpoints. Throws INVALID_NAME, SANDBOX_EXISTS or ENDPOINT_EXISTS. @experimental */
-  rename(containerId: string): Promise<void> {
-    return this.update({ name: containerId });
-  }
-
-  /** Replaces the sandbox's DNS servers. Throws INVALID_ADDRESS. @experimental */
-  setDns(servers: readonly string[]): Promise<void> {
-    return this.update({ dns: servers });
-  }
-
-  /**
-   * Sets the ports to publish at the next connect. Use this only while none of the sandbox's networks
-   * supports port publishing. Throws INVALID_PORT.
-   * @experimental
-   */
-  async setPorts(ports: readonly string[]): Promise<void> {
-    await this.update({ ports: parsePortSpecs(ports) });
   }
 
   /** Makes several changes at once, all or nothing. Throws the errors of {@link updateSandbox}. @internal */

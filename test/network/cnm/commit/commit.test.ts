@@ -54,7 +54,7 @@ test("a rename that may still fail keeps its old name reserved", () =>
       rival ??= assert.rejects(controller.createSandbox("web"), { code: "SANDBOX_EXISTS" });
       throw new Error("the name cannot be published");
     };
-    await assert.rejects(sandbox.rename("site"), /cannot be published/);
+    await assert.rejects(sandbox.update({ name: "site" }), /cannot be published/);
     await rival;
     assert.deepEqual(
       controller.sandboxes().map(({ containerId }) => containerId),
@@ -66,7 +66,7 @@ test("an endpoint gets the container's name when a rename overlaps with the conn
   withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const sandbox = await controller.createSandbox("web");
-    await Promise.all([sandbox.connect(network), sandbox.rename("site")]);
+    await Promise.all([sandbox.connect(network), sandbox.update({ name: "site" })]);
     assert.deepEqual(
       network.endpoints().map(({ name }) => name),
       ["site"],

@@ -10,8 +10,8 @@ test("renaming a sandbox updates the name everywhere and releases the old one", 
     const { controller } = world;
     const endpoints = [{ network: await controller.createNetwork("bridge", "app") }];
     const sandbox = await controller.createSandbox("web", { endpoints });
-    await sandbox.rename("site");
-    await sandbox.rename("site");
+    await sandbox.update({ name: "site" });
+    await sandbox.update({ name: "site" });
     assert.deepEqual(
       [sandbox.containerId, /"web"/.test(published(world)), /"site"/.test(published(world))],
       ["site", false, true],
@@ -33,11 +33,11 @@ test("a failed rename changes nothing and does not reserve the new name", () =>
     await controller.createSandbox("db");
     await back.createEndpoint("cache");
     const before = published(world);
-    await assert.rejects(sandbox.rename("no name"), { code: "INVALID_NAME" });
-    await assert.rejects(sandbox.rename("db"), { code: "SANDBOX_EXISTS" });
-    await assert.rejects(sandbox.rename("cache"), { code: "ENDPOINT_EXISTS" });
+    await assert.rejects(sandbox.update({ name: "no name" }), { code: "INVALID_NAME" });
+    await assert.rejects(sandbox.update({ name: "db" }), { code: "SANDBOX_EXISTS" });
+    await assert.rejects(sandbox.update({ name: "cache" }), { code: "ENDPOINT_EXISTS" });
     world.resources.onAcquire = ({ spec }) => assert.doesNotMatch(JSON.stringify(spec), /"site"/);
-    await assert.rejects(sandbox.rename("site"));
+    await assert.rejects(sandbox.update({ name: "site" }));
     world.resources.onAcquire = () => {};
     assert.deepEqual([sandbox.info().containerId, published(world)], ["web", before]);
     for (const name of ["cache", "site"])
