@@ -388,13 +388,15 @@ export function publishedPorts(value: string): ServicePort[] {
 
 function longPortFields(value: string): PortFields & { readonly mode: string } {
   const {
-    published = "",
+    published = "0",
     target,
-    protocol = "",
+    protocol = "tcp",
     mode = "ingress",
     "host-ip": host = "",
     ...unknown
   } = Object.fromEntries(csvFields(value).map(splitAtEquals));
-  if (target === undefined || Object.keys(unknown).length > 0) throw new InvalidArgumentError(portForm);
+  // An empty value usually comes from a shell variable that is not set.
+  if (!published || !target || !protocol || Object.keys(unknown).length > 0)
+    throw new InvalidArgumentError(portForm);
   return { host, hostPorts: published, ports: target, protocol, mode };
 }

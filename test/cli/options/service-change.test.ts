@@ -34,6 +34,8 @@ test("--publish accepts Docker's short and long syntax", () => {
     "1-3:1-2",
     "1-3:80",
     "published=80",
+    "published=,target=80",
+    "target=80,protocol=",
     "target=80,mode=x",
     "target=80,x=y",
   ])
