@@ -7,4 +7,11 @@ export { planInboundOnlyIpv6, planMeshReplies } from "./mesh-replies.ts";
 export { planMeshSourceNat } from "./mesh-source-nat.ts";
 export { assignSlots, planExposedVip, planMeshPort, planPinnedVip, planVip, type VipSlots } from "./plan.ts";
 export { balancerTables } from "./tables.ts";
-export { Backend, type BalancerTarget, MeshPort, OpenMeshPort, VirtualService } from "./virtual-service.ts";
+export {
+  Backend,
+  type BalancerTarget,
+  MeshPort,
+  OpenMeshPort,
+  targetPortOf,
+  VirtualService,
+} from "./virtual-service.ts";

@@ -11,7 +11,12 @@ import {
   meshTables,
   vipTables,
 } from "./tables.ts";
-import type { BalancerTarget, OpenMeshPort, VirtualService } from "./virtual-service.ts";
+import {
+  type BalancerTarget,
+  type OpenMeshPort,
+  targetPortOf,
+  type VirtualService,
+} from "./virtual-service.ts";
 
 /** The backends of a VIP, in slot order. All sandboxes on the network share one instance. */
 export interface VipSlots {
@@ -70,7 +75,7 @@ const clientKeys = Array.from({ length: byClient.slots }, (_, slot) => String(sl
  */
 export function planMeshPort(
   family: Family,
-  { protocol, hostAddress, hostPort, port }: OpenMeshPort,
+  { protocol, hostAddress, hostPort, ...target }: OpenMeshPort,
   balance: VirtualService["balance"],
   targets: readonly BalancerTarget[],
 ): readonly KernelObject[] {
@@ -80,7 +85,8 @@ export function planMeshPort(
   const chain = isByClient ? byClient.chain : chainFor(slots.length);
   const table = hostAddress === undefined ? meshTables[family] : boundTables[family];
   const key = hostAddress === undefined ? [protocol, hostPort] : [hostAddress, protocol, hostPort];
-  return serviceObjects(hostNetns, table, slotList(table, key, slots, port), chain);
+  const ports = new Map(sameFamily.map((one) => [one.address, targetPortOf(target, one)]));
+  return serviceObjects(hostNetns, table, slotList(table, key, slots, ports), chain);
 }
 
 function inFamily(family: Family, targets: readonly BalancerTarget[]): readonly BalancerTarget[] {
@@ -91,12 +97,12 @@ function slotList(
   { family, table, sets }: BalancerTable,
   key: SlotList["key"],
   slots: readonly IpAddress[],
-  port?: number,
+  ports?: ReadonlyMap<IpAddress, number>,
 ): SlotList {
-  const elements = slots.map((address, slot) => ({
-    key: [...key, slot],
-    data: port === undefined ? [address] : [address, port],
-  }));
+  const elements = slots.map((address, slot) => {
+    const port = ports?.get(address);
+    return { key: [...key, slot], data: port === undefined ? [address] : [address, port] };
+  });
   return { family, table, set: "slots", type: sets.slots, key, elements };
 }
 

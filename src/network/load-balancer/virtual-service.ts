@@ -7,6 +7,8 @@ const portFields = {
   hostPort: z.number(),
   /** The target port in the container. */
   port: z.number(),
+  /** The target ports of tasks that predate a change of `port`, by their backend's `version`. */
+  oldTargets: arrayOf(recordOf({ version: z.number(), port: z.number() })).optional(),
 };
 
 /** A port published through the routing mesh, on the host addresses that `on` selects (default: all). */
@@ -45,6 +47,8 @@ export const Backend = z
     service: IdText,
     /** Load-balancing weight from 1 to 100. A draining backend has weight 0 but keeps its connections. */
     weight: z.int().min(0).max(100),
+    /** The version of the task's settings, which selects its target ports. */
+    version: z.int().optional(),
     /** Set if the task's default route is on another network, so this endpoint can't serve the mesh. */
     secondary: z.literal(true).optional(),
     /**
@@ -71,4 +75,13 @@ export interface BalancerTarget {
   readonly address: IpAddress;
   /** A positive integer. */
   readonly weight: number;
+  readonly version?: Backend["version"];
+}
+
+/** Returns the container port to which the routing mesh forwards a backend's connections. */
+export function targetPortOf(
+  { port, oldTargets }: Pick<MeshPort, "port" | "oldTargets">,
+  backend: Pick<Backend, "version"> | undefined,
+): number {
+  return oldTargets?.find(({ version }) => version === backend?.version)?.port ?? port;
 }

@@ -23,6 +23,8 @@ export interface ProxiedPort {
   readonly hostAddress: IpAddress | undefined;
   readonly hostPort: number;
   readonly port: Port;
+  /** The other target ports that backends still use during an update. */
+  readonly oldPorts?: readonly number[];
   /** The backend containers. A routing mesh port can have more than one. */
   readonly servers: readonly PolicyContainer[];
 }

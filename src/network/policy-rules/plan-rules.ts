@@ -83,14 +83,18 @@ function rangeElement(group: number, range: PrefixRange): KernelObject {
  * Returns the peers allowed on a proxied port. If the backends have different rules for the port, all clients
  * are denied, because the proxy may pick any backend.
  */
-function clientsOf(policies: readonly Policy[], { port, servers }: ProxiedPort): PeerGroup | undefined {
+function clientsOf(
+  policies: readonly Policy[],
+  { port, oldPorts = [], servers }: ProxiedPort,
+): PeerGroup | undefined {
   const isolations = new Set(servers.flatMap((server) => isolationOf(policies, server, "ingress") ?? []));
   // A task whose labels are not yet known receives no traffic, so it must not block the port for the other
   // tasks.
   const known = [...isolations].filter(
     (isolation) => isolation.policies.length > 0 || servers.every(({ labels }) => labels === undefined),
   );
-  const [first, ...others] = known.map((isolation) => groupOn(isolation, port));
+  const ports = [port, ...oldPorts.map((number) => ({ ...port, number }))];
+  const [first, ...others] = known.flatMap((isolation) => ports.map((one) => groupOn(isolation, one)));
   return others.every(({ key }) => key === first?.key)
     ? first
     : groupOn({ key: "", policies: [], rules: [] }, port);

@@ -10,6 +10,7 @@ import {
   type Prefix,
 } from "../../../../core/index.ts";
 import { hasMeshIpv6, meshIpv6Subnet } from "../../../drivers/index.ts";
+import { targetPortOf } from "../../../load-balancer/index.ts";
 import {
   digestsOf,
   enforced,
@@ -119,7 +120,7 @@ export function meshedPorts({ tables }: PlanView, endpoint: EndpointRecord): rea
   const { backend } = endpoint.join ?? {};
   const service = backend && tables.services.get(backend.service);
   return service?.network === endpoint.network
-    ? service.ports.map(({ protocol, port }) => ({ protocol, number: port }))
+    ? service.ports.map((port) => ({ protocol: port.protocol, number: targetPortOf(port, backend) }))
     : [];
 }
 

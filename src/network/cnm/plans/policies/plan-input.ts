@@ -7,6 +7,7 @@ import {
   parseAddress,
 } from "../../../../core/index.ts";
 import { type DriverBridging, dockerGatewayBridge } from "../../../drivers/index.ts";
+import { targetPortOf } from "../../../load-balancer/index.ts";
 import {
   enforced,
   type PolicyContainer,
@@ -129,11 +130,17 @@ function meshPorts(
       ...locals.filter(({ local }) => local.endpoint.join?.backend?.service === service),
       ...remotes.filter((remote) => tables.remotes.get(remote.id)?.backend?.service === service),
     ];
-    return open.flatMap((port) =>
-      (port.hostAddress === undefined ? anyAddresses : [port.hostAddress]).map((hostAddress) =>
-        proxiedPort({ ...port, hostAddress }, tasks),
-      ),
+    const backends = tasks.map(
+      (task) => (tables.endpoints.get(task.id)?.join ?? tables.remotes.get(task.id))?.backend,
     );
+    return open.flatMap((port) => {
+      const targets = new Set(port.oldTargets && backends.map((backend) => targetPortOf(port, backend)));
+      const oldPorts = [...targets].filter((target) => target !== port.port);
+      return (port.hostAddress === undefined ? anyAddresses : [port.hostAddress]).map((hostAddress) => ({
+        ...proxiedPort({ ...port, hostAddress }, tasks),
+        oldPorts,
+      }));
+    });
   });
 }
 

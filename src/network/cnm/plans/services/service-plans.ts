@@ -178,7 +178,7 @@ export function targetsOf(
     [local, ready.filter(({ away }) => away !== true), ready, reachable].find(({ length }) => length > 0) ??
     backends;
   return chosen.flatMap(({ addresses, backend }) =>
-    addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
+    addresses.map((address) => ({ address, weight: backend?.weight || 1, version: backend?.version })),
   );
 }
 
