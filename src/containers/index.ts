@@ -32,6 +32,7 @@ export { type CheckTarget, HealthChecker, resolveCheck } from "./health.ts";
 export { HealthWatch } from "./health-watch.ts";
 export {
   checkListeningPorts,
+  type ListenersOf,
   listenerFor,
   listenersIn,
   listensOnIpv6,

@@ -2,7 +2,7 @@
 // Start with scheduler/orchestrate.ts, then agent/task-runner.ts.
 // May import: services/secrets, engines, containers, containers/images, containers/networking,
 // containers/runtime, containers/volumes, policy, cluster, api, network/cnm, network/dns, network/drivers,
-// network/ipam, network/load-balancer, network/policy-rules, core, core/store.
+// network/ipam, network/load-balancer, network/policy-rules, network/ports, core, core/store.
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { type Executors, executorFor } from "./agent/executor.ts";

@@ -16,7 +16,12 @@ export const TaskContainer = ContainerCreate.omit({
   AutoRemove: true,
   Health: true,
 })
-  .extend({ Command: CommandConfig.prefault({}) })
+  .extend({
+    Command: CommandConfig.prefault({}),
+    ExposedPorts: z.array(z.string()).optional().meta({
+      description: "Ports that the tasks serve, such as 80 or 8000-8010/tcp, in addition to the image's.",
+    }),
+  })
   .meta({ id: "TaskContainer" });
 export type TaskContainer = z.infer<typeof TaskContainer>;
 
@@ -63,11 +68,13 @@ const UpdateConfig = z
       .default(1)
       .meta({ description: "Number of tasks to update at a time. 0 means all." }),
     Delay: Seconds.default(0).meta({ description: "Seconds to wait between batches." }),
-    Order: z.enum(["stop-first", "start-first"]).default("stop-first"),
-    FailureAction: z
-      .enum(["pause", "continue", "rollback"])
-      .default("pause")
-      .meta({ description: "Action to take when an updated task fails." }),
+    Order: z.enum(["stop-first", "start-first"]).optional().meta({
+      description: "Default: start-first for a server that can run twice, and stop-first for other tasks.",
+    }),
+    FailureAction: z.enum(["pause", "continue", "rollback"]).optional().meta({
+      description:
+        "Action to take when an updated task fails. Default: rollback if that leaves a stateless service down, otherwise pause.",
+    }),
     Monitor: Seconds.default(5).meta({
       description: "Seconds to monitor each updated task for failure.",
     }),

@@ -64,6 +64,10 @@ export const StackChange = z
       .boolean()
       .optional()
       .meta({ description: "Whether an updated service's tasks are replaced." }),
+    Downtime: z
+      .string()
+      .optional()
+      .meta({ description: "Why replacing the tasks of a server interrupts it, if it does." }),
     FieldWarnings: z.array(PolicyWarning).optional(),
     Warnings: z.array(z.string()).optional(),
   })

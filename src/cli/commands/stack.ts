@@ -236,10 +236,11 @@ function removeCommand(command: Command, context: CliContext): void {
     });
 }
 
-function describePlanned({ Action, Fields = [], Restarts }: StackChange): string {
+function describePlanned({ Action, Fields = [], Restarts, Downtime }: StackChange): string {
   if (Action === "unchanged") return Action;
-  if (Fields.length === 0) return `would be ${Restarts ? "retried" : Action}`;
-  return `would be updated ${Restarts ? "and restarted" : "in place"} (${Fields.join(", ")})`;
+  const downtime = Downtime === undefined ? "" : `, with downtime because ${Downtime}`;
+  if (Fields.length === 0) return `would be ${Restarts ? "retried" : Action}${downtime}`;
+  return `would be updated ${Restarts ? "and restarted" : "in place"} (${Fields.join(", ")})${downtime}`;
 }
 
 async function printChanges(

@@ -74,6 +74,11 @@ function containerOf(service: ComposeValue): ContainerFields {
     DnsSearch: service.get("dns_search")?.texts(),
     DnsOptions: service.get("dns_opt")?.texts(),
     ExtraHosts: hosts?.map(([name, address]) => (address === undefined ? name : `${name}:${address}`)),
+    // Swarm ignores this key, so existing files may have entries such as 8080:80.
+    ExposedPorts: service
+      .get("expose")
+      ?.texts()
+      .filter((port) => /^[1-9][\d-]*(\/\w+)?$/.test(port)),
     Sysctls: service.get("sysctls")?.record(),
     StopSignal: service.get("stop_signal")?.text(),
     StopTimeout: grace && Math.ceil(grace),

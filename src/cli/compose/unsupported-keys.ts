@@ -4,7 +4,6 @@ const likeDocker = "Docker stacks also ignore it";
 
 /** Keys that are accepted silently because they are informational or match the default behavior. */
 const noOpKeys = [
-  "expose",
   "ports.name",
   "ports.app_protocol",
   // These only configure the docker compose command.

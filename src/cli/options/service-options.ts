@@ -218,6 +218,9 @@ export const restartOptions = {
   },
 };
 
+const orders = ["stop-first", "start-first"] as const;
+const defaultOrder = "start-first for stateless servers, otherwise stop-first";
+
 /** Rolling update options, which set the `Update` field. */
 export const updateOptions = {
   UpdateParallelism: {
@@ -226,12 +229,13 @@ export const updateOptions = {
     parse: count,
   },
   UpdateDelay: time("--update-delay <duration>", "Delay between update batches (default: 0s)"),
-  UpdateOrder: choice("--update-order <order>", "Update order", ["stop-first", "start-first"]),
-  UpdateFailureAction: choice("--update-failure-action <action>", "Action on update failure", [
-    "pause",
-    "continue",
-    "rollback",
-  ]),
+  UpdateOrder: choice("--update-order <order>", "Update order", orders, defaultOrder),
+  UpdateFailureAction: choice(
+    "--update-failure-action <action>",
+    "Action on update failure",
+    ["pause", "continue", "rollback"],
+    "rollback if a stateless service is left down, otherwise pause",
+  ),
   UpdateMonitor: time(
     "--update-monitor <duration>",
     "Time to monitor each updated task for failure (default: 5s)",
@@ -246,7 +250,7 @@ export const rollbackOptions = {
     parse: count,
   },
   RollbackDelay: time("--rollback-delay <duration>", "Delay between rollback batches (default: 0s)"),
-  RollbackOrder: choice("--rollback-order <order>", "Rollback order", ["stop-first", "start-first"]),
+  RollbackOrder: choice("--rollback-order <order>", "Rollback order", orders, defaultOrder),
   RollbackFailureAction: choice("--rollback-failure-action <mode>", "Action on rollback failure", [
     "pause",
     "continue",
@@ -327,16 +331,17 @@ function commandArgs(value: string): string[] {
   return parts;
 }
 
-/** Defines an enum option. The help text shows the first choice as the default. */
+/** Defines an enum option. Unless `byDefault` is given, the help text shows the first choice as the default. */
 export function choice<const Choice extends string>(
   flags: string,
   help: string,
   options: readonly Choice[],
+  byDefault: string | undefined = options[0],
 ): FieldOption<Choice> {
   const listed = `${options.slice(0, -1).join(", ")} or ${options.at(-1)}`;
   return {
     flags,
-    help: `${help}: ${listed} (default: ${options[0]})`,
+    help: `${help}: ${listed} (default: ${byDefault})`,
     parse: (value) => {
       const match = options.find((one) => one === value);
       if (match !== undefined) return match;

@@ -126,7 +126,7 @@ function isPortRange(text: string): boolean {
 }
 
 /** Merges consecutive ports into ranges, since Docker's builder lists each port separately. */
-const ExposedPorts = Keys.transform((ports) => mergeExposed(ports.filter(isPortRange))).pipe(
+export const ImagePorts = Keys.transform((ports) => mergeExposed(ports.filter(isPortRange))).pipe(
   z.array(z.string()).max(maxItems),
 );
 
@@ -154,7 +154,7 @@ export const ImageConfiguration = z.object({
         WorkingDir: Text.transform((path) => path && resolve("/", path)),
         StopSignal: Text,
         Volumes,
-        ExposedPorts,
+        ExposedPorts: ImagePorts,
         Labels: z.preprocess((labels) => labels ?? {}, Labels),
         Healthcheck: ImageHealth,
       }),

@@ -2,7 +2,7 @@
 // Start with images.ts.
 // May import: containers/runtime, api, network/ports, linux/kernel, core, core/store.
 
-export { ImageHealth, type ImageRecord } from "./image-record.ts";
+export { ImageHealth, ImagePorts, type ImageRecord } from "./image-record.ts";
 export { type ImageArchive, Images, type LocalDocker, type UnusedImage } from "./images.ts";
 export * from "./registry/index.ts";
 export { checkFreeSpace } from "./unpack.ts";

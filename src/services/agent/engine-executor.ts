@@ -5,6 +5,7 @@ import {
   engineImageName,
   type ImageArchive,
   ImageHealth,
+  ImagePorts,
   type UnusedImage,
 } from "../../containers/images/index.ts";
 import { runCheck } from "../../containers/runtime/index.ts";
@@ -288,18 +289,22 @@ export class EngineExecutor implements TaskExecutor {
   }
 }
 
-/** Reads an image's health check and volumes. Podman 4 reports health checks only in the libpod API. */
+/** Reads an image's health check, volumes and ports. Podman 4 reports health checks only in the libpod API. */
 async function imageDefaults(
   api: EngineApi,
   image: string,
-): Promise<Pick<ExecutorContainer, "health" | "imageVolumes">> {
-  const config = z.object({ Healthcheck: ImageHealth, Volumes: ImageVolumes });
+): Promise<Pick<ExecutorContainer, "health" | "imageVolumes" | "imagePorts">> {
+  const config = z.object({ Healthcheck: ImageHealth, Volumes: ImageVolumes, ExposedPorts: ImagePorts });
   const path = `${api.name === "Podman" ? "/v4.0.0/libpod" : ""}/images/${image}/json`;
   const { Healthcheck, Config } = await api.get(
     path,
     z.object({ Healthcheck: ImageHealth, Config: config.nullish() }),
   );
-  return { health: Healthcheck ?? Config?.Healthcheck, imageVolumes: Config?.Volumes ?? [] };
+  return {
+    health: Healthcheck ?? Config?.Healthcheck,
+    imageVolumes: Config?.Volumes ?? [],
+    imagePorts: Config?.ExposedPorts,
+  };
 }
 
 /** Creates a volume and verifies its options, since engines silently reuse an existing volume. */

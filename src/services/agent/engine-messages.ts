@@ -26,6 +26,7 @@ export function containerConfig({ container, ports }: FilledTask) {
     DnsOptions,
     ExtraHosts,
     Sysctls,
+    ExposedPorts: __, // only the task runner uses them
     ...otherOptions
   } = container;
   const {

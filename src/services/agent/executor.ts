@@ -53,6 +53,8 @@ export interface ExecutorContainer extends CheckTarget {
   readonly health?: HealthCheck | undefined;
   /** The paths that the container's image declares with `VOLUME`. */
   readonly imageVolumes?: readonly string[] | undefined;
+  /** The ports that the container's image declares with `EXPOSE`, such as `80/tcp`. */
+  readonly imagePorts?: readonly string[] | undefined;
   /** Returns the container's endpoints on weft's networks. */
   endpoints(): readonly Endpoint[];
   /** Waits for the container to exit. Resolves with its exit code, or null if unknown. */

@@ -129,10 +129,12 @@ export class RuntimeExecutor implements TaskExecutor {
     const record = this.#containerOf(task);
     if (record === undefined) return undefined;
     const { id } = record;
+    const image = record.process && record.image && images.find(record.image).config;
     return {
       pid: record.process?.identity.pid,
-      health: record.process && record.image && images.find(record.image).config.Health,
-      imageVolumes: record.process && record.image && images.find(record.image).config.Volumes,
+      health: image?.Health,
+      imageVolumes: image?.Volumes,
+      imagePorts: image?.ExposedPorts,
       endpoints: () => manager.openSandboxes.get(id)?.endpoints() ?? [],
       wait: (signal) => manager.wait(id, signal),
       wasOomKilled: async () => launcher.wasOomKilled(id),
@@ -170,5 +172,6 @@ export function containerRequest({
   }));
   const NetworkMode = container.NetworkMode === "bridge" ? "" : container.NetworkMode; // `bridge` is already the default
   const Health = { Args: [] }; // the task runner handles health checks itself
-  return { ...ContainerCreate.parse({ ...container, Name: name, NetworkMode, Health }), Ports };
+  const { ExposedPorts: _, ...config } = container; // only the task runner uses them
+  return { ...ContainerCreate.parse({ ...config, Name: name, NetworkMode, Health }), Ports };
 }

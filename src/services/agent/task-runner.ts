@@ -2,7 +2,6 @@ import type { AuthConfig } from "../../api/index.ts";
 import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
 import { canonicalName, shippedIdOf } from "../../containers/images/index.ts";
 import {
-  checkListeningPorts,
   HealthChecker,
   listenersIn,
   listensOnIpv6,
@@ -30,9 +29,8 @@ import type { Backend, MeshPort, VirtualService } from "../../network/load-balan
 import { fetchLogin } from "../manager/routes.ts";
 import { gatewayNetworkOf } from "../model/gateway-network.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import { maxClosed, type TaskReport } from "../model/protocol.ts";
+import type { TaskReport } from "../model/protocol.ts";
 import {
-  digestOf,
   hasEnded,
   isBeingPrepared,
   isWriter,
@@ -42,11 +40,12 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
-import { unreportedRestore } from "../model/storage.ts";
+import { unmountedVolumes, unreportedRestore } from "../model/storage.ts";
 import type { SecretFiles } from "../secrets/index.ts";
 import type { ShippedImages } from "../shipping/shipped-images.ts";
 import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
+import { checkAwaitedPorts, checkListeners, mayServe } from "./task-listeners.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
 import { assertDataFollowed, prepareMounts, startExclusively } from "./task-storage.ts";
@@ -96,7 +95,7 @@ const readyTimeoutMs = 30_000;
 /** How long a one-off task waits for its client. */
 const attachTimeoutMs = 60_000;
 /** How often to check a task's ports. Checks are more frequent while any port has no listener. */
-const listenerPollMs = { missing: 2000, present: 60_000 } as const;
+const listenerPollMs = { first: 500, missing: 2000, present: 60_000 } as const;
 
 /**
  * Drives a task's lifecycle from start to container removal. Every step is idempotent, so this can be called
@@ -291,10 +290,14 @@ async function whileHealthy(
     const times = { timeoutMs: readyTimeoutMs, intervalMs: startPollMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))
       return "timed out waiting for the engine to connect the container to its weft networks";
-    if (health !== undefined || portsOf(context, task).length > 0) await joinPeers(task, container);
+    const { awaitedPorts, probationMs } = task.spec;
+    if (health || awaitedPorts || probationMs || portsOf(context, task).length > 0)
+      await joinPeers(task, container);
     const failure = await health?.untilHealthy(signal);
     if (failure !== undefined) return failure;
-    await untilListening(context, task, container, signal);
+    // A health check knows better than the previous task's ports when this one is ready.
+    const expected = health ? { ...task, spec: { ...task.spec, awaitedPorts: undefined } } : task;
+    await untilListening(context, expected, container, signal, probationMs);
   }
   return Promise.race([
     serveTraffic(context, task, container, signal),
@@ -303,26 +306,40 @@ async function whileHealthy(
 }
 
 /**
- * Waits until the task listens on its published ports, or until a timeout. If the task being replaced
+ * Waits until the task listens on its published or awaited ports, or until a timeout. If the task being replaced
  * listened on those ports, the timeout doesn't end the wait. Instead, the new task is reported as
- * unreachable, which fails the update.
+ * unreachable, which fails the update. A task on probation must still be listening `probationMs` later.
  */
 async function untilListening(
   context: TaskContext,
   task: FilledTask,
   container: ExecutorContainer,
   signal: AbortSignal,
+  probationMs = 0,
 ): Promise<void> {
   const { clock, report } = context;
+  const { mustListen } = task.spec;
   const start = clock.monotonic();
   for (;;) {
-    const { Message, Listeners, isReady, noListeners } = checkListeners(context, task, container);
-    const isOptional = Listeners.closed.every((port) => task.spec.mustListen?.except.includes(port) ?? true);
+    const listeners = listenersOf(context, container);
+    const published = checkListeners(task, container, portsOf(context, task), listeners);
+    const awaited = checkAwaitedPorts(task, container, listeners);
+    const isRequired =
+      mustListen !== undefined &&
+      (awaited.open === "none" ||
+        published.Listeners.closed.some((port) => !mustListen.except.includes(port)));
     const waitedMs = clock.monotonic() - start;
     const isLate = waitedMs >= readyTimeoutMs;
-    if (isReady || (isLate && isOptional)) return;
+    const isReady = published.isReady && awaited.open === "all";
+    if (isReady && probationMs > 0) {
+      await clock.sleep(probationMs, signal);
+      return untilListening(context, task, container, signal);
+    }
+    if (isReady || (isLate && !isRequired)) return;
+    const Message = published.Message || awaited.Message;
     if (isLate) report({ State: "starting", Message, IsUnreachable: true });
-    else if (!noListeners && waitedMs >= listenerPollMs.missing) report({ State: "starting", Message });
+    else if (!published.noListeners && waitedMs >= listenerPollMs.missing)
+      report({ State: "starting", Message: published.Message });
     // Poll less often for servers that are slow to start.
     await clock.sleep(isLate ? listenerPollMs.missing : startPollMs * (waitedMs < 10_000 ? 1 : 5), signal);
   }
@@ -330,23 +347,6 @@ async function untilListening(
 
 function listenersOf(context: TaskContext, { pid }: ExecutorContainer) {
   return (context.listenersIn ?? listenersIn)(`/proc/${pid}/ns/net`);
-}
-
-function checkListeners(context: TaskContext, task: FilledTask, container: ExecutorContainer) {
-  const listeners = listenersOf(context, container);
-  const ports = portsOf(context, task);
-  const endpoints = container.endpoints();
-  const { why, closed, isReady, noListeners } = checkListeningPorts(ports, endpoints, listeners);
-  // An exiting container loses its endpoints before weft sees the exit. Treating it as ready would let a
-  // rolling update stop its predecessor.
-  const isGone = ports.length > 0 && endpoints.length === 0;
-  const Listeners = { checked: digestOf(ports), closed: closed.slice(0, maxClosed) };
-  return {
-    isReady: isReady && !isGone,
-    noListeners: noListeners || isGone,
-    Listeners,
-    Message: why === "" ? "" : `container ${why}`,
-  };
 }
 
 /** Makes a starting container discoverable by other tasks. Existing backends are left unchanged. */
@@ -370,6 +370,7 @@ async function serveTraffic(
 ): Promise<string> {
   const { records } = context.node;
   const weightNow = () => weightOf(records.own ?? { labels: {} });
+  const start = context.clock.monotonic();
   let registered: Pick<Backend, "weight" | "acceptsIpv6"> | undefined;
   for (;;) {
     signal.throwIfAborted();
@@ -389,7 +390,7 @@ async function serveTraffic(
       return `cannot load the task's load-balancing rules: ${messageOf(error)}. Run weft doctor on the node`;
     }
 
-    const { Message, Listeners } = checkListeners(context, task, container);
+    const { Message, Listeners } = checkListeners(task, container, ports, listenersOf(context, container));
     const isProxied = container.endpoints().some((one) => one.record().join?.backend?.acceptsIpv6 === false);
     const proxiedIpv6 = isListening ? "no-address" : "no-listener";
     const Warnings = taskWarnings(task, container, records);
@@ -398,16 +399,23 @@ async function serveTraffic(
       Message,
       Listeners: isProxied && isListening !== undefined ? { ...Listeners, proxiedIpv6 } : Listeners,
       ...(Warnings.length > 0 && { Warnings }),
+      ...(unmountedVolumes(task.container, container.imageVolumes).length > 0 && { HasImageVolume: true }),
     });
 
     const done = new AbortController();
     const waiting = AbortSignal.any([signal, done.signal]);
-    const pauseMs = listenerPollMs[Message === "" ? "present" : "missing"];
+    const pauseMs = listenerPauseMs(context.clock.monotonic() - start, Message === "");
     await Promise.race([
       until(context, () => weightNow() !== weight || !deepEqual(ports, portsOf(context, task)), waiting),
-      ...(ports.length === 0 ? [] : [context.clock.sleep(pauseMs, waiting)]),
+      ...(mayServe(task, container, ports) ? [context.clock.sleep(pauseMs, waiting)] : []),
     ]).finally(() => done.abort());
   }
+}
+
+/** Returns when to check a task's ports again. A young task may still be opening some, so the pause grows with its age. */
+function listenerPauseMs(ageMs: number, isListening: boolean): number {
+  if (!isListening) return listenerPollMs.missing;
+  return Math.min(listenerPollMs.first * (1 + Math.floor(ageMs / 2000)), listenerPollMs.present);
 }
 
 /** If `acceptsIpv6` is unknown, as during a server's reload, the last result stands and connections stay open. */
@@ -423,6 +431,7 @@ async function registerBackend(
       endpoint.setBackend({
         service: virtualIdOf(task.service, endpoint.networkId),
         weight,
+        version: task.spec.version,
         ...(gateway && gateway.id !== endpoint.networkId
           ? { secondary: true }
           : compact({ acceptsIpv6: acceptsIpv6 ?? endpoint.record().join?.backend?.acceptsIpv6 })),

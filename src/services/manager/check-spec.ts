@@ -2,6 +2,7 @@ import { isGlobal, type ServiceSpec } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.ts";
 import { checkHostname, checkName } from "../../network/cnm/index.ts";
+import { parseExposedRange } from "../../network/ports/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
 import { maxMounts } from "../model/protocol.ts";
 import { portsOverlap, publishedText, withCanonicalAddress } from "../scheduler/allocate-ports.ts";
@@ -29,6 +30,7 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
   for (const constraint of Constraints) parseConstraint(constraint);
   for (const key of spec.SpreadOver ?? []) parsePreference(key);
   for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
+  for (const port of Container.ExposedPorts ?? []) parseExposedRange(port);
   checkHostname("domain name", Container.Domainname);
   if (Name !== previous.Name || isGlobal(spec) !== isGlobal(previous))
     reject(

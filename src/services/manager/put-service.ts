@@ -19,13 +19,14 @@ import { checkTaskHostname } from "../model/placeholders.ts";
 import {
   type ServiceRecord,
   serviceTable,
+  type TaskRecord,
   taskKey,
   taskTable,
   type UpdateProgress,
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
-import { allocatePorts, meshPorts } from "../scheduler/allocate-ports.ts";
+import { allocatePorts } from "../scheduler/allocate-ports.ts";
 import { isEligible } from "../scheduler/constraints.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
 import { taskSettings } from "../scheduler/task-template.ts";
@@ -33,6 +34,7 @@ import { loginTable, type SecretDeps } from "../secrets/index.ts";
 import { checkSpec } from "./check-spec.ts";
 import { assignServiceAddresses, checkVips, releaseStaticIps } from "./service-addresses.ts";
 import { withSecretVersions } from "./service-secrets.ts";
+import { checkTargetPorts, meshPortsWithOldTargets } from "./target-ports.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 export interface ServiceDeps extends SecretDeps {
@@ -64,7 +66,7 @@ const ingress: ClusterNetworkRequest = {
 /**
  * Creates a service or updates `previous`, allocating its networks, ports and VIPs. Throws SERVICE_EXISTS,
  * NETWORK_NOT_FOUND, SECRET_NOT_FOUND, PORT_IN_USE, PORTS_EXHAUSTED, NO_AVAILABLE_ADDRESSES, or any error
- * from {@link checkSpec} or {@link checkTaskHostname}.
+ * from {@link checkSpec}, {@link checkTaskHostname} or {@link checkTargetPorts}.
  */
 export function putService(
   transaction: Transaction,
@@ -104,11 +106,14 @@ export function putService(
     previous === undefined
       ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : withNewSpec(previous, spec, now);
+  const tasks = deps.index.tasksOf(service.id);
+  checkTargetPorts(service, previous?.spec.Ports ?? [], tasks);
   if (previous !== undefined) releaseStaticIps(transaction, previous, spec, deps.chosenAddresses);
   putVirtuals(
     transaction,
     service,
     usedNetworks(networkTable.list(transaction), deps.index, service, deps.unindexedContainers),
+    tasks,
     deps,
   );
   serviceTable.put(transaction, service.id, service);
@@ -157,7 +162,7 @@ export function restarted(service: ServiceRecord, now: number): ServiceRecord {
 /** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
 export function deleteService(transaction: Transaction, service: ServiceRecord): void {
   releaseStaticIps(transaction, service, undefined);
-  putVirtuals(transaction, service, []);
+  putVirtuals(transaction, service, [], []);
   serviceTable.delete(transaction, service.id);
   loginTable.delete(transaction, service.id);
 }
@@ -241,8 +246,11 @@ function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): Se
     const taskVersion = haveSameTasks(spec, previous.spec) ? previous.taskVersion : version;
     return { ...next, previous, taskVersion, update };
   }
-  const hasNewStrategy = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);
-  return hasNewStrategy ? { ...next, previous, update } : { ...next, previous };
+  // Other update settings or a corrected target port may be all that a paused update needs.
+  const isCorrected = !deepEqual([spec.Update, spec.Ports], [service.spec.Update, service.spec.Ports]);
+  return service.update?.state === "paused" && isCorrected
+    ? { ...next, previous, update }
+    : { ...next, previous };
 }
 
 interface ServiceNetwork {
@@ -303,10 +311,12 @@ function networksOf(
 /** Writes a service's DNS and load-balancing record for each network, keeping existing VIPs. */
 function putVirtuals(
   transaction: Transaction,
-  { id, spec }: ServiceRecord,
+  service: ServiceRecord,
   networks: readonly UsedNetwork[],
+  tasks: readonly TaskRecord[],
   { chosenAddresses = [], abort }: Pick<ServiceDeps, "chosenAddresses" | "abort"> = {},
 ): void {
+  const { id, spec } = service;
   const previous = virtualTable.list(transaction, id);
   const aliasesIn = (network: ClusterNetwork) => {
     const endpoint = spec.Container.Networks.find(({ Network }) => Network === network.name);
@@ -322,7 +332,7 @@ function putVirtuals(
       ...compact({ stack: spec.Labels[stackLabel] }),
       vips: assignServiceAddresses(transaction, network, { id, spec }, chosenAddresses, abort),
       balance: spec.Balance,
-      ports: hasMesh ? meshPorts(spec.Ports) : [],
+      ports: hasMesh ? meshPortsWithOldTargets(service, previous, tasks) : [],
     }),
   );
   for (const { network } of previous) {

@@ -9,6 +9,7 @@ import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import type { VolumeBinding } from "../model/storage.ts";
 import { putSecret } from "../secrets/index.ts";
+import { whyDowntime } from "./downtime.ts";
 import { bindProject, pruneBundles } from "./project-files.ts";
 import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
 import { releaseStaticIps } from "./service-addresses.ts";
@@ -129,7 +130,7 @@ export function putStack(
     ...secrets,
     ...(stack.configs === undefined ? [] : pruneBundles(transaction, stack.name, stack.configs)),
     ...policies.filter(({ Action }) => isLastStep || Action !== "removed"),
-    ...services.map((change) => withDetails(transaction, change, deployedAs(change.Name))),
+    ...services.map((change) => withDetails(transaction, deps, change, deployedAs(change.Name))),
   ];
 }
 
@@ -139,17 +140,20 @@ function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChan
 
 function withDetails(
   reader: StoreReader,
+  { index }: ServiceDeps,
   change: StackChange,
   previous: ServiceRecord | undefined,
 ): StackChange {
   const [service] = serviceTable.find(reader, "name", change.Name.toLowerCase());
   if (service === undefined) return change;
   const Warnings = serviceWarnings(reader, service);
+  const diff = change.Action === "updated" && previous ? diffServices(previous, service) : undefined;
   return {
     ...change,
     Version: service.version,
     ...compact({ Image: service.spec.Container.Command.Image }),
-    ...(change.Action === "updated" && previous && diffServices(previous, service)),
+    ...diff,
+    ...(diff?.Restarts && compact({ Downtime: whyDowntime(service, index) })),
     ...(Warnings.length > 0 && { Warnings }),
   };
 }

@@ -255,11 +255,15 @@ function summarizeTasks(
   index: TaskIndex,
   ready: ReadonlySet<Id>,
 ) {
-  const digests = new Map(
-    index
-      .templatesOf(service.id)
-      .map((template) => [template.id, digestOf(publishedPorts(virtuals, template))]),
-  );
+  // The tasks of one version have the same ports.
+  const digests = new Map<number, string>();
+  const digestFor = (task: TaskRecord) => {
+    const { version, template } = task.spec;
+    const ports = () => index.templatesOf(service.id).find(({ id }) => id === template)?.ports ?? [];
+    const digest = digests.get(version) ?? digestOf(publishedPorts(virtuals, { ...task, ports: ports() }));
+    digests.set(version, digest);
+    return digest;
+  };
   const [running, culprits]: [TaskRecord[], TaskRecord[]] = [[], []];
   /** Slots whose task is running or has completed. */
   const served = new Set<SlotKey>();
@@ -271,8 +275,7 @@ function summarizeTasks(
       const runs = shouldRun && task.status.state === "running";
       if (runs) running.push(task);
       if (runs || (shouldRun && task.status.state === "complete")) served.add(key);
-      const isInTransition =
-        !hasEnded(task) && (!runs || awaitsCheck(task, digests.get(task.spec.template) ?? ""));
+      const isInTransition = !hasEnded(task) && (!runs || awaitsCheck(task, digestFor(task)));
       // Don't wait on nodes that are not ready, since they cannot stop their tasks.
       isConverging ||= isInTransition && (task.node === undefined || ready.has(task.node));
     }

@@ -54,6 +54,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     listeners: report.Listeners ?? known.listeners,
     isUnreachable: State === "starting" ? (report.IsUnreachable ?? known.isUnreachable) : undefined,
     storage: known.storage ?? report.Storage,
+    hasImageVolume: known.hasImageVolume ?? report.HasImageVolume,
     warnings: report.Warnings,
     presumedEnd: report.IsUnconfirmed && { cause: "timeout" },
   };

@@ -5,8 +5,12 @@ import { AuthConfig, TaskContainer, TaskOutput, TaskState } from "../../api/inde
 import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
 
-/** Maximum number of closed ports (those with no listener) in one task report. */
-export const maxClosed = 32;
+/** Maximum length of each list of ports in a task report. */
+export const maxListedPorts = 32;
+/** The start of Linux's default `ip_local_port_range`. Listeners above it are often random and short-lived. */
+export const firstEphemeralPort = 32_768;
+
+const ListedPorts = listOf(z.int().min(1).max(65_535), maxListedPorts);
 
 /** What backs a mount: a local or network volume, a bind-mounted directory, or disposable data. */
 export const StorageKind = z.enum(["local", "network", "directory", "disposable"]);
@@ -22,20 +26,27 @@ export const TaskReport = z.object({
   Task: IdText,
   State: TaskState,
   Message: StatusMessage.default(""),
-  /** `checked` is a hash of the ports checked. `closed` lists those with no listener, like `80/tcp`. */
   Listeners: z
     .object({
+      /** A hash of the published ports that were checked. */
       checked: z.string().max(16),
-      closed: listOf(z.string().max(16), maxClosed),
+      /** The published ports with no listener, like `80/tcp`. */
+      closed: listOf(z.string().max(16), maxListedPorts),
+      /** If there are published ports: all open TCP ports below {@link firstEphemeralPort}. */
+      open: ListedPorts.optional(),
+      /** The open TCP ports that the task exposes. See served-ports.ts. */
+      served: ListedPorts.optional(),
       proxiedIpv6: ProxyReason.optional(),
     })
     .optional(),
-  /** Set if the task did not start listening on its published ports in time. */
+  /** Set if the task did not start listening in time. */
   IsUnreachable: z.literal(true).optional(),
   /** In state `ready`: the storage kind of each mount, in order. */
   Storage: listOf(StorageKind, maxMounts).optional(),
   /** In state `running`: warnings to show with the service, such as ignored resource limits. */
   Warnings: listOf(StatusMessage, 16).optional(),
+  /** In state `running`: set if the image declares a `VOLUME` that the task doesn't mount. */
+  HasImageVolume: z.literal(true).optional(),
   /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */
   IsUnconfirmed: z.literal(true).optional(),
 });

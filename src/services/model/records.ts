@@ -11,7 +11,7 @@ import {
 import { ClusterTable, type NodeRecords } from "../../cluster/index.ts";
 import { deepEqual, type Id, shortId } from "../../core/index.ts";
 import { arrayOf, IdText, mapOf, recordOf } from "../../core/store/index.ts";
-import { VirtualService } from "../../network/load-balancer/index.ts";
+import { targetPortOf, VirtualService } from "../../network/load-balancer/index.ts";
 import { SecretFile } from "../secrets/index.ts";
 import { ClosedPort, ProxyReason, StorageKind, type TaskReport } from "./protocol.ts";
 
@@ -126,10 +126,18 @@ const TaskSpec = recordOf({
   /** How many nodes in a row were given this replica but did not start it. */
   moves: z.number().optional(),
   /**
-   * Set during an update. The task gets no traffic until it listens on its published ports. Ports that the
-   * old task didn't listen on are exempt.
+   * Set during an update, which fails unless the task listens on its published or awaited ports. Published ports
+   * that the old task didn't listen on are exempt.
    */
   mustListen: recordOf({ except: arrayOf(z.string()) }).optional(),
+  /** Without a health check, the task gets no traffic until it listens on these ports; see served-ports.ts. */
+  awaitedPorts: arrayOf(z.number()).optional(),
+  /** Set if the service has proxy labels: the ports that they name. */
+  proxyPorts: arrayOf(z.number()).optional(),
+  /** How long the first task of a new version must stay ready before it gets traffic, in ms. */
+  probationMs: z.number().optional(),
+  /** Set if the task fits on its node only once the old task has stopped. */
+  needsRoom: z.literal(true).optional(),
 });
 export type TaskSpec = z.infer<typeof TaskSpec>;
 
@@ -146,13 +154,15 @@ const TaskStatus = recordOf({
   /** When the start and stop timeouts began. They run only while the node is ready. */
   startRequested: z.number().optional(),
   stopRequested: z.number().optional(),
-  /** The result of the node's last check of the published ports. */
+  /** The result of the node's last check of the task's ports; see `TaskReport`. */
   listeners: recordOf({
     checked: z.string(),
     closed: arrayOf(z.string()),
+    open: arrayOf(z.number()).optional(),
+    served: arrayOf(z.number()).optional(),
     proxiedIpv6: ProxyReason.optional(),
   }).optional(),
-  /** Set if a task in a rolling update has not started listening on its published ports in time. */
+  /** Set if a task in a rolling update has not started listening in time. */
   isUnreachable: z.literal(true).optional(),
   /** The number of reports that changed the message but not the state. */
   detailUpdates: z.number().optional(),
@@ -160,6 +170,8 @@ const TaskStatus = recordOf({
   runningSince: z.number().optional(),
   /** The kind of storage behind each mount, as reported by the node. */
   storage: arrayOf(StorageKind).optional(),
+  /** Set if the task stores data in an anonymous volume that its image declares. */
+  hasImageVolume: z.literal(true).optional(),
   warnings: arrayOf(z.string()).optional(),
   /** Set if the task is treated as finished without confirmation that its container stopped. */
   presumedEnd: recordOf({
@@ -346,17 +358,20 @@ const unchecked = { checked: "", closed: [] };
 /** Returns the container ports behind a task's published ports. Ignores other services' `virtuals`. */
 export function publishedPorts(
   virtuals: Iterable<VirtualService>,
-  { service, ports }: Pick<TaskTemplate, "service" | "ports">,
+  task: Pick<TaskRecord, "service" | "spec"> & Pick<TaskTemplate, "ports">,
 ) {
-  const onHost = ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }));
-  return [...meshPortsOf(virtuals, { service }), ...onHost];
+  const onHost = task.ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }));
+  return [...meshPortsOf(virtuals, task), ...onHost];
 }
 
-/** Returns the routing mesh ports of a task's service. Ignores other services' `virtuals`. */
-export function meshPortsOf(virtuals: Iterable<VirtualService>, { service }: Pick<TaskTemplate, "service">) {
+/** Returns a task's routing mesh ports, with the targets of its version. Ignores other services' `virtuals`. */
+export function meshPortsOf(
+  virtuals: Iterable<VirtualService>,
+  { service, spec }: Pick<TaskRecord, "service" | "spec">,
+) {
   return [...virtuals]
     .filter(({ id, network }) => id === virtualIdOf(service, network))
-    .flatMap((virtual) => virtual.ports);
+    .flatMap((virtual) => virtual.ports.map((port) => ({ ...port, port: targetPortOf(port, spec) })));
 }
 
 /** Returns a short hash of a set of ports, or an empty string if there are none. */
@@ -373,7 +388,7 @@ export function awaitsCheck(
   return listeners !== undefined && detailUpdates < maxDetailUpdates && listeners.checked !== digest;
 }
 
-/** Whether a starting task failed to listen on its published ports in time. */
+/** Whether a starting task failed to listen in time. */
 export function isStuck({ status: { state, isUnreachable } }: TaskRecord): boolean {
   return state === "starting" && isUnreachable === true;
 }

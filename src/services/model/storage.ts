@@ -230,14 +230,22 @@ export function isImageVolume({ Volumes }: Pick<ImageConfig, "Volumes">, { Targe
   return Volumes.some((path) => `${resolve("/", Target)}/`.startsWith(`${resolve("/", path)}/`));
 }
 
-/** Warns about the `VOLUME` paths of an image that get an anonymous volume, even if a parent is mounted. */
-export function unmountedVolumeWarnings(
-  service: string,
+/** Returns the `VOLUME` paths of an image that get an anonymous volume, even if a parent is mounted. */
+export function unmountedVolumes(
   { Command }: TaskContainer,
   declared: readonly string[] = [],
 ): readonly string[] {
   const targets = Command.Mounts.map(({ Target }) => resolve("/", Target));
-  const paths = declared.filter((path) => !targets.includes(resolve("/", path)));
+  return declared.filter((path) => !targets.includes(resolve("/", path)));
+}
+
+/** Warns about {@link unmountedVolumes}. */
+export function unmountedVolumeWarnings(
+  service: string,
+  container: TaskContainer,
+  declared: readonly string[] = [],
+): readonly string[] {
+  const paths = unmountedVolumes(container, declared);
   if (paths.length === 0) return [];
   return [
     `the image of service ${service} stores data in ${paths.join(", ")}, which is lost whenever a task is replaced. Mount a named volume there to keep it`,

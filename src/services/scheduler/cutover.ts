@@ -23,7 +23,8 @@ import { newData } from "./replica-data.ts";
 import { isWanted, ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUnacked } from "./unresponsive-nodes.ts";
-import { isUpdating, rolloutConfig } from "./update.ts";
+import { isUpdating } from "./update.ts";
+import { whyStopFirst } from "./update-order.ts";
 import { hasItsData, newBindings } from "./volume-placement.ts";
 
 /** Whether an old task lets its replacement start. `blocked` may need operator intervention. */
@@ -85,9 +86,9 @@ export function isExclusive(slot: Slot, task: TaskRecord): boolean {
 /** Returns the tasks of a slot that must stop before `task` starts. */
 export function predecessorsOf(slot: ServiceSlot, task: TaskRecord): readonly TaskRecord[] {
   const { cluster, service } = slot;
-  const isStopFirst = isJob(service.spec) || rolloutConfig(service).Order === "stop-first";
   return slot.tasks.filter((old) => {
     if (old.id === task.id || !mayBeRunning(old)) return false;
+    const isStopFirst = whyStopFirst(service, old, task) !== undefined;
     // start-first permits a brief overlap, but not with a task that cannot be stopped.
     if (isExclusive(slot, old) && (isStopFirst || hasEnded(old) || !cluster.isReady(old.node))) return true;
     if (hasEnded(old)) return false;

@@ -16,7 +16,7 @@ import type { Obstacle, ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 import { whyStuck } from "./unresponsive-nodes.ts";
-import { rolloutConfig } from "./update.ts";
+import { rolloutConfig } from "./update-order.ts";
 import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
 /**
@@ -56,7 +56,12 @@ export function place(board: TaskBoard): void {
     rankings.set(kind, ranking);
 
     const directories = directoriesOf(slot, task);
-    const node = ranking.best(vacancyOf(slot, task), isMove ? undefined : directories[0]?.node.id)?.id;
+    const bestFor = (spec: TaskSpec) =>
+      ranking.best(vacancyOf(slot, { ...task, spec }), isMove ? undefined : directories[0]?.node.id)?.id;
+    // Without room for both tasks, a server that would start first by default stops first instead.
+    const beside = bestFor(task.spec);
+    const node = beside ?? bestFor({ ...task.spec, needsRoom: true });
+    const needsRoom = beside === undefined || task.spec.needsRoom;
     if (node === undefined) {
       const stranded = task.onlyNode === undefined ? whyStranded(slot, task) : undefined;
       const { cause, message } = stranded ?? withOrderAdvice(slot, ranking.whyNone());
@@ -67,10 +72,11 @@ export function place(board: TaskBoard): void {
     }
     const placed = isMove ? replaceStuck(slot, task, stuck) : task;
     const assigned = slot.assign(placed, node, {
+      needsRoom,
       hasLogin: board.hasLogin(service.id) || undefined,
       isHeld:
         isJob(service.spec) ||
-        predecessorsOf(slot, placed).length > 0 ||
+        predecessorsOf(slot, { ...placed, spec: { ...placed.spec, needsRoom } }).length > 0 ||
         template.container.Command.Mounts.some(mayPersistWrites) ||
         undefined,
       requiredVolumes: requiredVolumes(slot, placed, node),
@@ -119,14 +125,18 @@ interface Vacancy {
 
 /**
  * Computes the capacity freed by the tasks being replaced, so that the new task can reuse their host ports
- * and resource reservations.
+ * and resource reservations. A start-first update frees nothing, but also prefers the old task's node, which has its
+ * image layers and any files that it mounts.
  */
 function vacancyOf(slot: ServiceSlot, successor: TaskRecord): Vacancy | undefined {
   const { cluster, tasks } = slot;
   const leaving = [...predecessorsOf(slot, successor), ...tasks.filter(({ spec }) => spec.isHeld)].filter(
     (task) => !hasEnded(task) && task.id !== successor.id,
   );
-  const node = leaving[0]?.node;
+  const outdated = slot.wanted.find(
+    (task) => !hasEnded(task) && task.spec.version !== successor.spec.version,
+  );
+  const node = (leaving[0] ?? outdated)?.node;
   if (node === undefined) return undefined;
   const load = new NodeLoad(cluster.load);
   for (const task of leaving) load.count(task, cluster.templateOf(task), -1);

@@ -1,4 +1,5 @@
-import { deepEqual, type Id } from "../../core/index.ts";
+import { isJob } from "../../api/index.ts";
+import { compact, deepEqual, type Id } from "../../core/index.ts";
 import {
   type ServiceRecord,
   type SlotKey,
@@ -7,7 +8,9 @@ import {
   type TaskStatus,
   taskName,
 } from "../model/records.ts";
+import { portsToAwait, proxyPortsOf } from "../model/served-ports.ts";
 import type { ClusterView } from "./cluster-view.ts";
+import { whyStopFirst } from "./update-order.ts";
 
 /** Why a task can't be placed. Only users read the message, so rewording it doesn't affect scheduling. */
 export interface Obstacle {
@@ -135,7 +138,7 @@ export class ServiceSlot extends Slot {
         template,
         version,
         serviceVersion: service.version,
-        mustListen: previous && mustListen(service, previous),
+        ...this.#readiness(previous),
         ...(service.oneOff && { isOneOff: true }),
         desiredState: "running",
         notBefore: 0,
@@ -147,6 +150,22 @@ export class ServiceSlot extends Slot {
     };
     this.put(undefined, task);
     return task;
+  }
+
+  /** Returns the ports that a new task must listen on. The first task in a slot takes after the first replica. */
+  #readiness(previous: TaskRecord | undefined): Partial<TaskSpec> {
+    const { cluster, service } = this;
+    if (isJob(service.spec)) return {};
+    const model = previous ?? cluster.index.slotsOf(service.id).get(1)?.at(-1);
+    const awaited = model === undefined ? [] : portsToAwait(service.spec, model);
+    // Once the old task has stopped, failing the update for a slow start would protect nothing.
+    const hasFallback = awaited.length > 0 && previous && whyStopFirst(service, previous) === undefined;
+    const isRequired = previous && (service.spec.Ports.length > 0 || hasFallback);
+    return compact({
+      proxyPorts: proxyPortsOf(service.spec),
+      awaitedPorts: awaited.length > 0 ? awaited : undefined,
+      mustListen: isRequired ? mustListen(service, previous) : undefined,
+    });
   }
 }
 
@@ -161,12 +180,9 @@ export function isWanted({ spec: { desiredState }, status: { state } }: TaskReco
 }
 
 /** During a rolling update, requires a new task to listen on every port that the old task did. */
-function mustListen(
-  { spec, update, taskVersion }: ServiceRecord,
-  previous: TaskRecord,
-): TaskSpec["mustListen"] {
+function mustListen({ update, taskVersion }: ServiceRecord, previous: TaskRecord): TaskSpec["mustListen"] {
   const isUpdating = update?.state === "updating" || update?.state === "paused";
-  if (spec.Ports.length === 0 || !isUpdating) return undefined;
+  if (!isUpdating) return undefined;
   if (previous.spec.version === taskVersion) return previous.spec.mustListen;
   const except =
     previous.status.state === "running"

@@ -2,26 +2,26 @@ import {
   hasEnded,
   hasFailed,
   isStuck,
+  isWriter,
   type ServiceRecord,
   slotKey,
   type TaskRecord,
 } from "../model/records.ts";
+import { mayPersistWrites } from "../model/storage.ts";
 import { isWanted, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
+import { isServer, rolloutConfig, whyStopFirst } from "./update-order.ts";
 
 /** A pseudo-slot with no tasks, used to queue service-wide work. */
 export const wholeService = 0;
 
+/** The longest that a new version must stay up without traffic. A shorter monitor period reduces it. */
+const maxProbationMs = 5000;
+
 /** Whether a rolling update or rollback is in progress. */
 export function isUpdating({ update }: Pick<ServiceRecord, "update">): boolean {
   return update?.state === "updating" || update?.state === "rolling-back";
-}
-
-/** Returns the settings that govern the service's current update or rollback. */
-export function rolloutConfig({ spec, update }: ServiceRecord): ServiceRecord["spec"]["Update"] {
-  if (update?.state !== "rolling-back") return spec.Update;
-  return spec.Rollback ?? { ...spec.Update, FailureAction: "pause" };
 }
 
 /** Advice for a service whose command finishes successfully, only to be restarted. */
@@ -63,8 +63,9 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     failure: { task: failed.name, version: service.version },
   };
   if (failed !== undefined && FailureAction !== "continue") {
-    const state =
-      FailureAction === "rollback" && !isRollback && !update.isRestart ? "rolling-back" : "paused";
+    const isProven = (task: TaskRecord) => !isNew(task) || monitoredUntil(task) < board.now;
+    const action = FailureAction ?? defaultFailureAction(service, slots.flat(), isProven);
+    const state = action === "rollback" && !isRollback && !update.isRestart ? "rolling-back" : "paused";
     board.endUpdate(service, { ...update, ...outcome, state });
     return;
   }
@@ -103,11 +104,46 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const running = due.filter((task) => serving.has(slotKey(task)));
   const idle = due.filter((task) => !serving.has(slotKey(task)));
   const free = Parallelism === 0 ? running.length : Math.max(0, Parallelism - busy.length - idle.length);
+  // A server that crashes soon after it starts to listen would fail the requests that it got in the meantime.
+  const isUntried =
+    !isRollback &&
+    !update.isRestart &&
+    !watched.some((task) => isNew(task) && task.status.state === "running");
+  const probationFor = (old: TaskRecord) =>
+    isUntried && serving.has(slotKey(old)) && isServer(service, old) && !whyStopFirst(service, old)
+      ? { probationMs: Math.min(Monitor * 1000, maxProbationMs) }
+      : {};
   for (const task of [...idle, ...running.slice(0, free)].slice(0, maxSlots)) {
     const slot = board.slot(service, slotKey(task));
     if (task.status.state !== "running") slot.stop(task);
-    if (slot.wanted.at(-1)?.spec.version !== taskVersion) slot.add(task); // a rollback may find the old task still running
+    // A rollback may find the old task still running.
+    if (slot.wanted.at(-1)?.spec.version !== taskVersion) slot.add(task, probationFor(task));
   }
+}
+
+/**
+ * Rolls back a failed update that took a stateless service down, and pauses any other. `isProven` tells whether a
+ * running task can be expected to stay up.
+ */
+function defaultFailureAction(
+  { spec, previous }: ServiceRecord,
+  tasks: readonly TaskRecord[],
+  isProven: (task: TaskRecord) => boolean,
+): "pause" | "rollback" {
+  // The new version may have migrated its data, which the old version could then corrupt.
+  const isChecked = tasks.some((task) => task.spec.version !== previous?.taskVersion && task.status.storage);
+  if (tasks.some(isWriter) || (!isChecked && spec.Container.Command.Mounts.some(mayPersistWrites)))
+    return "pause";
+  const hasWorked = tasks.some(
+    (task) =>
+      task.spec.version === previous?.taskVersion && ["running", "shutdown"].includes(task.status.state),
+  );
+  const isRunning = tasks.some((task) => isWanted(task) && task.status.state === "running" && isProven(task));
+  // Ports are unpublished when an update begins, so the old tasks' clients are cut off even though they run.
+  const isCutOff = previous?.spec.Ports.some(
+    ({ Published, Mode }) => Mode === "ingress" && !spec.Ports.some((port) => port.Published === Published),
+  );
+  return hasWorked && (!isRunning || isCutOff) ? "rollback" : "pause";
 }
 
 /**

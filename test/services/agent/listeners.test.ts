@@ -33,10 +33,10 @@ test("a task that listens only on loopback is marked as running after 30 s, with
     `30000 running: ${onLoopback}`,
   ]);
   fixture.listeners = listening("::");
-  assert.deepEqual(await fixture.after(10_000), ["42000 weight 1", "42000 running"]);
+  assert.deepEqual(await fixture.after(4000), ["42000 weight 1", "42000 running"]);
   fixture.listeners = [];
   assert.deepEqual(await fixture.after(60_000), [
-    "102000 running: container is not listening on 80 or any other port",
+    "45500 running: container is not listening on 80 or any other port",
   ]);
 });
 

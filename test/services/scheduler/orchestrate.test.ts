@@ -209,8 +209,10 @@ test("a rolling update has no downtime when the new task's node loses a required
   await world.put({ Constraints: ["node.labels.trusted==yes"], Update: { Order: "start-first" } });
   await world.run(2000);
   world.statuses.set(second.id, { state: "ready", code: "ready", reason: "" }); // don't start the task yet
+  await world.changeNode(first, { availability: "pause" }); // or the new task would join the old one
   await world.put({ ForceUpdate: 1 });
   await world.run(1000);
+  await world.changeNode(first, { availability: "active" });
   const wantedOnSecond = () =>
     world.services.tasks().filter(({ node, spec }) => node === second.id && spec.desiredState === "running");
   assert.equal(wantedOnSecond().length, 1);

@@ -1,0 +1,37 @@
+import type { ServiceRecord } from "../model/records.ts";
+import { acceptsTasks } from "../scheduler/constraints.ts";
+import { unmetRequirement } from "../scheduler/node-filters.ts";
+import type { TaskIndex } from "../scheduler/task-index.ts";
+import { templateOf } from "../scheduler/task-template.ts";
+import { isServer, type StopFirstReason, whyStopFirst } from "../scheduler/update-order.ts";
+
+const explanations: Readonly<Record<Exclude<StopFirstReason, "not-a-server">, string>> = {
+  configured: "its update order is stop-first",
+  storage: "it has writable storage, which two tasks must not use at once",
+  "host-port": "two tasks cannot use the same host port",
+  "static-address": "two tasks cannot use the same static address",
+  "manual-failover": "its failover is manual, so two tasks must not run at once",
+  "no-room": "no node has enough unreserved memory and CPUs for a second task",
+};
+
+/** Explains why replacing a server's running tasks will interrupt it. Returns undefined if it won't. */
+export function whyDowntime(service: ServiceRecord, index: TaskIndex): string | undefined {
+  const running = index.tasksOf(service.id).filter(({ status }) => status.state === "running");
+  const old = running.find((task) => task.spec.version !== service.taskVersion && isServer(service, task));
+  if (old === undefined) return undefined;
+  const { Order, Parallelism } = service.spec.Update;
+  const reason = whyStopFirst(service, old) ?? (Order || hasRoom(service, index) ? undefined : "no-room");
+  if (reason === undefined || reason === "not-a-server") return undefined;
+  // Other replicas take over, except for the clients of one node's host port.
+  const stopsAll = Parallelism === 0 || Parallelism >= running.length;
+  return stopsAll || reason === "host-port" ? explanations[reason] : undefined;
+}
+
+/** Whether any node can reserve the resources for one more task. */
+function hasRoom(service: ServiceRecord, { nodes, load }: TaskIndex): boolean {
+  const demand = { service, template: templateOf(service, []), load, spread: { count: () => 0 } };
+  return [...nodes.all.values()].some(
+    ({ node, status }) =>
+      status.state === "ready" && acceptsTasks(service, node) && unmetRequirement(node, demand) === undefined,
+  );
+}

@@ -1,0 +1,63 @@
+// Keeps a change of a service's target ports from taking it offline.
+
+import type { ServicePort } from "../../api/index.ts";
+import { WeftError } from "../../core/index.ts";
+import { type MeshPort, targetPortOf, type VirtualService } from "../../network/load-balancer/index.ts";
+import { firstEphemeralPort, maxListedPorts } from "../model/protocol.ts";
+import { hasEnded, type ServiceRecord, type TaskRecord } from "../model/records.ts";
+import { meshPorts } from "../scheduler/allocate-ports.ts";
+
+/**
+ * Returns a service's routing mesh ports. Tasks of older versions keep the target ports that they have in `stored`,
+ * the service's records before this change.
+ */
+export function meshPortsWithOldTargets(
+  { spec, taskVersion, previous }: ServiceRecord,
+  stored: readonly VirtualService[],
+  tasks: readonly TaskRecord[],
+): readonly MeshPort[] {
+  // While an update is paused, tasks restart with the previous version.
+  const versions = new Set(tasks.filter((task) => !hasEnded(task)).map((task) => task.spec.version));
+  versions.add(previous?.taskVersion ?? taskVersion).delete(taskVersion);
+  const key = ({ protocol, hostPort, on }: MeshPort) => `${protocol} ${hostPort} ${on}`;
+  const known = new Map(stored.flatMap(({ ports }) => ports.map((port) => [key(port), port])));
+  return meshPorts(spec.Ports).map((port) => {
+    const before = known.get(key(port)) ?? port;
+    const oldTargets = [...versions]
+      .sort((a, b) => a - b)
+      .map((version) => ({ version, port: targetPortOf(before, { version }) }))
+      .filter((old) => old.port !== port.port);
+    return oldTargets.length === 0 ? port : { ...port, oldTargets };
+  });
+}
+
+/**
+ * Throws INVALID_PORT if a change replaces a working port with one that the running tasks don't listen on. A change
+ * that also replaces the tasks is checked by the rolling update instead.
+ */
+export function checkTargetPorts(
+  { spec, taskVersion }: ServiceRecord,
+  before: readonly ServicePort[],
+  tasks: readonly TaskRecord[],
+): void {
+  const running = tasks.filter(
+    (task) => task.spec.version === taskVersion && task.status.state === "running",
+  );
+  const open = [...new Set(running.flatMap(({ status }) => status.listeners?.open ?? []))];
+  if (open.length >= maxListedPorts) return; // the list may be incomplete
+  const without = (ports: readonly ServicePort[], others: readonly ServicePort[]) =>
+    ports.filter(
+      ({ Protocol, Published, Target }) =>
+        Protocol === "tcp" &&
+        !others.some((other) => other.Published === Published && other.Target === Target),
+    );
+  const lost = without(before, spec.Ports).find(({ Target }) => open.includes(Target));
+  const closed = without(spec.Ports, before).find(
+    ({ Target }) => Target < firstEphemeralPort && !open.includes(Target),
+  );
+  if (lost !== undefined && closed !== undefined)
+    throw new WeftError(
+      "INVALID_PORT",
+      `cannot publish port ${closed.Published}:${closed.Target}: the tasks of ${spec.Name} listen on ${open.join(", ")}, not on ${closed.Target}. Correct the target port, or change it together with the image, command or configuration that opens it`,
+    );
+}

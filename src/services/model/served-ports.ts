@@ -1,0 +1,33 @@
+// The TCP ports on which a task serves clients without publishing them. Its node reports which of them are open,
+// and a new task gets no traffic until it listens on those of the task that it replaces.
+
+import type { ServiceSpec } from "../../api/index.ts";
+import type { TaskRecord } from "./records.ts";
+
+/** The label that tells Traefik where a backend listens (doc.traefik.io/traefik, "Docker Swarm", "Port Detection"). */
+const portLabel = /^traefik\.(http|tcp)\.services\.[^.]+\.loadbalancer\.server\.port$/;
+
+/** Returns the ports that a service's Traefik labels name, or undefined if it isn't behind Traefik. */
+export function proxyPortsOf({ Labels, Container }: ServiceSpec): readonly number[] | undefined {
+  const labels = Object.entries({ ...Container.Labels, ...Labels })
+    .map(([key, value]) => [key.toLowerCase(), value] as const)
+    .filter(([key]) => key.startsWith("traefik."));
+  const isDisabled = labels.some(([key, value]) => key === "traefik.enable" && /^(false|f|0)$/i.test(value));
+  if (labels.length === 0 || isDisabled) return undefined;
+  const ports = labels.filter(([key, value]) => portLabel.test(key) && /^\d{1,5}$/.test(value));
+  return [...new Set(ports.map(([, value]) => Number(value)))];
+}
+
+/** Returns the ports that a task serves. Until its node has checked, these are its predecessor's. */
+export function servedPorts({ spec, status: { listeners } }: TaskRecord): readonly number[] {
+  return (listeners === undefined ? spec.awaitedPorts : listeners.served) ?? [];
+}
+
+/** Returns the ports that a new task must listen on, given a task of the same service that ran before it. */
+export function portsToAwait(spec: ServiceSpec, previous: TaskRecord): readonly number[] {
+  if (spec.Ports.length > 0) return []; // the target ports take precedence
+  const [labeled = [], served] = [proxyPortsOf(spec), servedPorts(previous)];
+  // Swarm requires a port label even where nothing listens, so ignore one that has never worked.
+  const isUnused = (port: number) => previous.spec.proxyPorts?.includes(port) && !served.includes(port);
+  return labeled.length > 0 ? labeled.filter((port) => !isUnused(port)) : served;
+}
