@@ -132,6 +132,11 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
     ["node.platform.os==linux", "node.platform.arch==arm64"],
   ],
   ["restart: always\n    expose: [80]", "Services.0.Restart.Condition", "any"],
+  [
+    'expose: [80, "53/udp", 8000-8010, "8080:80"]',
+    "Services.0.Container.ExposedPorts",
+    ["80", "53/udp", "8000-8010"],
+  ],
   ["restart: 'no'", "Services.0.Restart.Condition", "none"],
   ["restart: on-failure:3", "Services.0.Restart.MaxAttempts", 3],
   ["restart: 'no'\n    deploy: { restart_policy: { delay: 1s } }", "Services.0.Restart.Condition", "any"],

@@ -360,6 +360,21 @@ test("a proxied port rejects all clients if its backends have different ingress 
   );
 });
 
+test("a proxied port rejects all clients while a backend uses a target port that its policy closes", () => {
+  const policies = [{ ...db, select: { container: "c0" }, ingress: [{ ports: [81] }] }];
+  const peersWith = (oldPorts: readonly number[]) => {
+    const port = { protocol: "tcp", number: 81 } as const;
+    const proxied = [
+      { family: 4, hostAddress: undefined, hostPort: 8080, port, oldPorts, servers: [web] },
+    ] as const;
+    const elements = elementsOf(fixtureOf(policies, { proxied }));
+    const group = String(elements.find(({ set }) => set === "any4")?.element.data);
+    return elements.filter(({ set, element }) => set === "blocks4" && String(element.key[0]) === group)
+      .length;
+  };
+  assert.deepEqual([peersWith([]), peersWith([80])], [1, 0]);
+});
+
 test("adding a policy rule leaves existing nftables set elements unchanged", () => {
   const texts = (fixture: PolicyInput) =>
     elementsOf(fixture).map((one) => `${identityOf(one)} ${one.element.data}`);

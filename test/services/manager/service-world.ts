@@ -13,6 +13,7 @@ import type { ServiceDeps } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import type { StorageRequest } from "../../../src/services/manager/storage-change.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+import type { TaskReport } from "../../../src/services/model/protocol.ts";
 import { digestOf, hasEnded, mayReturn } from "../../../src/services/model/records.ts";
 import { mayPersistWrites, volumeKind } from "../../../src/services/model/storage.ts";
 import { type BatchLimits, defaultBatchLimits } from "../../../src/services/scheduler/work-queue.ts";
@@ -33,6 +34,8 @@ export class ServiceWorld {
   fault: (task: FilledTask) => string | undefined = () => undefined;
   /** Returns why a task is not listening on its published ports, or "" if it is. */
   listenFault: (task: FilledTask) => string = () => "";
+  /** What each task reports along with the state `running`. */
+  details: Partial<TaskReport> = {};
   faultState: "failed" | "rejected" = "failed";
   onStep = () => {};
   now = 1_800_000_000_000;
@@ -182,7 +185,7 @@ export class ServiceWorld {
       return this.services.report(node, { Tasks: [{ Task: id, State: "running", Message, Listeners }] });
     }
     await (fault === undefined
-      ? this.#report(node, id, "running")
+      ? this.services.report(node, { Tasks: [{ Task: id, State: "running", Message: "", ...this.details }] })
       : this.#report(node, id, this.faultState, fault));
   }
 

@@ -136,10 +136,17 @@ test("a node that can't load a network's policies forwards no mesh clients until
   }));
 
 /** Adds a task on another node, with the address 10.7.0.10N. */
-function addRemoteTask({ controller }: World, network: Id, number: number): Promise<void> {
+function addRemoteTask({ controller }: World, network: Id, number: number, version = 1): Promise<void> {
   const address = parseIpv4(`10.7.0.10${number}`);
   const location = { node: id(2), vtep: parseAddress("192.0.2.2"), macAddress: macFromIpv4(address) };
-  const endpoint = { ...location, id: id(number), network, names: [], addresses: [address], backend };
+  const endpoint = {
+    ...location,
+    id: id(number),
+    network,
+    names: [],
+    addresses: [address],
+    backend: { ...backend, version },
+  };
   return controller.updateRemotes([{ kind: "endpoint", endpoint }]);
 }
 
@@ -160,6 +167,21 @@ test("sandboxes share one slot list per VIP, whose order a dry run doesn't affec
     assert.deepEqual(
       lists[0]?.elements.map(({ data }) => String(data)),
       ["10.7.0.107", "10.7.0.105", "10.7.0.106"],
+    );
+  }));
+
+test("forwards a published port to the target port of each task's version", () =>
+  withPublishedService(async (world, network) => {
+    const service = world.controller.services()[0] ?? assert.fail();
+    const ports = [
+      { protocol: "tcp", hostPort: 8080, port: 81, oldTargets: [{ version: 1, port: 80 }] },
+    ] as const;
+    await world.controller.setServices([{ ...service, ports }]);
+    await addRemoteTask(world, network, 5, 1);
+    await addRemoteTask(world, network, 6, 2);
+    assert.deepEqual(
+      slotLists(world).flatMap(({ elements }) => elements.map(({ data }) => String(data))),
+      ["10.7.0.105,80", "10.7.0.106,81"],
     );
   }));
 

@@ -78,6 +78,20 @@ test("a published port is subject to the policies of the network it forwards to"
   ]);
 });
 
+test("a published port is checked for each target port that its tasks use", () => {
+  const fixture = new RecordFixture();
+  const network = fixture.network("app");
+  fixture.setPolicy("app");
+  const oldTargets = [1, 2].map((version) => ({ version, port: 80 + version }));
+  const ports = [{ protocol: "tcp", hostPort: 8080, port: 83, oldTargets } as const];
+  const service = { id: idOf("web"), network: network.id, name: "web", aliases: [], vips: [] };
+  fixture.tables.services.set({ ...service, ports, open: ports, balance: "client" });
+  fixture.remote("old", "app", "10.1.0.3", { backend: { service: service.id, weight: 1, version: 2 } });
+  const record = policyRecordOf(fixture.context, network) ?? assert.fail();
+  const [proxied] = planInputOf(fixture.context, network, bridging, record, [], new Set()).proxied;
+  assert.deepEqual([proxied?.port.number, proxied?.oldPorts], [83, [82]]);
+});
+
 test("policy rules omit remote endpoints that cannot be identified as a distinct container", () => {
   const fixture = new RecordFixture();
   fixture.setPolicy(fixture.network("app").name);

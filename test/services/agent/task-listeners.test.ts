@@ -1,0 +1,85 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ServiceSpecInput } from "../../../src/api/index.ts";
+import { parseAddress } from "../../../src/core/index.ts";
+import { localTasks } from "../../../src/services/agent/local-tasks.ts";
+import { AgentFixture, type TaskFields, taskRecord } from "./agent-fixture.ts";
+
+const listening = (ports: readonly number[], address = "0.0.0.0") =>
+  ports.map((port) => ({ address: parseAddress(address), port, isIpv6Only: false, isFull: false }));
+
+const exposing = (...ExposedPorts: string[]): Partial<ServiceSpecInput> => ({
+  Container: { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }], ExposedPorts },
+});
+
+async function starting(spec: TaskFields["spec"], service: Partial<ServiceSpecInput>): Promise<AgentFixture> {
+  const fixture = await AgentFixture.create();
+  await fixture.putTask(taskRecord({ spec: spec ?? {} }, service));
+  fixture.agent.start();
+  await fixture.after(0);
+  return fixture;
+}
+
+for (const [what, spec, service, listeners, served] of [
+  ["an exposed port", {}, exposing("80", "443"), listening([80, 9100]), [80]],
+  ["a port in an exposed range", {}, exposing("8000-8010/tcp"), listening([8005]), [8005]],
+  ["the port in its proxy labels", { proxyPorts: [3000] }, exposing("80"), listening([80, 3000]), [3000]],
+  [
+    "any port if its proxy labels name none",
+    { proxyPorts: [] },
+    exposing(),
+    listening([3000, 40_000]),
+    [3000],
+  ],
+  ["no port if it exposes only others", {}, exposing("80", "9100/udp"), listening([9100]), undefined],
+  ["no port if it listens on loopback", {}, exposing("80"), listening([80], "127.0.0.1"), undefined],
+] as const)
+  test(`a task that starts to listen late serves ${what}`, async () => {
+    const fixture = await starting(spec, service);
+    await fixture.after(3000);
+    fixture.listeners = listeners;
+    await fixture.after(2000);
+    assert.deepEqual(localTasks(fixture.records)[0]?.status.listeners?.served, served);
+  });
+
+const replacing = { awaitedPorts: [80, 9090], mustListen: { except: [] } };
+
+for (const [what, exposed, open, readyAt] of [
+  ["all of its predecessor's ports", ["80", "9090"], [80, 9090], 1100],
+  ["only some of them, after a timeout", ["80", "9090"], [9090], 30_000],
+  ["those that it still exposes", ["80"], [80], 1100],
+  ["a port that it exposes instead", ["8080"], [8080], 1100],
+] as const)
+  test(`a new task gets traffic when it listens on ${what}`, async () => {
+    const fixture = await starting(replacing, exposing(...exposed));
+    assert.deepEqual(await fixture.after(1000), []);
+    fixture.listeners = listening(open);
+    assert.deepEqual(await fixture.after(60_000), [`${readyAt} weight 1`, `${readyAt} running`]);
+  });
+
+test("a new task that listens on none of its predecessor's ports fails the update", async () => {
+  const fixture = await starting(replacing, exposing("80"));
+  fixture.listeners = listening([3000]);
+  assert.deepEqual(await fixture.after(100_000), [
+    "30000 starting, unreachable: container listens on 3000, not on 80. If that is intended, expose the new port or add a health check",
+  ]);
+});
+
+test("a health check replaces the wait for the predecessor's ports", async () => {
+  const fixture = await starting(replacing, { ...exposing("80"), Health: { Args: ["check"] } });
+  await fixture.after(5000);
+  assert.equal(localTasks(fixture.records)[0]?.status.state, "running");
+});
+
+test("a task on probation gets traffic only if it stays up", async () => {
+  for (const crashes of [false, true]) {
+    const fixture = await starting({ ...replacing, probationMs: 5000 }, exposing("80"));
+    fixture.listeners = listening([80]);
+    assert.deepEqual(await fixture.after(3000), []);
+    if (crashes) for (const container of fixture.containers.values()) container.exit(1);
+    assert.deepEqual(
+      await fixture.after(10_000),
+      crashes ? ["3000 failed: exited with code 1"] : ["5100 weight 1", "5100 running"],
+    );
+  }
+});

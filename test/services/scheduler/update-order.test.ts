@@ -1,0 +1,211 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import type { TaskReport } from "../../../src/services/model/protocol.ts";
+import { hasEnded } from "../../../src/services/model/records.ts";
+import { ServiceWorld } from "../manager/service-world.ts";
+
+type Fields = Partial<ServiceSpecInput>;
+
+const published = { Ports: [{ Published: 8080, Target: 80 }] };
+const proxied = { Labels: { "traefik.http.services.web.loadbalancer.server.port": "80" } };
+const listening = { Listeners: { checked: "", closed: [], served: [80] } };
+const mounting = (Type: "volume" | "bind", Source: string, ReadOnly = false): Fields => ({
+  ...published,
+  Container: { Command: { Mounts: [{ Type, Source, Target: "/data", ReadOnly }] } },
+});
+
+/** Returns a spec whose tasks run the command `name`. */
+function version(name: string, fields: Fields): ServiceSpec {
+  const Command = { ...fields.Container?.Command, Args: [name] };
+  return ServiceSpec.parse({ Name: "web", ...fields, Container: { ...fields.Container, Command } });
+}
+
+const front = {
+  name: "front",
+  ipv6: false,
+  internal: false,
+  subnets: [{ subnet: "10.9.0.0/24" }],
+  options: {},
+  labels: {},
+};
+
+const deploy = (world: ServiceWorld, spec: ServiceSpec, method: "deploy" | "plan" = "deploy") =>
+  world.services[method]({ name: "app", networks: [front], services: [spec], prune: false });
+
+/** Returns a one-node cluster that runs the version "old", whose tasks report `details`. */
+async function running(fields: Fields, details: Partial<TaskReport> = {}): Promise<ServiceWorld> {
+  const world = new ServiceWorld();
+  await world.addNode({ machine: { cpus: 2, memory: 1000, architecture: "x86_64" } });
+  world.details = details;
+  world.fault = ({ container }) => (container.Command.Args[0] === "bad" ? "exited with code 1" : undefined);
+  await deploy(world, version("old", fields));
+  await world.run(10_000);
+  return world;
+}
+
+const commandsOf = ({ running }: ServiceWorld) => running.map(({ container }) => container.Command.Args[0]);
+
+const cases: readonly (readonly [
+  what: string,
+  fields: Fields,
+  order: "start-first" | "stop-first",
+  downtime?: RegExp | undefined,
+  details?: Partial<TaskReport>,
+])[] = [
+  ["a published port", published, "start-first"],
+  ["proxy labels", proxied, "start-first"],
+  ["proxy labels on its container", { Container: proxied }, "start-first"],
+  ["a listener on an exposed port", {}, "start-first", undefined, listening],
+  ["a read-only volume", mounting("volume", "files", true), "start-first"],
+  ["no ports but an explicit order", { Update: { Order: "start-first" } }, "start-first"],
+  ["no ports", {}, "stop-first"],
+  ["its proxy disabled", { Labels: { ...proxied.Labels, "traefik.enable": "false" } }, "stop-first"],
+  [
+    "an explicit order",
+    { ...published, Update: { Order: "stop-first" } },
+    "stop-first",
+    /order is stop-first/,
+  ],
+  ["a volume", mounting("volume", "data"), "stop-first", /writable storage/],
+  ["an anonymous volume", mounting("volume", ""), "stop-first", /writable storage/],
+  ["a host directory", mounting("bind", "/srv"), "stop-first", /writable storage/],
+  ["an image's VOLUME", published, "stop-first", /writable storage/, { HasImageVolume: true }],
+  ["a host port", { Ports: [{ Published: 80, Target: 80, Mode: "host" }] }, "stop-first", /host port/],
+  ["host networking", { ...proxied, Container: { NetworkMode: "host" } }, "stop-first", /host port/],
+  [
+    "a static address",
+    { ...published, Container: { Networks: [{ Network: "front", IPv4Address: "10.9.0.9" }] } },
+    "stop-first",
+    /static address/,
+  ],
+  ["manual failover", { ...published, Failover: "manual" }, "stop-first", /failover is manual/],
+  [
+    "no room for two tasks",
+    { ...published, Reservations: { Memory: 600 } },
+    "stop-first",
+    /unreserved memory/,
+  ],
+];
+
+for (const [what, fields, order, downtime, details] of cases)
+  test(`a service with ${what} is updated ${order}`, async () => {
+    const world = await running(fields, details);
+    const [, planned] = await deploy(world, version("new", fields), "plan");
+    assert.match(planned?.Downtime ?? "", downtime ?? /^$/);
+
+    let [overlaps, isDown] = [false, false];
+    world.onStep = () => {
+      overlaps ||=
+        world.services.tasks().filter((task) => task.node && !task.spec.isHeld && !hasEnded(task)).length > 1;
+      isDown ||= world.running.length === 0;
+    };
+    await deploy(world, version("new", fields));
+    await world.run(30_000);
+    assert.deepEqual([overlaps, isDown], order === "start-first" ? [true, false] : [false, true]);
+    assert.deepEqual([world.services.all()[0]?.update?.state, commandsOf(world)], ["completed", ["new"]]);
+  });
+
+test("a server that gains a host directory stops first", async () => {
+  const world = await running(published);
+  world.onStep = () => {
+    const started = world.services
+      .tasks()
+      .filter((task) => task.node && !task.spec.isHeld && !hasEnded(task));
+    assert.ok(started.length <= 1);
+  };
+  await deploy(world, version("new", mounting("bind", "/srv")));
+  await world.run(30_000);
+  assert.deepEqual(commandsOf(world), ["new"]);
+});
+
+test("a dry run reports no downtime if other replicas keep serving", async () => {
+  const fields: Fields = { ...published, Replicas: 2, Update: { Order: "stop-first" } };
+  const [, planned] = await deploy(await running(fields), version("new", fields), "plan");
+  assert.deepEqual([planned?.Restarts, planned?.Downtime], [true, undefined]);
+});
+
+test("a new task starts on the node of the task that it replaces", async () => {
+  const world = await running(published);
+  await world.addNode();
+  await deploy(world, version("new", published));
+  await world.run(30_000);
+  assert.deepEqual(
+    world.running.map(({ node }) => node),
+    [world.nodes[0]?.id],
+  );
+});
+
+test("only the first task of a new version is on probation", async () => {
+  const fields = { ...published, Replicas: 3 };
+  const world = await running(fields);
+  await deploy(world, version("new", fields));
+  await world.run(60_000);
+  assert.deepEqual(
+    world.running.flatMap(({ spec }) => spec.probationMs ?? []),
+    [5000],
+  );
+});
+
+test("replacements and added replicas wait for the ports that the service's tasks serve", async () => {
+  const world = await running({}, listening);
+  await deploy(world, version("new", { Replicas: 2 }));
+  await world.run(60_000);
+  const tasks = world.running.toSorted((a, b) => a.slot - b.slot);
+  assert.deepEqual(
+    tasks.map(({ spec }) => [spec.awaitedPorts, spec.mustListen !== undefined]),
+    [
+      [[80], true],
+      [[80], false],
+    ],
+  );
+});
+
+const pausing: Fields = { Update: { FailureAction: "pause" } };
+
+for (const [what, before, after, state, commands] of [
+  ["a server", published, published, "paused", ["old"]],
+  [
+    "a server whose port moved",
+    published,
+    { Ports: [{ Published: 80, Target: 8080 }] },
+    "rolled-back",
+    ["old"],
+  ],
+  ["a worker", {}, {}, "rolled-back", ["old"]],
+  ["one of two workers", { Replicas: 2 }, { Replicas: 2 }, "paused", ["old"]],
+  ["a worker that asks to pause", pausing, pausing, "paused", []],
+  ["a task with a volume", mounting("volume", "data"), mounting("volume", "data"), "paused", []],
+  ["a task with a host directory", mounting("bind", "/srv"), mounting("bind", "/srv"), "paused", []],
+  ["a task that gains a volume", published, mounting("volume", "data"), "paused", []],
+] satisfies readonly (readonly [string, Fields, Fields, string, string[]])[])
+  test(`a failed update of ${what} is ${state}`, async () => {
+    const world = await running(before);
+    await deploy(world, version("bad", after));
+    await world.run(30_000);
+    assert.deepEqual([world.services.all()[0]?.update?.state, commandsOf(world)], [state, commands]);
+  });
+
+test("a failed update is not rolled back to a version that never worked", async () => {
+  const world = await running({});
+  await world.services.remove("web");
+  await deploy(world, version("bad", {}));
+  await world.run(3000);
+  await deploy(world, version("bad", { ForceUpdate: 1 }));
+  await world.run(10_000);
+  assert.equal(world.services.all()[0]?.update?.state, "paused");
+});
+
+test("a rollback stops first if the update does", async () => {
+  const fields: Fields = { ...published, Update: { Order: "stop-first" }, Rollback: { Parallelism: 2 } };
+  const world = await running(fields);
+  await deploy(world, version("new", fields));
+  await world.run(30_000);
+  let isDown = false;
+  world.onStep = () => {
+    isDown ||= world.running.length === 0;
+  };
+  await world.services.rollBack("web");
+  await world.run(30_000);
+  assert.deepEqual([isDown, commandsOf(world)], [true, ["old"]]);
+});
