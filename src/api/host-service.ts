@@ -36,6 +36,7 @@ import type {
   Info,
   JoinToken,
   JoinTokenOptions,
+  MoveProgress,
   Network,
   NetworkConnect,
   NetworkCreate,
@@ -297,6 +298,10 @@ export interface ServiceOperations {
    * removed or this host stops being a manager.
    */
   serviceProgress(references: readonly string[], signal: AbortSignal): AsyncIterable<ServiceProgress>;
+  /** Follows the replicas that leave a drained node. Ends early if it is no longer drained. Throws NODE_NOT_FOUND. */
+  drainProgress(node: string, signal: AbortSignal): AsyncIterable<MoveProgress>;
+  /** Starts spreading stateless servers over the nodes, and follows the moves. `signal` doesn't cancel them. */
+  rebalance(signal: AbortSignal): AsyncIterable<MoveProgress>;
   /** `version` is the service version that the update is based on. */
   updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange>;
   /** Streams the logs of a service's tasks from all nodes. `tail` applies per task. */

@@ -2,6 +2,7 @@ import type {
   DataOptions,
   Filters,
   LogQuery,
+  MoveProgress,
   NodeVolumes,
   Service,
   ServiceChange,
@@ -19,7 +20,7 @@ import type {
   VolumeReleaseRequest,
 } from "../api/index.ts";
 import { enumFilter, filterBy, hasLabel, identityKeys, RegistryAccess, serviceModes } from "../api/index.ts";
-import type { ClusterNode } from "../cluster/index.ts";
+import { type ClusterNode, findNode } from "../cluster/index.ts";
 import { parseImageName } from "../containers/images/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
 import { clusterRequest } from "../containers/networking/index.ts";
@@ -39,6 +40,7 @@ import { containerRequest } from "./agent/runtime-executor.ts";
 import { listVolumes, releaseVolume, surveyStorage } from "./cluster-volumes.ts";
 import { firewallWarnings, type OpenedPorts, watchPorts } from "./firewall-warnings.ts";
 import { checkServiceName } from "./manager/check-spec.ts";
+import { DrainProgress } from "./manager/drain-progress.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
@@ -144,6 +146,34 @@ export class HostServices implements ServiceOperations {
       if (progress.Tasks.length + progress.RemovedTasks.length > 0 || !deepEqual(progress.Services, last))
         yield progress;
       last = progress.Services;
+    }
+  }
+
+  async *drainProgress(node: string, signal: AbortSignal): AsyncIterable<MoveProgress> {
+    const drain = new DrainProgress(this.#services, findNode(this.#node.manager.nodes(), node).id);
+    yield* this.#followMoves(() => drain.read(this.#clock.now()), signal);
+  }
+
+  async *rebalance(signal: AbortSignal): AsyncIterable<MoveProgress> {
+    const services = this.#services;
+    await services.rebalance();
+    yield* this.#followMoves(() => services.rebalanceProgress(), signal);
+  }
+
+  /** Yields each change until the moves are done, `read` returns nothing, or this host stops being a manager. */
+  async *#followMoves(
+    read: () => MoveProgress | undefined,
+    signal: AbortSignal,
+  ): AsyncIterable<MoveProgress> {
+    const { manager } = this.#node;
+    let last: MoveProgress | undefined;
+    for await (const _ of followChanges(manager, signal)) {
+      if (!this.#node.isManager || this.#node.manager !== manager) return;
+      const progress = read();
+      if (progress === undefined) return;
+      if (!deepEqual(progress, last)) yield progress;
+      if (progress.Done) return;
+      last = progress;
     }
   }
 
@@ -392,7 +422,8 @@ export class HostServices implements ServiceOperations {
       ...compact({
         Completed: service.completed,
         FailedTask: service.failedTask,
-        AllReplicasOn: service.crowdedNode,
+        AllReplicasOn: service.crowding?.node,
+        RebalanceTo: service.crowding?.rebalanceTo,
         MissingData: missingData(manager.store, service),
       }),
       ClosedPorts: [...service.closedPorts],

@@ -4,6 +4,7 @@ import { balancingJob } from "./agent/balancing-job.ts";
 import { assertNoServices } from "./manager/put-service.ts";
 import { fetchLogin, fetchSecret, isImageRetained, listBoundVolumes, reportTasks } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
+import { rebalanceTable } from "./model/rebalance.ts";
 import {
   backendTable,
   closedPortTable,
@@ -44,6 +45,7 @@ export const serviceFeature: ClusterFeature = {
     sharingTable,
     pendingServiceTable,
     moveTable,
+    rebalanceTable,
   ],
   routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained, listBoundVolumes, reportBindings],
   leaderJobs: (manager, signal, nodeRpc) => [

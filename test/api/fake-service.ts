@@ -478,6 +478,12 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
         RemovedTasks: [],
       };
     },
+    async *drainProgress() {
+      yield { Replicas: [{ Replica: "web.1", State: "moved", Message: "to west" }], Done: true };
+    },
+    async *rebalance() {
+      yield { Replicas: [{ Replica: "web.1", State: "moved", Message: "from west to east" }], Done: true };
+    },
     async *serviceLogs() {
       yield { Task: sampleTask.Name, Node: "east", Time: time, Stream: "stdout", Text: "hello" };
     },

@@ -27,6 +27,15 @@ test("uses different codes for a node warning and a node outage", () => {
   assert.equal(nodeFinding("node3", "down", "").Code, "cluster-node-state");
 });
 
+test("advises a rebalance for crowded replicas only if it can move them", () => {
+  const crowded = { Spec: { Name: "web" }, Problems: [], ClosedPorts: [], AllReplicasOn: "east" };
+  assert.match(serviceFindings(crowded)[0]?.Advice ?? "", /weft service restart web$/);
+  assert.match(
+    serviceFindings({ ...crowded, RebalanceTo: "west" })[0]?.Advice ?? "",
+    /weft node activate --rebalance west$/,
+  );
+});
+
 test("weft doctor uses different reason codes for missing replicas and unevenly spread replicas", () => {
   const findings = serviceFindings({
     Spec: { Name: "web" },

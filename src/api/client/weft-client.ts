@@ -433,6 +433,11 @@ export class WeftClient extends BaseClient {
   readonly serviceProgress = (
     body: z.input<typeof api.ServiceProgressRequest>,
   ): AsyncGenerator<api.ServiceProgress> => this.lines("POST", "/v1/service-progress", { body });
+  /** Streams the state of a drained node's replicas until each has moved, stopped or failed to move. */
+  readonly drainProgress = (node: string): AsyncGenerator<api.MoveProgress> =>
+    this.lines("GET", "/v1/nodes/{node}/drain-progress", { reference: node });
+  /** Spreads stateless servers over the nodes, and streams the moves. They continue if the client disconnects. */
+  readonly rebalance = (): AsyncGenerator<api.MoveProgress> => this.lines("POST", "/v1/rebalance");
   /** Returns the logs of a service across all nodes, or of a single task. */
   readonly serviceLogs = (
     service: string,

@@ -8,6 +8,7 @@ export * from "./fields.ts";
 export * from "./flow.ts";
 export * from "./host.ts";
 export * from "./image.ts";
+export * from "./maintenance.ts";
 export * from "./network.ts";
 export * from "./policy.ts";
 export * from "./secret.ts";

@@ -248,6 +248,9 @@ export const Service = z
       .string()
       .optional()
       .meta({ description: "Set to the node running all replicas when other nodes are also eligible." }),
+    RebalanceTo: z.string().optional().meta({
+      description: "With AllReplicasOn, one of the other nodes, if a rebalance can move the replicas.",
+    }),
     ClosedPorts: z
       .array(PortProblem)
       .meta({ description: "Why published ports are unavailable on some nodes or tasks." }),

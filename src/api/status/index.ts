@@ -30,10 +30,12 @@ const finding = defineFindings({
     andMore(a.message, a.more),
     portAdvice[a.code],
   ],
-  "service/unbalanced": (a: { service: string; node: string }) => [
+  "service/unbalanced": (a: { service: string; node: string; target?: string }) => [
     "warning",
     `all replicas are on node ${a.node} even though other nodes are eligible`,
-    `rebalance the replicas with weft service update --force ${a.service}`,
+    a.target === undefined
+      ? `spread the replicas with weft service restart ${a.service}`
+      : `spread the replicas with weft node activate --rebalance ${a.target}`,
   ],
 });
 
@@ -81,7 +83,9 @@ export function serviceFindings({
   ClosedPorts,
   UpdateStatus,
   AllReplicasOn,
+  RebalanceTo,
 }: {
+  readonly RebalanceTo?: string | undefined;
   readonly AllReplicasOn?: string | undefined;
   readonly Spec: Pick<Service["Spec"], "Name">;
   readonly Problems: readonly string[];
@@ -101,7 +105,13 @@ export function serviceFindings({
     ),
     ...(AllReplicasOn === undefined
       ? []
-      : [finding("service/unbalanced", Name, { service: Name, node: AllReplicasOn })]),
+      : [
+          finding("service/unbalanced", Name, {
+            service: Name,
+            node: AllReplicasOn,
+            ...(RebalanceTo && { target: RebalanceTo }),
+          }),
+        ]),
   ];
 }
 

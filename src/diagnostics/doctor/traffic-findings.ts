@@ -32,10 +32,11 @@ export async function checkTraffic({
   const services = node.isManager ? Services.of(node.manager).status() : [];
   return [
     ...lossFindings(node.records, prober.losses()),
-    ...services.flatMap(({ spec, problems, closedPorts, update, crowdedNode }) =>
+    ...services.flatMap(({ spec, problems, closedPorts, update, crowding }) =>
       serviceFindings({
         Spec: spec,
-        AllReplicasOn: crowdedNode,
+        AllReplicasOn: crowding?.node,
+        RebalanceTo: crowding?.rebalanceTo,
         Problems: problems,
         ClosedPorts: closedPorts,
         UpdateStatus: update && { State: update.state, Message: update.message, IsRestart: update.isRestart },

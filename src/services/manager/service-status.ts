@@ -1,5 +1,5 @@
 import { isGlobal, isJob, type PortProblem } from "../../api/index.ts";
-import type { NodeRecord } from "../../cluster/index.ts";
+import { type NodeRecord, uniqueNameOf } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
@@ -23,6 +23,7 @@ import {
 import { statefulSlots } from "../model/storage.ts";
 import { acceptsTasks, mayRunOn } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
+import { isMovable } from "../scheduler/rebalance.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
 import { exitZeroHint, isUpdating, messageWithHint } from "../scheduler/update.ts";
@@ -44,8 +45,8 @@ export interface ServiceStatus extends ServiceRecord {
   /** The name of a failed task whose logs may explain a problem or a failed update. */
   readonly failedTask: string | undefined;
   readonly warnings: readonly string[];
-  /** Set to a node's hostname if all replicas run on it even though other nodes have capacity. */
-  readonly crowdedNode: string | undefined;
+  /** Set if all replicas run on one node even though another has capacity, which is named if a rebalance would use it. */
+  readonly crowding: { readonly node: string; readonly rebalanceTo: string | undefined } | undefined;
   /** Reasons why tasks are not running. */
   readonly problems: readonly string[];
   /** Reasons why published ports are unreachable on some nodes or tasks. */
@@ -169,7 +170,7 @@ function statusOfService(
       ...new Set(running.flatMap(({ status }) => status.warnings ?? [])),
       ...(keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : []),
     ],
-    crowdedNode: isIdle ? crowdedNode(service, running, index, nodes) : undefined,
+    crowding: isIdle ? crowdingOf(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isIdle
         ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]
@@ -215,7 +216,7 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView,
     isSettled: completed === progress.length && problems.length === 0 && !isStopping,
     isStable: true,
     failedTask: failed[0]?.name,
-    crowdedNode: undefined,
+    crowding: undefined,
     problems,
   };
 }
@@ -230,22 +231,27 @@ function keepsExitingZero({ id, spec, taskVersion }: ServiceRecord, index: TaskI
   );
 }
 
-function crowdedNode(
+function crowdingOf(
   service: ServiceRecord,
   running: readonly TaskRecord[],
   index: TaskIndex,
   nodes: NodesView,
-): string | undefined {
+): ServiceStatus["crowding"] {
   const [used, [template]] = [running[0]?.node, index.templatesOf(service.id, { onlyLive: true })];
   if (running.length < 2 || running.some(({ node }) => node !== used)) return undefined;
   if (template === undefined || statefulSlots(service).length > 0) return undefined;
+  // A replica stays with the host directories that it writes to.
+  if (running.some(({ status }) => status.storage?.includes("directory"))) return undefined;
   const demand = { service, template, load: index.load, spread: { count: () => 0 } };
   const hasCapacity = (node: NodeRecord) =>
     node.id !== used &&
     nodes.ready.has(node.id) &&
     acceptsTasks(service, node) &&
     unmetRequirement(node, demand) === undefined;
-  return nodes.all.some(hasCapacity) ? nodes.all.find(({ id }) => id === used)?.hostname : undefined;
+  const [crowded, spare] = [nodes.all.find(({ id }) => id === used), nodes.all.find(hasCapacity)];
+  if (crowded === undefined || spare === undefined) return undefined;
+  const canMove = running.every((task) => isMovable(service, task));
+  return { node: crowded.hostname, rebalanceTo: canMove ? uniqueNameOf(spare) : undefined };
 }
 
 /** Summarizes a service's task states. Tasks beyond the desired replica count are treated as stopping. */
@@ -286,10 +292,10 @@ function summarizeTasks(
 }
 
 /** Returns the task whose status explains why a replica is down. Ignores tasks starting normally. */
-function culpritOf(
+export function culpritOf(
   slot: readonly TaskRecord[],
   service: ServiceRecord,
-  ready: ReadonlySet<Id>,
+  ready: Pick<ReadonlySet<Id>, "has">,
 ): TaskRecord | undefined {
   const task = slot.findLast(isWanted);
   if (task === undefined) return undefined;

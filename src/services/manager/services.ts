@@ -1,4 +1,11 @@
-import type { AuthConfig, ListedTaskState, ServiceRun, ServiceSpec, StackChange } from "../../api/index.ts";
+import type {
+  AuthConfig,
+  ListedTaskState,
+  MoveProgress,
+  ServiceRun,
+  ServiceSpec,
+  StackChange,
+} from "../../api/index.ts";
 import {
   addNetwork,
   isResponsive,
@@ -24,6 +31,7 @@ import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type FilledTask, fillTask } from "../model/placeholders.ts";
 import type { TaskReports } from "../model/protocol.ts";
+import { isInProgress, latestRebalance, rebalanceKey, rebalanceTable } from "../model/rebalance.ts";
 import {
   closedPortTable,
   hasEnded,
@@ -184,6 +192,22 @@ export class Services {
     });
   }
 
+  /** Asks the scheduler to spread stateless servers. Takes over any move that an earlier request has started. */
+  rebalance(): Promise<void> {
+    return this.#store.transact((transaction) => {
+      // Single replicas only even out the nodes' task counts, so they go last.
+      const services = serviceTable.list(transaction).toSorted((a, b) => b.spec.Replicas - a.spec.Replicas);
+      const moves = latestRebalance(transaction).moves.filter(isInProgress);
+      rebalanceTable.put(transaction, rebalanceKey, { services: services.map(({ id }) => id), moves });
+    });
+  }
+
+  rebalanceProgress(): MoveProgress {
+    const { services, moves } = latestRebalance(this.#store);
+    const Done = services.length === 0 && !moves.some(isInProgress);
+    return { Replicas: moves.map(({ progress }) => progress), Done };
+  }
+
   /** Creates a one-off job from a service. Throws SERVICE_NOT_FOUND or {@link putService} errors. */
   createOneOff(reference: string, request: ServiceRun, storage = noSurvey): Promise<ServiceRecord> {
     return this.#change((transaction, deps) => {
@@ -260,6 +284,7 @@ export class Services {
         claimTable,
         dataTable,
         recoveryTable,
+        rebalanceTable,
         ...statusTables,
       ],
       run,

@@ -1,5 +1,6 @@
 import { deepEqual, type Id, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
+import { latestRebalance, rebalanceKey, rebalanceTable } from "../model/rebalance.ts";
 import {
   backendKey,
   backendTable,
@@ -29,6 +30,8 @@ export function writeBoard(transaction: Transaction, board: TaskBoard, deps: Ser
   for (const service of board.expired) deleteService(transaction, service);
   for (const binding of board.bindings) putBinding(transaction, binding);
   for (const data of board.data) dataTable.put(transaction, dataKey(data), data);
+  if (!deepEqual(board.rebalance, latestRebalance(transaction)))
+    rebalanceTable.put(transaction, rebalanceKey, board.rebalance);
   for (const slot of board.slots) {
     if (slot.tasks !== slot.stored) writeTasks(transaction, slot);
     writeBackends(transaction, slot);

@@ -230,6 +230,11 @@ export function serviceNameOf({ name }: Pick<TaskRecord, "name">): string {
   return name.slice(0, name.indexOf("."));
 }
 
+/** Returns a task's name without its ID, such as web.1. */
+export function replicaName({ name }: TaskRecord): string {
+  return name.slice(0, name.lastIndexOf("."));
+}
+
 /** Identifies a replica within a service: its slot number, or its node ID for a global service. */
 export type SlotKey = number | Id;
 

@@ -5,6 +5,7 @@ import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { cutOver, isExclusive } from "./cutover.ts";
 import { stopFenced } from "./move-fence.ts";
 import { place } from "./placement.ts";
+import { finishMove, startMove } from "./rebalance.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { markOrphans, orphanUnstopped, rejectUnstarted, settleOrphans } from "./unresponsive-nodes.ts";
@@ -26,6 +27,7 @@ const failedOneOffDelay = 60_000;
  */
 export function orchestrate(board: TaskBoard): void {
   for (const slot of board.slots) markOrphans(slot);
+  finishMove(board);
   for (const slot of board.serviceSlots) {
     cancelPausedStep(slot);
     settleOrphans(slot);
@@ -49,6 +51,7 @@ export function orchestrate(board: TaskBoard): void {
     orphanUnstopped(slot);
   }
   place(board);
+  startMove(board);
   for (const slot of board.serviceSlots) {
     rejectUnstarted(slot);
     pruneHistory(slot);

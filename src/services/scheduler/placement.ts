@@ -230,7 +230,7 @@ class Ranking {
   #explain(): Obstacle {
     if (this.#inactive !== undefined && this.#eligible.length === 0) {
       const { id, hostname, availability } = this.#inactive;
-      const message = `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
+      const message = `node ${hostname} is set to ${availability}. Run weft node activate ${hostname}`;
       return { cause: ["node-inactive", id], message };
     }
     const [first] = this.#eligible.toSorted((a, b) => a.node.number - b.node.number);
@@ -265,7 +265,8 @@ function isReady({ status }: KnownNode): boolean {
   return status.state === "ready";
 }
 
-function compareRanks(a: Candidate["rank"], b: Candidate["rank"]): number {
+/** Compares the ranks of two nodes. Negative if `a` is the better one. */
+export function compareRanks(a: Candidate["rank"], b: Candidate["rank"]): number {
   for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return (a[at] ?? 0) - (b[at] ?? 0);
   return 0;
 }

@@ -1,5 +1,6 @@
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { latestRebalance, type Rebalance } from "../model/rebalance.ts";
 import {
   type ServiceRecord,
   type SlotKey,
@@ -32,6 +33,8 @@ export class TaskBoard extends ClusterView {
   readonly data: ReplicaData[] = [];
   /** Services with no work left in the queue after this pass, so their rolling updates can advance. */
   readonly completeServices: ServiceRecord[] = [];
+  /** The latest rebalance, including this pass's changes. */
+  rebalance: Rebalance = latestRebalance(this.reader);
   readonly #slots = new Map<Id, Map<SlotKey, Slot>>();
   readonly #all: Slot[] = [];
 

@@ -2,6 +2,7 @@ import { isGlobal } from "../../api/index.ts";
 import { fabricTable } from "../../cluster/index.ts";
 import { groupBy, Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
+import { latestRebalance, rebalanceTable } from "../model/rebalance.ts";
 import {
   hasEnded,
   mayBeRunning,
@@ -49,6 +50,7 @@ interface Timer {
  * - Unschedulable tasks are queued when nodes, load, volume locations or volume sharing change.
  * - Tasks that are stuck on a node are also queued when any node accepts a task.
  * - The start or end of a volume move queues every slot.
+ * - A request to rebalance queues its first service. Every pass advances a rebalance.
  * - An expired timer queues its slot.
  * - Changing the heartbeat timeout queues every slot, because the timers depend on it.
  *
@@ -97,6 +99,10 @@ export class WorkQueue {
       moveTable.watch(store, () => {
         if (fence() !== move) this.queueAll();
         move = fence();
+      }),
+      rebalanceTable.watch(store, () => {
+        const [service] = latestRebalance(store).services;
+        if (service !== undefined) this.#due.set(service, wholeService, true);
       }),
       fabricTable.watch(store, () => {
         if (heartbeatTimeoutIn(store) !== timeout) this.queueAll();

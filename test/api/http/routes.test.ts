@@ -27,6 +27,7 @@ import {
   ImageRemoval,
   Info,
   JoinToken,
+  MoveProgress,
   Network,
   NetworkConnect,
   Node,
@@ -472,6 +473,18 @@ const cases: readonly Case[] = [
     operation: "updateService",
     ask: (client) => client.updateService("web", sampleWebService.Spec, { version: 7 }),
     call: ["updateService", "web", sampleWebService.Spec, 7],
+  },
+  {
+    operation: "drainProgress",
+    ask: (client) => collectAll(client.drainProgress("east")),
+    call: ["drainProgress", "east"],
+    response: MoveProgress.array(),
+  },
+  {
+    operation: "rebalance",
+    ask: (client) => collectAll(client.rebalance()),
+    call: ["rebalance"],
+    response: MoveProgress.array(),
   },
   {
     operation: "rollbackService",

@@ -44,14 +44,14 @@ test("electing a new leader does not delay rescheduling tasks from dead nodes", 
 
 test("reschedules replicas from nodes that stay down too long after a cluster-wide outage", async () => {
   const { world, boot, nodes } = await afterOutage({ isClusterWide: true });
-  const crowded = () => world.services.status()[0]?.crowdedNode;
+  const crowded = () => world.services.status()[0]?.crowding?.node;
   world.now += recoveryMs;
   await world.run(1000);
   assert.deepEqual([nodes(), crowded()], ["111", undefined]);
   await boot(2);
   await boot(3);
   assert.equal(crowded(), "host1");
-  await world.put({ ForceUpdate: 1 });
+  await world.services.restart("web");
   await world.run(30_000);
   assert.deepEqual([nodes(), crowded()], ["123", undefined]);
 });

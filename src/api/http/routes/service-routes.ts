@@ -1,6 +1,7 @@
 import { z } from "zod";
 import {
   abandonDataHelp,
+  MoveProgress,
   Service,
   ServiceChange,
   ServiceProgress,
@@ -68,6 +69,24 @@ export const serviceRoutes: readonly AnyRoute[] = [
     body: ServiceProgressRequest,
     response: { kind: "lines", item: ServiceProgress },
     run: ({ services }, { body, signal }) => services.serviceProgress(body.Services, signal),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/nodes/{node}/drain-progress",
+    operation: "drainProgress",
+    summary:
+      "Streams the state of a drained node's replicas until each has moved, stopped or failed to move.",
+    response: { kind: "lines", item: MoveProgress },
+    run: ({ services }, { reference, signal }) => services.drainProgress(reference, signal),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/rebalance",
+    operation: "rebalance",
+    summary:
+      "Spreads stateless servers over the nodes, and streams the moves. They continue if the client disconnects.",
+    response: { kind: "lines", item: MoveProgress },
+    run: ({ services }, { signal }) => services.rebalance(signal),
   }),
   route({
     method: "GET",

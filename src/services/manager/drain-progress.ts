@@ -1,0 +1,88 @@
+// Observes a drain. The scheduler moves the tasks whether or not anyone is watching.
+
+import { isJob, type MoveProgress, type ReplicaMove } from "../../api/index.ts";
+import type { Id } from "../../core/index.ts";
+import { hasEnded, replicaName, type ServiceRecord, type TaskRecord } from "../model/records.ts";
+import { isWanted } from "../scheduler/slot.ts";
+import { messageWithHint } from "../scheduler/update.ts";
+import { culpritOf } from "./service-status.ts";
+import type { Services } from "./services.ts";
+
+type Outcome = Omit<ReplicaMove, "Replica">;
+
+/** Follows the replicas that have to leave a drained node. */
+export class DrainProgress {
+  readonly #services: Services;
+  readonly #node: Id;
+  /** The replicas seen on the node so far. They stay listed after they have left. */
+  readonly #affected = new Set<string>();
+
+  constructor(services: Services, node: Id) {
+    this.#services = services;
+    this.#node = node;
+  }
+
+  /** Returns the state at `now`, in Unix ms, or undefined if the node is not drained. */
+  read(now: number): MoveProgress | undefined {
+    const { index } = this.#services;
+    if (index.nodes.all.get(this.#node)?.node.availability !== "drain") return undefined;
+    const services = new Map(this.#services.all().map((service) => [service.id, service]));
+    const Replicas: ReplicaMove[] = [];
+    for (const id of index.services)
+      for (const [key, tasks] of index.slotsOf(id)) {
+        const service = services.get(id);
+        if (this.#isAffected(service, tasks)) this.#affected.add(`${id}/${key}`);
+        if (tasks[0] !== undefined && this.#affected.has(`${id}/${key}`))
+          Replicas.push({
+            Replica: replicaName(tasks[0]),
+            ...(this.#leaving(service, tasks) ?? this.#arriving(service, tasks, now)),
+          });
+      }
+    Replicas.sort((a, b) => a.Replica.localeCompare(b.Replica, "en", { numeric: true }));
+    return { Replicas, Done: Replicas.every(({ State }) => State !== "moving") };
+  }
+
+  /** Whether a replica is on the node, or last ran there and has yet to run elsewhere, as after an earlier drain. */
+  #isAffected(service: ServiceRecord | undefined, tasks: readonly TaskRecord[]): boolean {
+    const [lastRun, next] = [tasks.findLast(({ status }) => status.runningSince), tasks.findLast(isWanted)];
+    const awaitsReplacement = lastRun?.node === this.#node && next !== undefined && next !== lastRun;
+    return awaitsReplacement || this.#leaving(service, tasks) !== undefined;
+  }
+
+  /** Describes a replica that is still on the node. A node that is down has only orphans, so nothing waits for it. */
+  #leaving(service: ServiceRecord | undefined, tasks: readonly TaskRecord[]): Outcome | undefined {
+    const own = tasks.filter(({ node }) => node === this.#node);
+    const unstopped = own.find(({ status }) => status.presumedEnd?.cause === "timeout");
+    if (unstopped !== undefined)
+      return { State: "failed", Message: `may still be running: ${unstopped.status.message}` };
+    const task = own.find((one) => !hasEnded(one));
+    if (task === undefined) return undefined;
+    if (service !== undefined && isJob(service.spec)) return moving("waiting for the job to finish");
+    if (this.#services.listedState(task) === "unknown") return moving("waiting for the node to respond");
+    return moving(isWanted(task) ? "starting the new task" : "stopping the old task");
+  }
+
+  /** Describes a replica that has left the node. */
+  #arriving(service: ServiceRecord | undefined, tasks: readonly TaskRecord[], now: number): Outcome {
+    const nodes = this.#services.index.nodes.all;
+    const task = tasks.findLast(isWanted);
+    if (tasks[0]?.onlyNode !== undefined) return { State: "stopped", Message: "global service" };
+    if (service === undefined || task === undefined || task.node === this.#node)
+      return { State: "stopped", Message: "needs no replacement" };
+
+    const culprit = culpritOf(tasks, service, { has: (id) => nodes.get(id)?.status.state === "ready" });
+    if (culprit !== undefined)
+      return { State: "failed", Message: `is down: ${messageWithHint(culprit) || culprit.status.state}` };
+    const { state, changed } = task.status;
+    if (task.node === undefined || (state !== "running" && state !== "complete"))
+      return moving("starting the new task");
+    // The start time may come from another manager, whose clock may be ahead.
+    if (Math.abs(now - changed) < service.spec.Update.Monitor * 1000)
+      return moving("verifying that the new task stays up");
+    return { State: "moved", Message: `to ${nodes.get(task.node)?.node.hostname}` };
+  }
+}
+
+function moving(Message: string): Outcome {
+  return { State: "moving", Message };
+}
