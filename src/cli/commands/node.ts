@@ -24,6 +24,7 @@ import {
 import { warnAboutQuorum } from "./cluster.ts";
 import { defineInspect } from "./inspect.ts";
 import { nodeAddCommand } from "./node-add.ts";
+import { nodeActivateCommand, nodeDrainCommand } from "./node-maintenance.ts";
 import { nodePingCommand } from "./node-ping.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 
@@ -36,6 +37,8 @@ export function nodeCommand(command: Command, context: CliContext): void {
     .description("Show node details as JSON")
     .argument("<node...>", 'Hostnames or IDs, or "self" for this node');
   updateCommand(command.command("update"), context);
+  nodeDrainCommand(command.command("drain"), context);
+  nodeActivateCommand(command.command("activate"), context);
   roleCommand(command.command("promote"), context, "manager");
   roleCommand(command.command("demote").option("-f, --force", forceHelp), context, "worker");
   removeCommand(command.command("rm").alias("remove"), context);

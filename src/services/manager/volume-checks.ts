@@ -122,7 +122,7 @@ export function assertNodesChecked(reader: StoreReader, service: ServiceRecord, 
   if (unchecked !== undefined)
     throw new WeftError(
       "VOLUME_CONFLICT",
-      `cannot check whether node ${unchecked.hostname} already has data in volume ${volume}. Retry when the node and its engine respond, or skip it with weft node update --availability drain ${unchecked.hostname}`,
+      `cannot check whether node ${unchecked.hostname} already has data in volume ${volume}. Retry when the node and its engine respond, or skip it with weft node drain ${unchecked.hostname}`,
     );
 }
 

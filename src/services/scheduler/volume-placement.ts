@@ -242,7 +242,7 @@ export function whyStranded(slot: ServiceSlot, task: TaskRecord): Obstacle | und
     const messages = {
       removed: `volume ${volume} is on node ${name}, which was removed. Rejoin it or restore the volume on another node, then run ${release}`,
       "not-ready": `volume ${volume} is on node ${name}, which is ${state} (${reason}). Bring the node back, or leave the data behind with ${release}`,
-      inactive: `volume ${volume} is on node ${name}, which is set to ${node?.availability}. Run weft node update --availability active ${name}, use weft volume move, or leave the data behind with ${release}`,
+      inactive: `volume ${volume} is on node ${name}, which is set to ${node?.availability}. Run weft node activate ${name}, use weft volume move, or leave the data behind with ${release}`,
       excluded: `volume ${volume} is on node ${name}, which does not match the service's constraints. Fix them or the node's labels, or leave the data behind with ${release}`,
     };
     return { cause: [`node-${code}`, holder.id, volume], message: messages[code] };

@@ -99,9 +99,7 @@ export function checkPlacement(
 ): void {
   const { id, hostname, availability } = target;
   if (availability !== "active")
-    throw conflict(
-      `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`,
-    );
+    throw conflict(`node ${hostname} is set to ${availability}. Run weft node activate ${hostname}`);
 
   const { index } = Services.of(manager);
   const load = new NodeLoad(index.load);

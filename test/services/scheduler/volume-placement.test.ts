@@ -25,7 +25,7 @@ const disruptions: Readonly<Record<string, (world: ServiceWorld) => Promise<unkn
     await world.changeNode(nodeAt(world, 2), { availability: "drain" });
     await world.run(5000);
     assert.equal(placementOf(world), "");
-    assert.match(problemsOf(world), /is on node host2, which is set to drain.*--availability active host2/);
+    assert.match(problemsOf(world), /is on node host2, which is set to drain.*weft node activate host2/);
     await world.changeNode(nodeAt(world, 2), { availability: "active" });
   },
   "a partition": async (world) => {
