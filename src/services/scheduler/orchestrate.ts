@@ -1,6 +1,7 @@
 import { isGlobal, isJob } from "../../api/index.ts";
 import { isReleased, jobProgress } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
+import { failuresAfter, restartDelayMs } from "../model/restart-policy.ts";
 import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { cutOver, isExclusive } from "./cutover.ts";
 import { stopFenced } from "./move-fence.ts";
@@ -13,9 +14,6 @@ import { cancelPausedStep, continueUpdate } from "./update.ts";
 
 /** Task history limit per slot. */
 const historyLimit = 4;
-/** Bounds of the exponential restart backoff, in ms. */
-const minDelay = 100;
-const maxDelay = 300_000;
 /** Delay before replacing a task that its node stopped without being asked, in ms. */
 const selfStopDelay = 1000;
 /** How long a failed one-off job is kept so that its client can learn the reason, in ms. */
@@ -79,7 +77,6 @@ function moveFromDrained(slot: ServiceSlot): void {
 
 /** Applies the restart policy to a task that exited, backing off on repeated failures. */
 function replaceEnded(slot: ServiceSlot): void {
-  const { Condition, MaxAttempts } = slot.service.spec.Restart;
   const task = slot.wanted.at(-1);
   if (task === undefined || !hasEnded(task)) return;
   const endedAt = slot.cluster.timeOf(task.status.changed);
@@ -89,22 +86,18 @@ function replaceEnded(slot: ServiceSlot): void {
     slot.add(task, { notBefore: endedAt + selfStopDelay });
     return;
   }
-  const hasFailed = task.status.state !== "complete";
-  if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) return;
-  // Reset the backoff if the task ran long enough.
-  const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > maxDelay;
-  const failures = hasFailed && !ranLong ? task.spec.failures + 1 : 0;
-  if (MaxAttempts > 0 && failures > MaxAttempts) return;
+  const failures = failuresAfter(slot.service.spec.Restart, {
+    hasFailed: task.status.state !== "complete",
+    ranMs: task.status.changed - Math.max(task.created, task.spec.notBefore),
+    failures: task.spec.failures,
+  });
+  if (failures === undefined) return;
   slot.stop(task);
   restartWithBackoff(slot, task, failures);
 }
 
 function restartWithBackoff(slot: ServiceSlot, task: TaskRecord, failures: number): void {
-  const { Delay } = slot.service.spec.Restart;
-  const delay = Math.min(
-    Math.max(Delay * 1000, minDelay) * 2 ** Math.max(0, failures - 1),
-    Math.max(Delay * 1000, maxDelay),
-  );
+  const delay = restartDelayMs(slot.service.spec.Restart, failures);
   slot.add(task, { failures, notBefore: slot.cluster.timeOf(task.status.changed) + delay });
 }
 
