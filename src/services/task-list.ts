@@ -128,7 +128,6 @@ function taskViews(
     const template = known?.get(task.spec.template) ?? templateFor(manager.store, task);
     const { container, ports } = template;
     const State = services.listedState(task);
-    const proxied = task.status.listeners?.proxiedIpv6;
     return {
       Id: task.id,
       Name: task.name,
@@ -144,12 +143,21 @@ function taskViews(
       DesiredState: task.spec.desiredState,
       State,
       Message: (State !== "unknown" && task.status.message) || notReadyReason(task),
-      ...compact({ Note: State === "running" && proxied !== undefined ? proxyNotes[proxied] : undefined }),
+      ...compact({ Note: State === "running" ? noteOf(task) : undefined }),
       Created: timeText(task.created),
       Changed: timeText(task.status.changed),
       ...(task.spec.notBefore > 0 && { NotBefore: timeText(task.spec.notBefore) }),
     };
   });
+}
+
+function noteOf({ status: { restarts, listeners } }: TaskRecord): string | undefined {
+  const notes = [
+    restarts &&
+      `restarted ${restarts.count === 1 ? "once" : `${restarts.count} times`} without a manager: ${restarts.reason}`,
+    listeners?.proxiedIpv6 && proxyNotes[listeners.proxiedIpv6],
+  ];
+  return notes.filter(Boolean).join("; ") || undefined;
 }
 
 const proxyNotes = {

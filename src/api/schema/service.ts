@@ -302,7 +302,7 @@ export const Task = z
     DesiredState: z.enum(["running", "shutdown"]),
     State: ListedTaskState,
     Message: z.string().meta({ description: "Why the task is waiting or has stopped." }),
-    Note: z.string().optional().meta({ description: "A limitation of a running task that is not an error." }),
+    Note: z.string().optional().meta({ description: "A limitation or an earlier crash of a running task." }),
     Created: Time,
     Changed: Time,
     NotBefore: Time.optional().meta({

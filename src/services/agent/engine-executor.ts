@@ -241,6 +241,9 @@ export class EngineExecutor implements TaskExecutor {
         const chunks = await api.open(`${path}/logs?${query}`, signal);
         if (chunks !== undefined) yield* outputLines(chunks, Config.Tty);
       },
+      async start() {
+        await api.post(`${path}/start`, undefined, AbortSignal.timeout(startTimeoutMs));
+      },
       async stop(signal) {
         if (State.Running) await api.post(`${path}/stop`, undefined, signal);
       },

@@ -64,6 +64,8 @@ export interface ExecutorContainer extends CheckTarget {
   /** Starts an exec process in the container, with a TTY if `terminal` is set. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
   output(request: LogRequest, signal: AbortSignal): AsyncIterable<TaskLogLine>;
+  /** Starts the container again after it has exited. Look it up again afterward. */
+  start(): Promise<void>;
   /** Sends the stop signal, then SIGKILL after the grace period. Does nothing if already exited. */
   stop(signal: AbortSignal): Promise<void>;
   remove(): Promise<void>;

@@ -152,6 +152,7 @@ export class RuntimeExecutor implements TaskExecutor {
           yield { Time: time, Stream: stream, Text: line.replace(/\r?\n$/, "") };
         }
       },
+      start: () => manager.startContainer(id),
       stop: () => manager.stopContainer(id, { timeout: undefined }),
       remove: () => manager.removeContainer(id, { force: true }),
     };

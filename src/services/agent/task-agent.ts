@@ -43,7 +43,7 @@ export interface TaskAgentInit {
   readonly node: TaskContext["node"] & Pick<ClusterNode, "nodeRpc">;
   readonly executors: Executors;
   readonly writers: TaskContext["writers"];
-  readonly secretFiles: Pick<SecretFiles, "tasks" | "write" | "remove">;
+  readonly secretFiles: TaskContext["secretFiles"] & Pick<SecretFiles, "tasks" | "removePermit">;
   readonly shipped: TaskContext["shipped"];
   readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
@@ -162,6 +162,7 @@ export class TaskAgent {
     if (this.#tasks.has(Task) || this.#hostShutdown.signal.aborted) return;
     this.#tasks.set(Task, undefined);
     const report = (status: Omit<TaskReport, "Task">) => {
+      if (isTerminal(status.State)) this.#init.secretFiles.removePermit(Task); // see local-restarts.ts
       const last = this.#tasks.get(Task);
       // Validate the ID, since anyone can set the task label on a container.
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))

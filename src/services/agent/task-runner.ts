@@ -44,6 +44,7 @@ import { unmountedVolumes, unreportedRestore } from "../model/storage.ts";
 import type { SecretFiles } from "../secrets/index.ts";
 import type { ShippedImages } from "../shipping/shipped-images.ts";
 import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
+import { permitRestarts, serveWithRestarts } from "./local-restarts.ts";
 import { localTask } from "./local-tasks.ts";
 import { checkAwaitedPorts, checkListeners, mayServe } from "./task-listeners.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
@@ -63,7 +64,7 @@ export interface TaskContext {
   readonly node: Pick<ClusterNode, "records" | "managers"> & {
     readonly networks: Pick<ClusterNode["networks"], "catchUp">;
   };
-  readonly secretFiles: Pick<SecretFiles, "write" | "remove">;
+  readonly secretFiles: Pick<SecretFiles, "write" | "remove" | "readPermit" | "writePermit">;
   readonly executor: TaskExecutor;
   readonly writers: Pick<WriterGuard, "start" | "writersOf">;
   readonly shipped: Pick<ShippedImages, "archive" | "unusedImages">;
@@ -102,7 +103,7 @@ const listenerPollMs = { first: 500, missing: 2000, present: 60_000 } as const;
  * again after an error or crash. A container with no task record is stopped and removed.
  */
 export async function runTask(context: TaskContext, id: string): Promise<void> {
-  const { node, executor, signal, hostShutdown } = context;
+  const { node, signal, hostShutdown } = context;
   const record = () => localTask(node.records, id);
   const shouldRun = (task = record()) =>
     task?.spec.desiredState === "running" &&
@@ -116,7 +117,15 @@ export async function runTask(context: TaskContext, id: string): Promise<void> {
     const stop = () => shutdown.abort();
     until(context, () => !shouldRun(), AbortSignal.any([signal, shutdown.signal])).then(stop, stop);
     try {
-      end = await serve(context, task, shutdown.signal);
+      end = await serveWithRestarts(
+        context,
+        task,
+        {
+          serve: (current, report, ended) => serve({ ...context, report }, current, ended),
+          stop: () => stopContainer(context, id),
+        },
+        shutdown.signal,
+      );
     } catch (error) {
       if (shouldRun() || signal.aborted) throw error;
     } finally {
@@ -125,16 +134,22 @@ export async function runTask(context: TaskContext, id: string): Promise<void> {
   }
 
   if (end.State === "rejected") context.report(end); // report now, in case the next engine call fails too
-  const container = await executor.find(id);
-  if (container?.pid !== undefined) {
-    await drain(context, container);
-    await container.stop(signal);
-  }
+  const container = await stopContainer(context, id);
   context.secretFiles.remove(id);
   context.report(end);
 
   await until(context, () => record() === undefined, signal); // keep the logs readable until the record is deleted
   if (container !== undefined) await container.remove();
+}
+
+/** Drains and stops a task's container if it is running. Returns the container, if there is one. */
+async function stopContainer(context: TaskContext, id: string): Promise<ExecutorContainer | undefined> {
+  const container = await context.executor.find(id);
+  if (container?.pid !== undefined) {
+    await drain(context, container);
+    await container.stop(context.signal);
+  }
+  return container;
 }
 
 /** Starts a task if needed and routes traffic to it once ready. Returns when it exits or fails. */
@@ -204,7 +219,9 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
     starts.run(async () => {
       if ((await executor.find(task.id)) !== undefined) return;
       signal.throwIfAborted();
-      await executor.start(prepared ?? (await prepare()));
+      const startable = prepared ?? (await prepare());
+      if (Storage.includes("local")) permitRestarts(context, task);
+      await executor.start(startable);
     }),
   );
 }

@@ -14,7 +14,7 @@ import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
 import { assertCurrent } from "./stale-copies.ts";
 
-interface StartContext {
+export interface StartContext {
   readonly node: { readonly records: NodeRecords };
   readonly executor: TaskExecutor;
   readonly writers: Pick<WriterGuard, "start">;

@@ -56,6 +56,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     storage: known.storage ?? report.Storage,
     hasImageVolume: known.hasImageVolume ?? report.HasImageVolume,
     warnings: report.Warnings,
+    restarts: report.Restarts ?? known.restarts,
     presumedEnd: report.IsUnconfirmed && { cause: "timeout" },
   };
   if (State === known.state && hasNewDetails(task, report))

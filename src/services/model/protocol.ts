@@ -22,6 +22,9 @@ export const ProxyReason = z.enum(["no-listener", "no-address"]);
 /** Maximum mounts per service. */
 export const maxMounts = 256;
 
+/** How often a node has restarted a task's container without a manager, and why it last did. */
+export const LocalRestarts = z.object({ count: z.number().int().min(1), reason: StatusMessage });
+
 export const TaskReport = z.object({
   Task: IdText,
   State: TaskState,
@@ -41,6 +44,7 @@ export const TaskReport = z.object({
     .optional(),
   /** Set if the task did not start listening in time. */
   IsUnreachable: z.literal(true).optional(),
+  Restarts: LocalRestarts.optional(),
   /** In state `ready`: the storage kind of each mount, in order. */
   Storage: listOf(StorageKind, maxMounts).optional(),
   /** In state `running`: warnings to show with the service, such as ignored resource limits. */

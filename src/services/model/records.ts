@@ -121,6 +121,12 @@ const TaskSpec = recordOf({
   sharing: z.enum(["tasks", "anyone"]).optional(),
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
+  /** The restart policy, if the node may apply it while no manager is available; see agent/local-restarts.ts. */
+  restart: recordOf({
+    Condition: z.enum(["any", "on-failure", "none"]),
+    Delay: z.number(),
+    MaxAttempts: z.number(),
+  }).optional(),
   /** Set on a job's last failed attempt when the user deploys the job again. */
   isRetryRequested: z.literal(true).optional(),
   /** How many nodes in a row were given this replica but did not start it. */
@@ -173,6 +179,8 @@ const TaskStatus = recordOf({
   /** Set if the task stores data in an anonymous volume that its image declares. */
   hasImageVolume: z.literal(true).optional(),
   warnings: arrayOf(z.string()).optional(),
+  /** How often the node has restarted the container without a manager, and why it last did. */
+  restarts: recordOf({ count: z.number(), reason: z.string() }).optional(),
   /** Set if the task is treated as finished without confirmation that its container stopped. */
   presumedEnd: recordOf({
     /**
@@ -348,13 +356,15 @@ const maxDetailUpdates = 20;
 /** Whether a report that doesn't change the task's state has new details worth storing. */
 export function hasNewDetails(
   task: TaskRecord,
-  { State, Message, IsUnreachable, Listeners }: TaskReport,
+  { State, Message, IsUnreachable, Listeners, Restarts }: TaskReport,
 ): boolean {
   if (State !== "starting" && State !== "running") return false;
   if (IsUnreachable && !task.status.isUnreachable) return State === "starting";
   if (Message === "" && task.status.message !== "") return true;
   const isKnown =
-    Message === task.status.message && deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
+    Message === task.status.message &&
+    (Restarts?.count ?? 0) <= (task.status.restarts?.count ?? 0) &&
+    deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
   return !isKnown && (task.status.detailUpdates ?? 0) < maxDetailUpdates;
 }
 

@@ -43,6 +43,7 @@ export function orchestrate(board: TaskBoard): void {
     stopFenced(slot);
     if (!board.endedUpdates.has(slot.service.id)) cutOver(board, slot);
     stopReplaced(slot);
+    shareRestartPolicy(slot);
   }
   for (const slot of board.slots) {
     stopRemoved(slot);
@@ -99,6 +100,15 @@ function replaceEnded(slot: ServiceSlot): void {
 function restartWithBackoff(slot: ServiceSlot, task: TaskRecord, failures: number): void {
   const delay = restartDelayMs(slot.service.spec.Restart, failures);
   slot.add(task, { failures, notBefore: slot.cluster.timeOf(task.status.changed) + delay });
+}
+
+/** Tells the nodes of tasks with local volumes how to restart them. The policy can change while a task runs. */
+function shareRestartPolicy(slot: ServiceSlot): void {
+  const { spec } = slot.service;
+  if (isJob(spec)) return;
+  for (const task of slot.tasks)
+    if (mayBeRunning(task) && task.status.storage?.includes("local"))
+      slot.setSpec(task, { restart: spec.Restart });
 }
 
 /** Stops a job's obsolete tasks. A task that has started may finish, even if its node is drained. */

@@ -1,4 +1,13 @@
-import { chmodSync, chownSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  chownSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import { FileBundle, Mount } from "../../api/index.ts";
@@ -18,10 +27,13 @@ export const SecretFile = recordOf({
 });
 export type SecretFile = z.infer<typeof SecretFile>;
 
+const permitFile = "restart-permit";
+
 /**
  * Stores the secret and config files for a node's tasks on a ramfs, which unlike tmpfs is never swapped to
  * disk. Each task has its own directory and receives the files as bind mounts, regardless of the executor.
- * The files survive a daemon restart but not a reboot.
+ * The files survive a daemon restart but not a reboot. A task's restart permit must do the same, so it is stored
+ * here too; see ../agent/local-restarts.ts.
  */
 export class SecretFiles {
   readonly #dir: string;
@@ -43,12 +55,8 @@ export class SecretFiles {
     fetch: (secret: Id) => Promise<Uint8Array>,
   ): Promise<readonly Mount[]> {
     if (files.length === 0) return [];
-    mkdirSync(this.#dir, { recursive: true });
-    // Omit noexec, because a config may be a script.
-    if (!isMountPoint(this.#dir))
-      sys.mount("weft", this.#dir, "ramfs", sys.MS_NOSUID | sys.MS_NODEV, "mode=0700");
     this.remove(task);
-    mkdirSync(join(this.#dir, task), { mode: 0o700 });
+    this.#createDir(task);
     const mounts: Mount[] = [];
     for (const { secret, target, uid, gid, mode, isBundle } of files) {
       const path = join(this.#dir, task, String(mounts.length));
@@ -63,6 +71,32 @@ export class SecretFiles {
   /** Removes a task's files, if any. `task` is untrusted, since anyone can set a container's task label. */
   remove(task: string): void {
     if (isId(task)) rmSync(join(this.#dir, task), { recursive: true, force: true });
+  }
+
+  /** Returns a task's restart permit, if it has one. */
+  readPermit(task: Id): string | undefined {
+    const path = join(this.#dir, task, permitFile);
+    return existsSync(path) ? readFileSync(path, "utf8") : undefined;
+  }
+
+  /** Replaces a task's restart permit atomically. Throws KernelError. */
+  writePermit(task: Id, text: string): void {
+    const path = join(this.#createDir(task), permitFile);
+    writeFileSync(`${path}.new`, text);
+    renameSync(`${path}.new`, path);
+  }
+
+  removePermit(task: string): void {
+    if (isId(task)) rmSync(join(this.#dir, task, permitFile), { force: true });
+  }
+
+  #createDir(task: Id): string {
+    mkdirSync(this.#dir, { recursive: true });
+    // Omit noexec, because a config may be a script.
+    if (!isMountPoint(this.#dir))
+      sys.mount("weft", this.#dir, "ramfs", sys.MS_NOSUID | sys.MS_NODEV, "mode=0700");
+    mkdirSync(join(this.#dir, task), { recursive: true, mode: 0o700 });
+    return join(this.#dir, task);
   }
 }
 

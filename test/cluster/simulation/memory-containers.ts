@@ -16,6 +16,8 @@ export interface MemoryContainer {
   /** Environment variables, as NAME=value. */
   readonly env: readonly string[];
   readonly spec: FilledTask["container"];
+  /** What the container was started from. */
+  readonly filled: FilledTask;
   /** The exit code. Undefined while running, and null if the code is unknown. */
   readonly status?: number | null;
 }
@@ -65,8 +67,9 @@ export class MemoryContainers {
     return this.#containers.get(task);
   }
 
-  start({ id, service, slot, created, name, container: spec }: FilledTask): void {
-    const container = { task: id, service, slot, created, name, env: spec.Command.Env, spec };
+  start(filled: FilledTask): void {
+    const { id, service, slot, created, name, container: spec } = filled;
+    const container = { task: id, service, slot, created, name, env: spec.Command.Env, spec, filled };
     this.#record("start", container);
     this.starts.emit(container);
   }

@@ -144,6 +144,10 @@ export class MemoryExecutor implements TaskExecutor {
       exec: async () => 0,
       execAttached: () => Promise.reject(new Error("a container in memory runs no programs")),
       async *output() {},
+      start: async () => {
+        await this.#closeSandbox(container.name);
+        await this.start(container.filled);
+      },
       stop: async (signal) => {
         await this.#signal(container, terminated);
         await this.#wait(container, signal);

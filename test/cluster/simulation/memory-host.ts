@@ -23,7 +23,7 @@ import { FakeHostFacts, FakeHostKernel } from "../../network/cnm/dry-run/fake-ho
 import { ReplanCheck } from "../../network/cnm/replan-check.ts";
 import { ResourceLedger } from "../../network/cnm/resource-ledger.ts";
 import { fakeHostBase, type WorldBase, type WorldDeps } from "../../network/cnm/world.ts";
-import { noSecretFiles } from "../../services/agent/no-secret-files.ts";
+import { memoryPermits } from "../../services/agent/memory-permits.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { DiskStore, diskDir } from "./disk-store.ts";
 import type { MemoryCluster } from "./memory-cluster.ts";
@@ -62,6 +62,7 @@ export class MemoryHost {
   #store: Store | undefined;
   #isOn = true;
   #reboots = 0;
+  readonly #permits = new Map<string, string>();
 
   constructor(cluster: MemoryCluster, number: number) {
     this.#cluster = cluster;
@@ -194,6 +195,7 @@ export class MemoryHost {
     this.#isOn = false;
     if (this.isUp) await this.kill();
     for (const { task } of this.containers.running()) this.containers.exit(task, null);
+    this.#permits.clear();
     this.kernel.reset([]);
     this.facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
   }
@@ -269,7 +271,7 @@ export class MemoryHost {
       executors,
       writers: new WriterGuard([(locations) => executor.writers(locations)], life.clock),
       addressesOf: (selector) => controller.selectedAddresses(selector),
-      secretFiles: noSecretFiles,
+      secretFiles: memoryPermits(this.#permits),
       processExists: () => true, // simulated containers are not in /proc, so only the executor can confirm their exit
       clock: life.clock,
       jobs,

@@ -11,7 +11,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import type { ListeningSocket } from "../../../src/linux/kernel/index.ts";
 import type { Endpoint } from "../../../src/network/cnm/index.ts";
 import type { Backend, MeshPort } from "../../../src/network/load-balancer/index.ts";
-import type { ExecutorContainer, TaskExecutor } from "../../../src/services/agent/executor.ts";
+import type { ExecutorContainer, StoredVolume, TaskExecutor } from "../../../src/services/agent/executor.ts";
 import { localTask } from "../../../src/services/agent/local-tasks.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
@@ -31,6 +31,7 @@ import { VirtualTime } from "../../cluster/gossip/simulation/virtual-time.ts";
 import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 import { FakeProcess } from "../exec/fake-target.ts";
+import { memoryPermits } from "./memory-permits.ts";
 
 const [nodeId, managerId, serviceId, networkId] = [
   newId(systemRandom),
@@ -141,6 +142,11 @@ class ScriptedContainer {
           if (time >= since) yield { Time: new Date(time).toISOString(), Stream: "stdout", Text };
         }
       },
+      start: async () => {
+        log("restart");
+        this.status = this.backend = undefined;
+        this.#exited = new AbortController();
+      },
       stop: async () => {
         log("stop");
         if (this.ignoresStop) await once(this.#exited.signal, "abort");
@@ -171,6 +177,7 @@ export class AgentFixture {
   });
   /** Other containers that write to storage on this host. */
   writers: readonly Writer[] = [];
+  volumes: readonly StoredVolume[] = [];
   readonly containers = new Map<string, ScriptedContainer>();
   /** The agent's actions, each prefixed with the time in ms. */
   readonly #events: string[] = [];
@@ -296,6 +303,7 @@ export class AgentFixture {
 
   #secretFiles(): TaskAgentInit["secretFiles"] {
     return {
+      ...memoryPermits(new Map()),
       tasks: () => [...this.secretFiles.keys()],
       write: async (task, files, fetch) => {
         this.secretFiles.set(
@@ -322,7 +330,7 @@ export class AgentFixture {
           () => remove(id),
         );
       },
-      volumes: async () => [],
+      volumes: async () => this.volumes,
       imageConfig: async () => undefined,
       usersOf: async () => [],
       prepareVolume: async () => {},

@@ -50,6 +50,11 @@ test("mounts a task's secrets read-only from memory that is never swapped", asyn
   assert.equal(statSync(join(bundle.Source, "run")).mode, 0o100750);
   await assert.rejects(writeBundle("../escape"), /must not contain/);
 
+  files.writePermit(task, "permit");
+  assert.equal(new SecretFiles(root).readPermit(task), "permit");
+  files.removePermit(task);
+  assert.deepEqual([files.readPermit(task), files.tasks()], [undefined, [task]]);
+
   files.remove("..");
   assert.deepEqual(files.tasks(), [task]);
   files.remove(task);

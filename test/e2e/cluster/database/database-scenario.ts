@@ -17,21 +17,22 @@ export class DatabaseClient {
   readonly committed: string[] = [];
   readonly errors = new Set<string>();
   readonly #fixture: ClusterFixture;
+  readonly #entry: TestNode;
   #isStopped = false;
   #writing = Promise.resolve();
 
-  constructor(fixture: ClusterFixture) {
+  constructor(fixture: ClusterFixture, entry = fixture.nodes[0]) {
+    this.#entry = entry;
     this.#fixture = fixture;
   }
 
   sql(statement: string): Promise<string> {
-    const { outside, nodes } = this.#fixture;
-    return outside.exec(
+    return this.#fixture.outside.exec(
       "timeout",
       "5",
       "psql",
       "-XAtq",
-      `postgresql://postgres:secret@${nodes[0].ipv4}/postgres`,
+      `postgresql://postgres:secret@${this.#entry.ipv4}/postgres`,
       "-c",
       statement,
     );

@@ -1,11 +1,17 @@
 import { addDocker, shell, startDocker } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
 import { runDatabaseScenario } from "./database-scenario.ts";
+import { runManagerOutage } from "./manager-outage.ts";
 
-clusterTests()("PostgreSQL loses no commits with Docker", async (fixture) => {
+const test = clusterTests();
+
+test("PostgreSQL loses no commits with Docker", async (fixture) => {
   await Promise.all(fixture.nodes.map((node) => addDocker(fixture.lab, node)));
   await runDatabaseScenario(fixture, {
     engine: "docker",
     afterBoot: (node) => shell(fixture.lab, node, startDocker()),
   });
 });
+
+// The previous test has set up Docker.
+test("PostgreSQL restarts without a manager with Docker", runManagerOutage);

@@ -1,8 +1,11 @@
 import { addPodman, podman5Release, startPodmanApi } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
 import { runDatabaseScenario } from "./database-scenario.ts";
+import { runManagerOutage } from "./manager-outage.ts";
 
-clusterTests()("PostgreSQL loses no commits with Podman", async (fixture) => {
+const test = clusterTests();
+
+test("PostgreSQL loses no commits with Podman", async (fixture) => {
   for (const node of fixture.nodes) {
     await addPodman(fixture.lab, node, podman5Release);
     await startPodmanApi(fixture.lab, node);
@@ -12,3 +15,6 @@ clusterTests()("PostgreSQL loses no commits with Podman", async (fixture) => {
     afterBoot: (node) => startPodmanApi(fixture.lab, node),
   });
 });
+
+// The previous test has set up Podman.
+test("PostgreSQL restarts without a manager with Podman", runManagerOutage);

@@ -1,4 +1,9 @@
 import { clusterTests } from "../test-cluster.ts";
 import { runDatabaseScenario } from "./database-scenario.ts";
+import { runManagerOutage } from "./manager-outage.ts";
 
-clusterTests()("PostgreSQL loses no commits with weft's runtime", (fixture) => runDatabaseScenario(fixture));
+const test = clusterTests();
+
+test("PostgreSQL loses no commits with weft's runtime", (fixture) => runDatabaseScenario(fixture));
+
+test("PostgreSQL restarts without a manager with weft's runtime", runManagerOutage);
