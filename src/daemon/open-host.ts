@@ -61,6 +61,7 @@ async function open(deps: HostDeps, { shuttingDownForMs }: HostOptions) {
   );
 
   node.start(controller);
+  void node.catchUp().then(networking.markNamesLoaded);
   // Runs before the controller closes, so peers don't see this node's endpoints being withdrawn.
   undo.push(() => node.close(isShuttingDown() ? "shutdown" : "restart"));
   const prober = new NodeProber({ node, controller, hostNetns, clock }, clusterJobs());

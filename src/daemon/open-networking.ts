@@ -18,6 +18,8 @@ export interface Networking {
   readonly registry: ContainerRegistry;
   /** Aborts just before the controller closes. */
   readonly closing: AbortSignal;
+  /** Lets the resolver deny unknown names on cluster networks. Until then, those queries wait. */
+  readonly markNamesLoaded: () => void;
 }
 
 /** Opens the store and restores the host's networks. The cluster node is not started. */
@@ -39,6 +41,11 @@ export async function openNetworking(
     ],
     log: log.child({ component: "cluster" }),
   });
+  // The stored names are served right away, but other hosts may have added names since.
+  controllerDeps.setLoadingNames?.(node.records.networks.map(({ id }) => id));
+  const markNamesLoaded = () => {
+    if (!closing.signal.aborted) controllerDeps.setLoadingNames?.([]);
+  };
   const controller = await Controller.assemble(
     {
       ...controllerDeps,
@@ -59,5 +66,5 @@ export async function openNetworking(
   undo.push(() => controller.close());
   undo.push(() => closing.abort()); // or the controller would wait on hung plugins
   const registry = new ContainerRegistry(controller.own("containers"), (name) => whereTasksRun(node, name));
-  return { controller, node, registry, closing: closing.signal };
+  return { controller, node, registry, closing: closing.signal, markNamesLoaded };
 }

@@ -61,12 +61,26 @@ export class RemoteEndpoints {
   readonly #freshness = new Map<string, "refreshing" | "fresh">();
   /** Set by {@link preinstallSpares}, whose entries another pass would remove. */
   #isStopping = false;
+  /** Resolves once the controller has applied the updates so far. Never rejects. */
+  applied: Promise<void> = Promise.resolve();
 
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
     this.#hosts = new SilentHosts(init);
     this.#job = init.jobs.add("remote endpoint updates");
     void this.#job.repeat({ delayMs: idleMs }, () => this.#drainQueue());
+  }
+
+  /** Whether every live node's endpoints have arrived and been passed to the controller. */
+  get isCurrent(): boolean {
+    const { networks, nodes } = this.#init.records;
+    const gossip = this.#init.gossip();
+    if (gossip === undefined || this.#queue.size > 0) return false;
+    const isKnown = (network: Id, node: Id) =>
+      gossip.entriesOf(network, node) !== undefined &&
+      this.#freshness.get(`${network} ${node}`) !== "refreshing";
+    const live = nodes.filter(({ id }) => !gossip.hasFailed(id));
+    return networks.every(({ id }) => !gossip.hasJoined(id) || live.every((node) => isKnown(id, node.id)));
   }
 
   /** Queues a node's endpoints on a network for reconciliation. */
@@ -318,7 +332,8 @@ export class RemoteEndpoints {
     // Set up encryption before the endpoints become reachable.
     if (added.some(({ network }) => records.encrypted.has(network)) && this.syncPeers(added, removed))
       controller.planHost("encryption").catch(() => {}); // the next update retries and reports errors
-    return controller.updateRemotes(updates).catch(() => {}); // the controller is closed
+    this.applied = controller.updateRemotes(updates).catch(() => {}); // the controller is closed
+    return this.applied;
   }
 }
 

@@ -111,6 +111,11 @@ export class ClusterNode {
     this.#session.run();
   }
 
+  /** Call after {@link start}. See {@link Session.catchUp}. */
+  async catchUp(): Promise<void> {
+    await this.#session?.catchUp();
+  }
+
   /** Throws FEATURE_MISSING unless the kernel supports what every node needs: overlays and load balancing. */
   requireKernel(neededBy: string): void {
     requireFeatures(this.#init.facts, neededBy, "vxlan", "nftables overlay", "nftables VIP");

@@ -8,6 +8,7 @@ import {
   KeyedLock,
   type Random,
   type WeftError,
+  waitUntil,
   within,
 } from "../../core/index.ts";
 import { freeBytes, type Store } from "../../core/store/index.ts";
@@ -44,6 +45,11 @@ const resyncIntervalMs = 5000;
 const managerCheckMs = 1000;
 /** How long a path check waits to report its result. Without quorum, an update can block much longer. */
 const mtuReportMs = 2000;
+/**
+ * How long a restarted node waits for what it missed before it relies on its stored state, since a manager or
+ * node may be down. DNS queries wait for this, and musl gives up on them after 5 s.
+ */
+const catchUpMs = 4000;
 
 /** What the daemon provides to the cluster code. */
 export interface HostDeps {
@@ -80,6 +86,8 @@ export class Session {
   /** The queued update, if it has not started yet. */
   #next: Promise<void> | undefined;
   #isNotifyingPlugins = false;
+  /** Whether a manager has sent this session the current records. */
+  #hasSnapshot = false;
   readonly records: NodeRecords;
   readonly clock: Clock;
   /** The job group that stops with this session. */
@@ -271,6 +279,23 @@ export class Session {
     return this.#next;
   }
 
+  /**
+   * Resolves once the host has the services and endpoints that were added while its daemon was down, or after
+   * {@link catchUpMs}. Never rejects.
+   */
+  async catchUp(): Promise<void> {
+    const { signal } = this.#stop;
+    const until = (isDone: () => boolean) =>
+      waitUntil(this.clock, { timeoutMs: catchUpMs, intervalMs: 20 }, () => signal.aborted || isDone());
+    const load = async () => {
+      await until(() => this.#hasSnapshot);
+      if (!signal.aborted) await this.update();
+      await until(() => this.remotes.isCurrent);
+      await this.remotes.applied;
+    };
+    await within(this.clock, catchUpMs, load());
+  }
+
   withUpdateLock(work: () => Promise<void>): Promise<void> {
     return this.#lock.run("update", work);
   }
@@ -339,6 +364,7 @@ export class Session {
   }
 
   async #onRecords(update: RecordUpdate): Promise<void> {
+    this.#hasSnapshot ||= update.isComplete;
     this.remotes.recheckRejected();
     this.addresses.onRecords(update);
     if (!update.needsUpdate) return;

@@ -116,6 +116,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
       onClose: undo,
       onPurge: [() => unmountPrivateDir(paths.run), () => removeRoot(paths)],
       threads: { dns: () => dns.stats(), proxies: () => proxies.stats() },
+      setLoadingNames: (networks) => dns.setLoading(networks),
       watchLookups: (listener) => {
         dns.onLookup = listener;
       },

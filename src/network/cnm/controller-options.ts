@@ -1,4 +1,4 @@
-import type { Clock, IpAddress, Random } from "../../core/index.ts";
+import type { Clock, Id, IpAddress, Random } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Kernel, TcPrograms } from "../../linux/kernel/index.ts";
@@ -120,6 +120,8 @@ export interface ControllerDeps {
   readonly threads?: ThreadStats;
   /** Called once to register a listener for DNS lookups by egress-restricted sandboxes. */
   readonly watchLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
+  /** Tells the resolver which networks' names on other hosts are still loading. */
+  readonly setLoadingNames?: (networks: readonly Id[]) => void;
   /** Registers a listener for failures of the DNS and port proxy threads. Called once. */
   readonly subscribe?: (listener: (event: ControllerEvent) => void) => void;
 }

@@ -40,7 +40,14 @@ const maxConnections = 4096;
 
 interface Sandbox {
   view: NameView;
-  readonly gate: QueryGate;
+  networks: readonly Id[];
+  /**
+   * Holds all queries. Engines describe a container only after starting it, and an earlier answer could send
+   * its first connection to another project's service.
+   */
+  readonly engineNames: QueryGate;
+  /** Holds the queries that a name on another host could answer. */
+  readonly remoteNames: QueryGate;
   server: Promise<DnsServer> | undefined;
 }
 
@@ -64,6 +71,7 @@ export class DnsHost {
   /** Lookups that are waiting for an acknowledgment from the main thread, keyed by event ID. */
   readonly #pendingAcks = new Map<number, () => void>();
   #lastEventId = 0;
+  #loading: ReadonlySet<Id> = new Set();
 
   constructor(onLookup: (event: LookupEvent) => void) {
     this.#onLookup = onLookup;
@@ -81,8 +89,16 @@ export class DnsHost {
   view(sandbox: Id, config: ViewConfig): void {
     const state = this.#sandbox(sandbox);
     state.view = createView(this.#table, config);
-    if (config.isPending) state.gate.hold();
-    else state.gate.open();
+    state.networks = config.networks.map(({ id }) => id);
+    if (config.isPending) state.engineNames.hold();
+    else state.engineNames.open();
+    this.#holdIfLoading(state);
+  }
+
+  /** Sets the networks whose names on other hosts are still loading. Initially none. */
+  setLoading(networks: readonly Id[]): void {
+    this.#loading = new Set(networks);
+    for (const sandbox of this.#sandboxes.values()) this.#holdIfLoading(sandbox);
   }
 
   /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
@@ -148,6 +164,7 @@ export class DnsHost {
       counters: this.#counters,
       upstreams: () => this.#forwarder.upstreamsOf(id),
       searchGuard: () => this.#forwardings.get(id)?.guard,
+      remoteNames: sandbox.remoteNames,
     });
     const slots = {
       take: () => this.#connections.take(id),
@@ -155,7 +172,7 @@ export class DnsHost {
     };
     sandbox.server = serveDns({
       ...fds,
-      respond: sandbox.gate.guard(respond),
+      respond: sandbox.engineNames.guard(respond),
       counters: this.#counters,
       slots,
     });
@@ -171,8 +188,9 @@ export class DnsHost {
   async stop(id: Id): Promise<void> {
     this.#forwarder.remove(id);
     this.#forwardings.delete(id);
-    const { server, gate } = this.#sandboxes.get(id) ?? {};
-    gate?.open();
+    const { server, engineNames, remoteNames } = this.#sandboxes.get(id) ?? {};
+    engineNames?.close();
+    remoteNames?.close();
     this.#sandboxes.delete(id);
     const running = await server?.catch(() => undefined); // the caller of `serve` got this error
     await running?.close();
@@ -191,6 +209,11 @@ export class DnsHost {
     await settleAll("closing the DNS servers", stops);
   }
 
+  #holdIfLoading({ networks, remoteNames }: Sandbox): void {
+    if (networks.some((id) => this.#loading.has(id))) remoteNames.hold();
+    else remoteNames.open();
+  }
+
   #report(lookup: NameLookup): Promise<void> {
     const id = ++this.#lastEventId;
     return new Promise((resolve) => {
@@ -204,7 +227,9 @@ export class DnsHost {
     if (known !== undefined) return known;
     const sandbox: Sandbox = {
       view: createView(this.#table, { networks: [] }),
-      gate: new QueryGate(systemTimer),
+      networks: [],
+      engineNames: new QueryGate(systemTimer),
+      remoteNames: new QueryGate(systemTimer),
       server: undefined,
     };
     this.#sandboxes.set(id, sandbox);

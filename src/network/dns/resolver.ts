@@ -94,14 +94,17 @@ export function isBareNameQuery({ name, type }: Question): boolean {
   return (type === recordType.A || type === recordType.AAAA) && name !== "" && !name.includes(".");
 }
 
+/** Whether `name` has a single label or is under a network's name. Excludes the root. */
+export function isLocalName(name: NameKey, view: NameView): boolean {
+  return (name !== "" && !name.includes(".")) || view.underNetwork(name);
+}
+
 /**
- * Answers a query for an unknown name when there are no upstream servers. Returns NXDOMAIN for names that
- * could only be local: single-label names, names under a network name, and reverse names of private
- * addresses. Returns SERVFAIL for everything else, including the root.
+ * Answers a query for an unknown name when there are no upstream servers. Returns NXDOMAIN for local names and
+ * reverse names of private addresses, and SERVFAIL for everything else.
  */
 export function resolveUnknown(name: NameKey, view: NameView): Answer {
-  const ours = (name !== "" && !name.includes(".")) || view.underNetwork(name) || isPrivateReverseName(name);
-  return ours ? noSuchName : serverFailure;
+  return isLocalName(name, view) || isPrivateReverseName(name) ? noSuchName : serverFailure;
 }
 
 function addressAnswer(addresses: readonly Uint8Array[], type: number, random: RandomBelow): Answer {

@@ -2,7 +2,7 @@ import type { DnsCounters } from "./counters.ts";
 import type { NameView } from "./name-view.ts";
 import { type DnsTransport, rcode, readUint16 } from "./protocol.ts";
 import { parseQuery, type Query } from "./query.ts";
-import { type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
+import { isLocalName, type RandomBelow, resolve, resolveUnknown, stripSearchDomain } from "./resolver.ts";
 import { answerLimit, encodeAnswer, encodeErrorReply } from "./response.ts";
 import type { SearchGuard } from "./search-guard.ts";
 
@@ -11,7 +11,7 @@ export type Reply = Uint8Array | undefined;
 
 /**
  * Answers one message. Never throws or rejects, and doesn't retain `message`. Returns a promise only for
- * forwarded queries; endpoint names are answered synchronously.
+ * forwarded and held queries; otherwise, endpoint names are answered synchronously.
  */
 export type Respond = (message: Uint8Array, transport: DnsTransport) => Reply | Promise<Reply>;
 
@@ -26,6 +26,12 @@ export interface ForwardRequest {
 /** Forwards a query upstream. Returns a full response with the query's ID, or undefined if canceled. */
 export type Forward = (request: ForwardRequest) => Reply | Promise<Reply>;
 
+/** Delays answers while it is holding. See query-gate.ts. */
+interface Gate {
+  readonly isHolding: boolean;
+  pass(answer: () => Reply | Promise<Reply>): Reply | Promise<Reply>;
+}
+
 export interface ResponderInit {
   /** Returns the names that the sandbox can currently resolve. */
   readonly view: () => NameView;
@@ -34,6 +40,8 @@ export interface ResponderInit {
   /** Returns the sandbox's forwarder. If there is none, `resolveUnknown` handles unknown names. */
   readonly upstreams?: () => Forward | undefined;
   readonly searchGuard?: () => SearchGuard | undefined;
+  /** Holds while the view may lack names from other hosts. */
+  readonly remoteNames?: Gate;
 }
 
 /** Creates the query handler for one sandbox. */
@@ -61,10 +69,36 @@ export function createResponder(init: ResponderInit): Respond {
 }
 
 function answer(init: ResponderInit, message: Uint8Array, transport: DnsTransport): Reply | Promise<Reply> {
-  const incoming = parseQuery(message);
+  const gate = init.remoteNames?.isHolding ? init.remoteNames : undefined;
+  const incoming = parseQuery(gate ? Buffer.from(message) : message); // a held query outlives the buffer
   if (incoming.kind === "drop") return undefined;
   if (incoming.kind === "refuse") return encodeErrorReply(incoming.query, incoming.rcode);
   const { query } = incoming;
+  return gate ? answerWhileLoading(init, gate, query, transport) : answerQuery(init, query, transport);
+}
+
+/**
+ * Answers what the missing names can't change: names that have an address, and external names that exist.
+ * Everything else waits for them, because clients treat a negative answer as final and often cache it.
+ */
+async function answerWhileLoading(
+  init: ResponderInit,
+  gate: Gate,
+  query: Query,
+  transport: DnsTransport,
+): Promise<Reply> {
+  const respond = () => answerQuery(init, query, transport);
+  const view = init.view();
+  const name = stripSearchDomain(query.question.name);
+  const [ipv4, ipv6] = [view.addresses(name, 4), view.addresses(name, 6)];
+  if (ipv4?.length || ipv6?.length) return respond();
+  // Upstream, a container's name could match an unrelated host.
+  if (ipv4 !== undefined || isLocalName(name, view)) return gate.pass(respond);
+  const reply = await respond();
+  return reply === undefined || rcodeOf(reply) === rcode.NOERROR ? reply : gate.pass(respond);
+}
+
+function answerQuery(init: ResponderInit, query: Query, transport: DnsTransport): Reply | Promise<Reply> {
   const view = init.view();
   let resolution = resolve(query.question, view, init.random);
   resolution = init.searchGuard?.()?.check(query.question, resolution, view) ?? resolution;
@@ -82,7 +116,11 @@ function serverFailure(message: Uint8Array): Reply {
   return encodeErrorReply({ id, flags, question: undefined, edns: undefined }, rcode.SERVFAIL);
 }
 
+function rcodeOf(reply: Uint8Array): number {
+  return (reply[3] ?? 0) & 0xf;
+}
+
 function countReply(counters: DnsCounters, reply: Uint8Array): void {
-  const code = (reply[3] ?? 0) & 0xf;
+  const code = rcodeOf(reply);
   counters.replies[code] = (counters.replies[code] ?? 0) + 1;
 }

@@ -136,6 +136,11 @@ export class RestartingResolver {
     this.#set(`names ${network} ${endpoint}`, ["withdraw", network, endpoint], { isDefault: true });
   }
 
+  /** Sets the networks whose names on other hosts are still loading. Their sandboxes' negative answers wait. */
+  setLoading(networks: readonly Id[]): void {
+    this.#set("loading", ["setLoading", networks], { isDefault: networks.length === 0 });
+  }
+
   /** Resolves when all earlier calls have taken effect. */
   flush(): Promise<void> {
     return this.#supervisor.run((thread) => thread.call("flush"));

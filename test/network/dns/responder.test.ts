@@ -1,12 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import type { RecordType } from "dns-packet";
 import fc from "fast-check";
 import { newCounters } from "../../../src/network/dns/counters.ts";
 import { NameTable } from "../../../src/network/dns/name-table.ts";
 import { createView } from "../../../src/network/dns/name-view.ts";
 import type { DnsTransport } from "../../../src/network/dns/protocol.ts";
+import { QueryGate } from "../../../src/network/dns/query-gate.ts";
+import { noData, noSuchName } from "../../../src/network/dns/resolver.ts";
 import { createResponder, type Forward } from "../../../src/network/dns/responder.ts";
+import { encodeAnswer } from "../../../src/network/dns/response.ts";
+import { ManualTimers } from "./manual-timers.ts";
 import { mutated } from "./mutation.ts";
 import { addresses, dataOf, decodeResponse, idOf, opt, queryFor, seeded } from "./samples.ts";
 
@@ -16,15 +21,15 @@ function tenDotOne(count: number): readonly string[] {
   return Array.from({ length: count }, (_, i) => `10.1.${i >> 8}.${i & 255}`);
 }
 
-function responder(forward?: Forward) {
+function responder(forward?: Forward, remoteNames?: QueryGate) {
   const table = new NameTable();
   table.publish(net.id, idOf(11), { names: ["Web"], addresses: addresses("10.0.0.1", "fd00::1") });
   table.publish(net.id, idOf(12), { names: ["many"], addresses: addresses(...tenDotOne(300)) });
   table.publish(net.id, idOf(13), { names: ["huge"], addresses: addresses(...tenDotOne(6000)) });
   const view = createView(table, { networks: [net] });
   const counters = newCounters();
-  const init = { view: () => view, random: seeded(7), counters };
-  return { respond: createResponder({ ...init, upstreams: () => forward }), counters };
+  const init = { view: () => view, random: seeded(7), counters, ...(remoteNames && { remoteNames }) };
+  return { respond: createResponder({ ...init, upstreams: () => forward }), counters, table };
 }
 
 async function ask(message: Buffer, transport: DnsTransport = "udp") {
@@ -225,4 +230,40 @@ test("never sends a malformed response to any of 20,000 fuzzed messages", () => 
   }
   assert.equal(counters.failures, 0);
   assert.equal(counters.udpMessages + counters.tcpMessages, 20_000);
+});
+
+test("holds only the queries that a name on another host could answer", async () => {
+  const gate = new QueryGate(new ManualTimers().start);
+  const upstream: Forward = ({ query }) =>
+    encodeAnswer(
+      query,
+      ["example.org", "db", "db.net"].includes(query.question.name) ? noData : noSuchName,
+      512,
+    );
+  const { respond, table } = responder(upstream, gate);
+  const held = ["db", "db.net", "db.net.weft.internal", "db.weft-search.internal", "db.alias", "tasks.db"];
+  table.publish(net.id, idOf(14), { names: ["tasks.db"], addresses: [] });
+  gate.hold();
+  const answers: string[] = [];
+  for (const name of ["web", "example.org", "nobody", ...held]) {
+    const message = queryFor(name);
+    void Promise.resolve(respond(message, "udp")).then((reply) => {
+      const response = decodeResponse(reply);
+      answers.push(
+        `${response.questions?.[0]?.name} ${response.rcode} ${dataOf(response).find((data) => data.startsWith("10."))}`,
+      );
+    });
+    message.fill(0); // the listener reuses its buffer
+  }
+  await setImmediate();
+  assert.deepEqual(answers.splice(0), ["web NOERROR 10.0.0.1", "example.org NOERROR undefined"]);
+
+  table.publish(net.id, idOf(14), {
+    names: ["db", "db.alias", "tasks.db"],
+    addresses: addresses("10.0.0.9"),
+  });
+  gate.open();
+  await setImmediate();
+  const expected = ["nobody NXDOMAIN undefined", ...held.map((name) => `${name} NOERROR 10.0.0.9`)];
+  assert.deepEqual(answers.sort(), expected.sort());
 });

@@ -263,3 +263,27 @@ test("close() cancels the pending restart of a crashed worker thread", async () 
   await rig.resolver.close();
   assert.equal(openFdCount(), before);
 });
+
+test("holds negative answers on a network that is still loading, even after a crash", async () => {
+  const rig = new Rig();
+  const { resolver } = rig;
+  try {
+    resolver.setLoading([net.id]);
+    resolver.view(sandbox, { networks: [net] });
+    resolver.view(other, { networks: [{ id: idOf(2), name: "local" }] });
+    for (const id of [sandbox, other]) await resolver.serve(id, rig.open(id));
+    await rig.crash();
+    rig.timers.advance(0);
+    await resolver.stats();
+    const held = rig.ask(sandbox, "db");
+    assert.equal((await rig.ask(other, "db")).rcode, "NXDOMAIN");
+    while ((await resolver.stats()).counters.udpMessages < 2) await resolver.flush();
+
+    resolver.publish(net.id, endpoint, { names: ["db"], addresses: addresses("10.0.0.9") });
+    resolver.setLoading([]);
+    assert.deepEqual(dataOf(await held), ["10.0.0.9"]);
+    assert.equal((await rig.ask(sandbox, "nobody")).rcode, "NXDOMAIN");
+  } finally {
+    await resolver.close();
+  }
+});
