@@ -12,10 +12,7 @@ test("moves the resolver to another port if its port was taken while weft was do
     const endpoints = [{ network }];
     const web = await host.controller.createSandbox("web", { endpoints });
     const client = await host.controller.createSandbox("client", { endpoints });
-    const agent = await host.agent(client);
     await host.controller.close();
-    for (const transport of ["udp", "tcp"] as const)
-      await assert.rejects(agent.name("web", "A", transport), /ECONNREFUSED/);
 
     const taken = openUdpAndTcp(client.key, parseIpv4("0.0.0.0"), resolverPort);
     try {

@@ -316,10 +316,10 @@ export function deletionRankOfObject(object: KernelObject): number {
 }
 
 /**
- * Creation order of in-process resources. A DNS listener starts after its name filter is set up and before
- * the rules that redirect to it. DNS names are published last.
+ * Creation order of in-process resources. A port's listener starts before the rules that redirect to it. A DNS
+ * listener starts last and stops first, so that it never answers while its names or settings are missing.
  */
-export const resourceRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
+export const resourceRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13, dnsListener: 14 } as const;
 
 /**
  * Objects at or above this rank admit traffic or publish DNS names, so they are deleted synchronously. Lower

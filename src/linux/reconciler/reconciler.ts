@@ -55,6 +55,8 @@ export interface ReconcilerInit {
 }
 
 export interface SyncOptions {
+  /** Types of in-process resources to acquire before the host is read, which takes seconds on a large host. */
+  readonly acquireFirst?: readonly string[];
   /** Owners whose side effects are rerun even if nothing changed, in case a crash skipped them. */
   readonly repeatEffectsOf?: ReadonlySet<OwnerId>;
   /**
@@ -174,8 +176,13 @@ export class Reconciler {
    * marked as weft's. Continues past failures and returns them. `removed` rejects if a leftover could not be
    * removed.
    */
-  sync({ repeatEffectsOf = new Set(), interrupted = [] }: SyncOptions = {}): Promise<SyncResult> {
+  sync({
+    acquireFirst,
+    repeatEffectsOf = new Set(),
+    interrupted = [],
+  }: SyncOptions = {}): Promise<SyncResult> {
     return this.#locked(async () => {
+      if (acquireFirst !== undefined) await this.#acquire(acquireFirst);
       await this.#removals.runEffects(await this.#observe(interrupted));
       const tornDown: Applied[] = [];
       // Leftovers are removed first, because they may block new objects.
@@ -270,6 +277,16 @@ export class Reconciler {
 
   #locked<T>(task: () => Promise<T>): Promise<T> {
     return this.#lock.run("host", task);
+  }
+
+  /** Ignores failures, such as a namespace that doesn't exist yet. The rest of the sync retries and reports them. */
+  async #acquire(types: readonly string[]): Promise<void> {
+    const wantedOf = (one: Identity) => this.#desired.get(one);
+    const identities = [...this.#desired.identities()].filter((one) => {
+      const object = wantedOf(one)?.object;
+      return object?.kind === "resource" && types.includes(object.type);
+    });
+    await this.#execute(this.#diff(identities, wantedOf).creations, "continue");
   }
 
   #propose(changes: Changes): Proposal {

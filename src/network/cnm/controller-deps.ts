@@ -28,7 +28,6 @@ import { type ControllerDeps, type ControllerOptions, nativeDriverNames } from "
 import { engineFileHandler } from "./plans/engine-files.ts";
 import { sandboxOwner } from "./plans/owners.ts";
 import { portHandler } from "./plans/ports/port-holder.ts";
-import { resolverTableHandler } from "./plans/resolver/ephemeral-resolver-table.ts";
 import { nameHandlers } from "./plans/resolver/resolver.ts";
 import { lockController, RootPaths } from "./records/root-dir.ts";
 import { schema } from "./records/schema.ts";
@@ -93,7 +92,6 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
           ({ netns, address, port }) => openUdpAndTcp(pathOf(netns), address, port),
           pathOf,
         ),
-        resolverTableHandler(),
         portHandler(hostPorts, proxies),
         engineFileHandler,
       ],

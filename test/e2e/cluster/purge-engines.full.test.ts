@@ -52,6 +52,8 @@ for (const [index, { program, version, add }] of [
       assert.equal(await engine("ps -aq --filter label=weft.task"), "");
       assert.doesNotMatch(await engine("network ls"), /weft|gwbridge/);
       assert.equal(await engine("ps --format '{{.Names}}'"), "mine");
+      const pid = await engine("inspect --format '{{.State.Pid}}' mine");
+      assert.doesNotMatch(await shell(lab, node, `nsenter -t ${pid} -n nft list tables`), /weft/);
       assert.equal(await engine(`run --rm --network none -v ${volume}:/data box cat /data/state`), "clean");
       await engine("restart -t 0 mine stopped");
       await engine("kill mine");

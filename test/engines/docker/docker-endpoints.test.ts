@@ -15,7 +15,7 @@ const gateways = {
 const onlySandbox = ({ controller }: EngineFixture) => controller.sandboxes()[0] ?? assert.fail("no sandbox");
 const interfaceOf = (host: EngineFixture) => onlySandbox(host).endpoints()[0]?.record().join?.ifname;
 const hasResolver = ({ containers }: EngineFixture) =>
-  containers.world.resources.all.some(({ type }) => type === "dns-redirect");
+  containers.world.resources.all.some(({ type }) => type === "dns-listener");
 
 dockerTest(
   "returns an interface, gateways and a MAC address without calling the Docker API",

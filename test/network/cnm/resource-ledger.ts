@@ -6,9 +6,8 @@ import {
 import { announcementType } from "../../../src/network/drivers/index.ts";
 
 const ranks: Readonly<Record<string, number>> = {
-  "dns-listener": resourceRanks.listener,
+  "dns-listener": resourceRanks.dnsListener,
   "host-ports": resourceRanks.listener,
-  "dns-redirect": resourceRanks.view,
   "engine-file": resourceRanks.name,
   "dns-view": resourceRanks.view,
   "dns-forward": resourceRanks.view,
@@ -22,6 +21,8 @@ export class ResourceLedger {
   readonly #acquired = new Map<string, ResourceObject>();
   /** Called before each acquisition. If it throws, the acquisition fails. */
   onAcquire: (object: ResourceObject) => void = () => {};
+  /** Called before each release. */
+  onRelease: (object: ResourceObject) => void = () => {};
 
   get all(): readonly ResourceObject[] {
     return [...this.#acquired.values()];
@@ -52,6 +53,7 @@ export class ResourceLedger {
         this.#acquired.set(key(object), object);
       },
       release: async (object) => {
+        this.onRelease(object);
         if (!this.#acquired.delete(key(object))) throw new Error(`${key(object)} is not acquired`);
         await inner?.release(object);
       },

@@ -18,7 +18,6 @@ import { type ControllerDeps, nativeDriverNames } from "../../../src/network/cnm
 import { withOverrides } from "../../../src/network/cnm/dry-run/with-overrides.ts";
 import { Controller, type ControllerEvent } from "../../../src/network/cnm/index.ts";
 import { portHandler } from "../../../src/network/cnm/plans/ports/port-holder.ts";
-import { resolverTableHandler } from "../../../src/network/cnm/plans/resolver/ephemeral-resolver-table.ts";
 import { nameHandlers } from "../../../src/network/cnm/plans/resolver/resolver.ts";
 import { RootPaths } from "../../../src/network/cnm/records/root-dir.ts";
 import { schema } from "../../../src/network/cnm/records/schema.ts";
@@ -322,7 +321,6 @@ async function openLinux(
     facts,
     handlers: [
       ...nameHandlers(dns, ({ netns, address, port }) => openUdpAndTcp(pathOf(netns), address, port), pathOf),
-      resolverTableHandler(),
       portHandler(hostPorts, proxies),
     ],
     hostPorts,

@@ -39,7 +39,7 @@ export interface Resumed extends SyncResult {
  */
 export async function resume(
   context: RecoveryContext,
-  options: Pick<SyncOptions, "repeatEffectsOf"> = {},
+  options: Omit<SyncOptions, "interrupted"> = {},
 ): Promise<Resumed> {
   const removals = interruptedRemovals(context).filter(({ owners }) =>
     owners.every((owner) => !context.background.has(owner)),

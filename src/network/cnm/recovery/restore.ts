@@ -13,7 +13,7 @@ import { ifIpv6DisabledLater } from "../plans/disabled-ipv6.ts";
 import { firewallPlans } from "../plans/firewall-plan.ts";
 import { endpointOwner, networkOwner, type OwnedPlan, sandboxOwner } from "../plans/owners.ts";
 import { allPlans, Planner, plansFor } from "../plans/planner.ts";
-import { listenerType } from "../plans/resolver/resolver.ts";
+import { listenerType, resolverTypes } from "../plans/resolver/resolver.ts";
 import { abandoned, isConnected, markedConnected } from "../records/endpoint-state.ts";
 import { attachmentsOf } from "../records/lookups.ts";
 import type { SandboxRecord } from "../records/records.ts";
@@ -50,6 +50,7 @@ export async function restore(context: RecoveryContext, allocator: BuiltinAlloca
   // Plan everything, apply the differences to the kernel, and finish the removals.
   stageAll(context);
   const { failures } = await resume(context, {
+    acquireFirst: resolverTypes, // running containers are waiting for DNS
     repeatEffectsOf: new Set(unfinishedCreations(context).keys()),
   });
   const failed = new Set<string>();

@@ -75,7 +75,7 @@ export const lifecycleTests: DockerTests = {
     await two.ok("engine", "rm", "podman");
   },
 
-  async "containers resolve external names via the host's loopback DNS server, even while weft is down"(
+  async "containers resolve external names via the host's loopback DNS server, and never get NXDOMAIN while weft is down"(
     fixture,
   ) {
     const { lab, nodes, sh, eventually, createNetwork } = fixture;
@@ -99,11 +99,16 @@ export const lifecycleTests: DockerTests = {
       await assert.rejects(sh("docker run --rm --network inner box nslookup -type=a www.example.com"));
 
     await lab.ok("kill", one.name);
-    await resolveOutside();
-    assert.match(await sh(lookUp("plain", "open.")), /Address: 10\.66\.0\./);
+    await assert.rejects(sh(`${lookUp("plain", "local.")} >&2`), /timed out/);
     await lab.ok("start", one.name);
     await eventually(lookUp("plain", "local."), /Address: 10\.66\.0\./);
     await resolveOutside();
+
+    // Docker's resolver takes over again when a container leaves its last weft network.
+    await sh(
+      "docker network create own; docker network connect own plain; docker network disconnect app plain",
+    );
+    assert.match(await sh(lookUp("plain", "www.example.com")), /192\.0\.2\.80/);
   },
 
   async "containers survive a Docker restart with live-restore"({

@@ -114,7 +114,7 @@ for (const driver of ["bridge", "macvlan"])
       await step(false);
       engine.createNetns();
       await step(false);
-      assert.equal(tables(), "table ip weft-resolver");
+      assert.equal(tables(), "table ip weft");
       engine.takeLink(endpoint);
       await step(false);
       box.exec("ip", "link", "set", "eth0", "up");
@@ -126,11 +126,11 @@ for (const driver of ["bridge", "macvlan"])
       assert.equal(box.exec("ip", "-4", "route", "show", "default"), "");
 
       await world.controller.close();
-      assert.equal(tables(), "");
+      assert.equal(tables(), "table ip weft"); // or Docker's resolver would deny weft's names
       sandbox = (await world.open()).sandbox("web");
       endpoint = sandbox.endpoints()[0] ?? assert.fail();
       await step(true);
-      assert.equal(tables(), "table ip weft-resolver");
+      assert.equal(tables(), "table ip weft");
       assert.match(box.exec("ip", "-brief", "address", "show", "eth0"), /UP +10\.66\.0\.2/);
 
       await sandbox.releaseInterface(endpoint.id);
@@ -200,10 +200,10 @@ test("installs load balancer rules in stages as Docker creates a container's nam
       return [...new Set(engine.box.exec("nft", "list", "tables").match(/weft-\w+/g))].sort();
     };
     engine.createNetns();
-    assert.deepEqual(await tables(), ["weft-resolver", "weft-services"]);
+    assert.deepEqual(await tables(), ["weft-services"]);
     engine.takeLink(endpoint);
     engine.box.exec("ip", "link", "set", "eth0", "up");
-    assert.deepEqual(await tables(), ["weft-mesh", "weft-resolver", "weft-services"]);
+    assert.deepEqual(await tables(), ["weft-mesh", "weft-services"]);
     assert.deepEqual(world.events, []);
   }));
 
@@ -219,7 +219,7 @@ test("a container can join a network immediately after leaving its last one", ()
     await world.settle();
     assert.deepEqual(
       [engine.box.exec("nft", "list", "tables").trim(), await world.controller.drift()],
-      ["table ip weft-resolver", []],
+      ["table ip weft", []],
     );
   }));
 

@@ -3,6 +3,7 @@ import { hostNetns, type KernelObject } from "../../../../linux/kernel/index.ts"
 import type { OwnerId, ResourceObject, Wanted } from "../../../../linux/reconciler/index.ts";
 import type { PlanView } from "../view.ts";
 import { type ListenerSpec, listenerType, type ViewSpec } from "./resolver.ts";
+import { hostResolverTable } from "./resolver-table.ts";
 
 /** Owner ID of the DNS server that lets host processes resolve container names. */
 export const hostResolverOwner: OwnerId = "host:exposed networks";
@@ -28,7 +29,7 @@ export function hostResolverPlan({ tables }: PlanView): readonly Wanted[] {
     { kind: "resource", type: listenerType, id: host, spec: listener, within: [] },
     { kind: "resource", type: "dns-view", id: host, spec: view, within: [] },
   ];
-  return [...resources, ...linkForResolved()].map((object) => ({ object }));
+  return [...resources, hostResolverTable(), ...linkForResolved()].map((object) => ({ object }));
 }
 
 /**

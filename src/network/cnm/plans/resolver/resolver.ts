@@ -34,7 +34,6 @@ import { natSysctls } from "../nat-sysctls.ts";
 import { fullHostname, searchDomains } from "../sandbox-files.ts";
 import type { PlanView } from "../view.ts";
 import { awaitsEngineNames } from "./engine-names.ts";
-import { ephemeralResolverTable } from "./ephemeral-resolver-table.ts";
 import { resolverNatTable, resolverTable } from "./resolver-table.ts";
 
 /** The object type under which the reconciler tracks a resolver's listening sockets. */
@@ -114,10 +113,9 @@ export function resolverPlan(
   };
   const within = [netnsIdentityOf(netns)]; // shared, so that all objects are replaced together
   const needsNat = sandbox.userNamespace === true || facts.runsInUserNamespace();
-  const table = needsNat ? resolverNatTable(netns, port) : resolverTable(netns, port);
   return [
     { kind: "resource", type: listenerType, id, spec: listener, within },
-    sandbox.handover === true ? ephemeralResolverTable(id, table, within) : table,
+    needsNat ? resolverNatTable(netns, port) : resolverTable(netns, port),
     ...(needsNat ? natSysctls(netns, sandbox) : []),
     { kind: "resource", type: "dns-view", id, spec: view, within },
     { kind: "resource", type: "dns-forward", id, spec: forwarding, within },
@@ -190,6 +188,15 @@ export function published(spec: NameSpec): ResourceObject {
 /** The object type under which the reconciler tracks a sandbox's DNS allowlist. */
 const nameRulesType = "dns-rules";
 
+/** The types of all objects that the resolver needs to answer queries. */
+export const resolverTypes: readonly string[] = [
+  nameRulesType,
+  "dns-view",
+  "dns-forward",
+  "dns-name",
+  listenerType,
+];
+
 interface NameRulesSpec extends NameRules {
   readonly sandbox: Id;
 }
@@ -258,32 +265,33 @@ export function nameHandlers(
     });
     await dns.flush();
   };
+  // A sandbox's listener, view and upstreams are removed together, so whichever is first drops all three.
+  const stop = ({ spec }: ResourceObject) => dns.stop((spec as ViewSpec).sandbox); // all three have this field
   return [
     {
       type: listenerType,
-      rank: resourceRanks.listener,
-      // Safe because the sockets are opened synchronously. Queries wait in the socket buffers until the
-      // worker is ready.
+      rank: resourceRanks.dnsListener,
+      // Queries wait in the socket buffers until the worker is ready.
       concurrent: true,
       acquire: async ({ spec }) => {
         const listener = spec as ListenerSpec; // always built by resolverPlan
         await dns.serve(listener.sandbox, () => openListener(listener));
       },
-      release: async ({ spec }) => dns.stop((spec as ListenerSpec).sandbox), // as above
+      release: stop,
     },
     {
       type: "dns-view",
       rank: resourceRanks.view,
       acquire: setView,
       change: setView,
-      release: async ({ spec }) => dns.view((spec as ViewSpec).sandbox, { networks: [] }), // as above
+      release: stop,
     },
     {
       type: "dns-forward",
       rank: resourceRanks.view,
       acquire: forward,
       change: forward,
-      release: async ({ spec }) => dns.forward((spec as ForwardingSpec).sandbox, { servers: [] }), // as above
+      release: stop,
     },
     {
       type: nameRulesType,
