@@ -30,6 +30,7 @@ import {
 import { splitTable } from "../table-sections.ts";
 import { foreignAcceptRules } from "./accept-rules.ts";
 import { readFile, readSysctl } from "./files.ts";
+import { withoutInherited } from "./inherited-timeouts.ts";
 import { ipsecObjects } from "./ipsec.ts";
 import { isTunnel, type NetnsDump, portObject, specOf } from "./link-specs.ts";
 import type { NetlinkSession } from "./session.ts";
@@ -217,9 +218,10 @@ function tablesOf(session: NetlinkSession, netns: NetnsRef): FoundObject[] {
   const socket = session.netfilter(netns);
   const { definitions, others } = readTables(socket, isOwnTable);
   const found: FoundObject[] = [];
-  for (const { family, ...rest } of definitions) {
+  for (const { family, timeouts, ...rest } of definitions) {
     if (!isNftFamily(family)) continue;
-    const definition = { ...rest, family };
+    const own = timeouts && { timeouts: session.within(netns, () => withoutInherited(timeouts)) };
+    const definition = { ...rest, family, ...own };
     const { table } = definition;
     for (const object of splitTable({ kind: "nft-table", netns, definition }))
       found.push({ object, marked: true });

@@ -22,6 +22,7 @@ export {
   commit,
   tryCommit,
 } from "./commit.ts";
+export { listTcpTimeouts } from "./ct-timeout.ts";
 export type { Verdict } from "./data.ts";
 export { type FieldValue, protocolNumberOf } from "./datatypes.ts";
 export { listAllChains, listChains, listElements, listRules, listSets, listTables } from "./dump.ts";
@@ -48,7 +49,7 @@ export {
 } from "./rule.ts";
 export { destinationPortsOf, ruleEffect, ruleText } from "./rule-text.ts";
 export * from "./rules/index.ts";
-export { addSet, deleteSet, type SetType } from "./set.ts";
+export { addSet, defaultDynamicSize, deleteSet, type SetType } from "./set.ts";
 export { addTable, deleteTable } from "./table.ts";
 export {
   addContents,

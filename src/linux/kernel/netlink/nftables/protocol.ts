@@ -48,6 +48,8 @@ export const messageTypes = {
   NFT_MSG_DELSETELEM: 14,
   NFT_MSG_NEWGEN: 15,
   NFT_MSG_GETGEN: 16,
+  NFT_MSG_NEWOBJ: 18,
+  NFT_MSG_GETOBJ: 19,
 } as const;
 
 export type MessageName = keyof typeof messageTypes;

@@ -140,6 +140,8 @@ function tokensOf(
     case "meta-set":
     case "ct-set":
       return [`${expression.kind.replace("-set", "")} ${expression.key} set …`];
+    case "ct-timeout":
+      return [`ct timeout set ${JSON.stringify(expression.name)}`];
     case "counter":
       return [];
     case "limit": {

@@ -58,6 +58,9 @@ export interface NftSet extends SetName {
   readonly anonymous: boolean;
 }
 
+/** The size that the kernel gives a dynamic set when a rule first inserts into it. */
+export const defaultDynamicSize = 65_535;
+
 /** NFT_SET_* flags. */
 const setFlags = {
   anonymous: 0x1,
@@ -151,8 +154,10 @@ function dataToWire(data: SetType["data"]): Pick<Wire, "dataType" | "dataLength"
 
 function describeKey(type: SetType): Wire["description"] {
   const lengths = hasKeyEnds(type) ? partLengths(type.key).map((length) => ({ length })) : undefined;
-  if (lengths === undefined && type.size === undefined) return undefined;
-  return compact({ size: type.size, concatenation: lengths });
+  // Given a size, the kernel allocates the whole hash table up front. With its default, the table grows on demand.
+  const size = type.dynamic && type.size === defaultDynamicSize ? undefined : type.size;
+  if (lengths === undefined && size === undefined) return undefined;
+  return compact({ size, concatenation: lengths });
 }
 
 function orderOf(fields: readonly FieldType[]): number {

@@ -3,6 +3,7 @@ import { KernelError } from "../../kernel-error.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { addChain, type Chain, type ChainHook, deleteChain } from "./chain.ts";
 import type { Change, CreateOptions } from "./commit.ts";
+import { addTcpTimeouts, listTcpTimeouts, type TcpTimeouts } from "./ct-timeout.ts";
 import { listChains, listElements, listRules, listSets, listTables } from "./dump.ts";
 import { flushSet, sortElements } from "./element.ts";
 import type { Expression } from "./expressions/index.ts";
@@ -32,6 +33,8 @@ export interface TableDefinition extends TableName {
   readonly flags?: readonly TableFlag[];
   readonly sets: Readonly<Record<string, SetType>>;
   readonly chains: Readonly<Record<string, ChainDefinition>>;
+  /** `ct timeout` objects by name. Not supported in a table with `kept` chains. */
+  readonly timeouts?: Readonly<Record<string, TcpTimeouts>>;
 }
 
 /**
@@ -50,6 +53,7 @@ export function addContents(definition: TableDefinition): readonly Change[] {
   const entries = Object.entries(chains);
   return [
     ...Object.entries(definition.sets).flatMap(([set, type]) => addSet({ ...name, set }, type)),
+    ...Object.entries(definition.timeouts ?? {}).map((entry) => addTcpTimeouts(name, ...entry)),
     ...entries.flatMap(([chain, { hook }]) => addChain({ ...name, chain, ...compact({ hook }) })),
     ...entries.flatMap(([chain, { rules }]) => rules.flatMap((rule) => addRule({ ...name, chain }, rule))),
   ];
@@ -94,6 +98,7 @@ function definitionOf(socket: NetlinkSocket, { family, table, flags }: Table): T
   const chains = listChains(socket, name);
   const rules = listRules(socket, name);
   const sets = listSets(socket, name);
+  const timeouts = listTcpTimeouts(socket, name);
   const anonymous = new Map(sets.filter((one) => one.anonymous).map((one) => [one.set, one]));
   const named = sets.filter((one) => !one.anonymous);
   const chainEntries = chains.map(({ chain, hook }): [string, ChainDefinition] => {
@@ -107,6 +112,7 @@ function definitionOf(socket: NetlinkSocket, { family, table, flags }: Table): T
     ...compact({ flags }),
     sets: Object.fromEntries(named.map((one) => [one.set, one.type])),
     chains: Object.fromEntries(chainEntries),
+    ...(timeouts.length > 0 && { timeouts: Object.fromEntries(timeouts) }),
   };
 }
 

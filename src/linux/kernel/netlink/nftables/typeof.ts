@@ -14,6 +14,7 @@ import {
 const headerFields = {
   "tcp sport": [8, 1],
   "tcp dport": [8, 2],
+  "tcp sequence": [8, 3],
   "udp sport": [6, 1],
   "udp dport": [6, 2],
   "ip saddr": [12, 11],

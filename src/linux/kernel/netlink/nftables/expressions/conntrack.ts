@@ -1,7 +1,8 @@
 import { compact } from "../../../../../core/index.ts";
 import { attribute } from "../../attributes.ts";
-import { u8 } from "../../wire.ts";
+import { text, u8 } from "../../wire.ts";
 import { exactly, expressionCodec, type Register, register, required, symbol } from "../codecs.ts";
+import { NFT_OBJECT_CT_TIMEOUT } from "../ct-timeout.ts";
 
 /** Conntrack fields, keyed by nft name (enum nft_ct_keys). */
 export const ctKeys = {
@@ -86,3 +87,17 @@ function directionOf(number: number): CtDirection {
   if (direction === undefined) throw new RangeError(`unknown direction ${number}`);
   return direction;
 }
+
+/** Gives a new connection the timeouts of a `ct timeout` object. */
+export interface CtTimeout {
+  readonly kind: "ct-timeout";
+  readonly name: string;
+}
+
+/** Codec for the NFTA_OBJREF_* attributes. References to other types of objects aren't supported. */
+export const ctTimeoutCodec = expressionCodec(
+  "objref",
+  exactly({ name: attribute(2, text), type: attribute(1, symbol({ "ct-timeout": NFT_OBJECT_CT_TIMEOUT })) }),
+  ({ kind, name }: CtTimeout) => ({ name, type: kind }),
+  (wire): CtTimeout => ({ kind: "ct-timeout", name: required(wire.name, "NFTA_OBJREF_IMM_NAME") }),
+);

@@ -13,7 +13,7 @@ import {
   numgenCodec,
 } from "./arithmetic.ts";
 import { type Compare, compareCodec, type Range, rangeCodec } from "./compare.ts";
-import { type CtLoad, type CtSet, conntrackCodec } from "./conntrack.ts";
+import { type CtLoad, type CtSet, type CtTimeout, conntrackCodec, ctTimeoutCodec } from "./conntrack.ts";
 import { type Dynset, dynsetCodec } from "./dynset.ts";
 import { type MetaLoad, type MetaSet, metaCodec } from "./meta.ts";
 import { type Masquerade, masqueradeCodec, type Nat, natCodec } from "./nat.ts";
@@ -38,6 +38,7 @@ export type Expression =
   | Counter
   | CtLoad
   | CtSet
+  | CtTimeout
   | VerdictExpr
   | Dynset
   | Fib
@@ -67,6 +68,7 @@ const codecs = {
   counter: counterCodec,
   ct: conntrackCodec,
   "ct-set": conntrackCodec,
+  "ct-timeout": ctTimeoutCodec,
   dynset: dynsetCodec,
   fib: fibCodec,
   immediate: immediateCodec,

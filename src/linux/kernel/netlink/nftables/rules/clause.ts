@@ -79,6 +79,11 @@ export function setConnectionMark(value: number | Term): Clause {
   return { clause: "set-ct", key: "mark", value };
 }
 
+/** Gives a new connection the timeouts of a `ct timeout` object in the same table. */
+export function setTimeouts(name: string): Clause {
+  return expressionClause({ kind: "ct-timeout", name });
+}
+
 /** Inserts a key into a dynamic set, like nft's `add|update @set { key inner }`. See {@link Dynset}. */
 export function insert(op: Dynset["op"], set: string, key: Term, inner?: Dynset["inner"]): Clause {
   return { clause: "insert", op, set, key, ...compact({ inner }) };

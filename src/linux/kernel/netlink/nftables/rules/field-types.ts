@@ -58,6 +58,7 @@ export const headerFields = {
   "th dport": field("transport", 2, 2, "inet_service", anyTransport),
   "tcp sport": field("transport", 0, 2, "inet_service", tcp),
   "tcp dport": field("transport", 2, 2, "inet_service", tcp),
+  "tcp sequence": field("transport", 4, 4, { integer: 32 }, tcp),
   "tcp flags": field("transport", 13, 1, "tcp_flag", tcp),
   "udp sport": field("transport", 0, 2, "inet_service", udp),
   "udp dport": field("transport", 2, 2, "inet_service", udp),
