@@ -3,7 +3,7 @@ import { medianRatio, quantile } from "../measure.ts";
 /** One benchmark result. `beside` is the median of the baseline, if one was measured. */
 export interface ServiceFigure {
   readonly work: string;
-  readonly unit: "s" | "ms" | "µs" | "MB";
+  readonly unit: "s" | "ms" | "µs" | "MB" | "%";
   readonly median: number;
   readonly beside?: number;
   /** Median ratio to the baseline, computed per round because machine load varies between rounds. */

@@ -11,17 +11,25 @@ import { figureOf, type ServiceFigure } from "./figure.ts";
 const [intervalMs, timeoutMs] = [25, 900];
 /** The service counts as recovered once no request has failed for this long. */
 const quietMs = 3000;
+/** A connection should get through in time for TCP's second retransmission, at 2 s, to be answered. */
+const promptMs = 2500;
 const limitMs = 60_000;
 
-/** Recovery times, in seconds since the partition. */
+const paths = ["VIP", "mesh"] as const;
+type Path = (typeof paths)[number];
+
+/** Recovery times are in seconds since the partition. */
 interface Recovery {
   readonly lastFailure: number;
   readonly replaced: number;
+  /** Of the connections opened before the failure was detected, the percentage that took under {@link promptMs}. */
+  readonly prompt: Readonly<Record<Path, number>>;
 }
 
 /**
  * Measures how fast a three-replica service recovers when one node is partitioned, as seen by a client
- * polling the published port. Each run uses a fresh lab.
+ * polling the published port, and how many connections get through in the meantime. To the other nodes, the
+ * partition looks like a power failure. Each run uses a fresh lab.
  */
 export async function nodeDeathFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   const runs: Recovery[] = [];
@@ -45,6 +53,13 @@ export async function nodeDeathFigures(rounds: number): Promise<readonly Service
       "s",
       runs.map(({ replaced }) => replaced),
     ),
+    ...paths.map((path) =>
+      figureOf(
+        `node failure: ${path} connections done in ${promptMs / 1000} s, before detection`,
+        "%",
+        runs.map(({ prompt }) => prompt[path]),
+      ),
+    ),
   ];
 }
 
@@ -53,10 +68,18 @@ async function partitionNode(lab: TestLab): Promise<Recovery> {
   if (one === undefined || two === undefined) throw new Error("the lab has too few nodes");
   for (const { name } of lab.nodes) makeBusyboxRoot(join(lab.dir, "nodes", name));
   const command = [..."--rootfs /var/lib/rootfs nc -ll -p 80 -e sh -c".split(" "), "read x; hostname"];
-  await one.ok("service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", ...command);
+  await one.ok("network", "create", "--driver", "overlay", "--attachable", "app");
+  await one.ok(..."service create --name web --network app --replicas 3 -p 8080:80".split(" "), ...command);
+  const client = await one.run("client", "--network", "app");
+  const vip = (await one.ok("exec", "client", "nslookup", "-type=a", "web.")).match(/Address: (\S+)$/)?.[1];
+  if (vip === undefined) throw new Error("the service's name did not resolve");
   const outside = namedNetns("outside", join(lab.dir, "run/netns/switch"));
   const request = ({ ipv4 }: TestNode) =>
     ask(outside, { address: ipv4, port: 8080, timeoutMs }).catch(() => undefined);
+  const clients = {
+    VIP: { from: namedNetns("client", client.netns), address: vip, port: 80 },
+    mesh: { from: outside, address: one.ipv4, port: 8080 },
+  };
   const tasks = new Set<string>();
   for (const node of [one, two]) {
     tasks.clear();
@@ -71,6 +94,7 @@ async function partitionNode(lab: TestLab): Promise<Recovery> {
   const now = () => performance.now() - start;
   for (const { name } of [one, two]) await lab.ok("cut", name, "node3");
   const requests: Promise<void>[] = [];
+  const attempts: Promise<Attempt>[] = [];
   let lastFailure = 0;
   let replaced: number | undefined;
   while (replaced === undefined || now() < lastFailure + quietMs) {
@@ -82,8 +106,34 @@ async function partitionNode(lab: TestLab): Promise<Recovery> {
         else if (!tasks.has(task)) replaced ??= now();
       }),
     );
+    for (const path of paths) {
+      const { from, ...target } = clients[path];
+      const reply = ask(from, { ...target, timeoutMs: promptMs });
+      attempts.push(
+        reply
+          .then(
+            () => true,
+            () => false,
+          )
+          .then((isPrompt) => ({ path, sent, isPrompt })),
+      );
+    }
     await delay(intervalMs);
   }
   await Promise.all(requests);
-  return { lastFailure: lastFailure / 1000, replaced: replaced / 1000 };
+  // The polling client gives up before it retransmits, so its last failure marks the detection.
+  const early = (await Promise.all(attempts)).filter(({ sent }) => sent <= lastFailure);
+  const prompt = { VIP: promptPercent(early, "VIP"), mesh: promptPercent(early, "mesh") };
+  return { lastFailure: lastFailure / 1000, replaced: replaced / 1000, prompt };
+}
+
+interface Attempt {
+  readonly path: Path;
+  readonly sent: number;
+  readonly isPrompt: boolean;
+}
+
+function promptPercent(attempts: readonly Attempt[], path: Path): number {
+  const own = attempts.filter((one) => one.path === path);
+  return (100 * own.filter(({ isPrompt }) => isPrompt).length) / own.length;
 }
