@@ -31,8 +31,8 @@ test("kernel probes cover every table that the network layer defines, even under
     .flatMap(
       (file) => readFileSync(join(dir, file), "utf8").match(/kind: "nft-table"|tableSection\(/g) ?? [],
     );
-  // One expression in the source creates all of the load balancer's tables.
-  const expected = defined.length - 1 + balancerTables.length;
+  // One expression in the source creates all of the load balancer's tables, with and without SYN retries.
+  const expected = defined.length - 1 + 2 * balancerTables.length;
   assert.equal(
     new Set(tablesIn(networkRuleSets)).size,
     expected,

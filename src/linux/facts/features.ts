@@ -76,6 +76,13 @@ const catalog = {
     neededFor: "clusters, service VIPs and the routing mesh",
     ...fromModule("nft_numgen", "NFT_NUMGEN", "NFT_HASH", "NF_TABLES_IPV6"),
   },
+  "nftables timeout": {
+    importance: "optional",
+    neededFor: "retrying a new connection on another task while a failed node is still undetected",
+    module: "nft_ct",
+    advice: "Use a kernel with CONFIG_NF_CONNTRACK_TIMEOUT and, before Linux 6.2, CONFIG_NFT_OBJREF",
+    needsReboot: true,
+  },
   "nftables egress": {
     importance: "major",
     neededFor:

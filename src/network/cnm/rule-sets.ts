@@ -16,6 +16,7 @@ import {
   planInboundOnlyIpv6,
   planMeshReplies,
   planMeshSourceNat,
+  withSynRetry,
 } from "../load-balancer/index.ts";
 import { guardNetwork, policySection } from "../policy-rules/index.ts";
 import { takenPortsTable } from "./plans/ports/taken-ports.ts";
@@ -26,6 +27,9 @@ const link = "lo";
 const port = 4789;
 const subnet = parsePrefix("192.0.2.0/24");
 const address = parseAddress("192.0.2.1");
+const balancers = balancerTables.map(
+  (definition) => ({ kind: "nft-table", netns: hostNetns, definition }) as const,
+);
 
 /** Every nftables table in the network layer, grouped by the feature that a host loses if it can't be loaded. */
 export const networkRuleSets: RuleSets = {
@@ -44,11 +48,8 @@ export const networkRuleSets: RuleSets = {
     ...closedNetworkObjects(link, link),
     ...floodLimitObjects(link),
   ],
-  "nftables VIP": () => [
-    ...balancerTables.map((definition) => ({ kind: "nft-table", netns: hostNetns, definition }) as const),
-    ...planMeshSourceNat([address]),
-    planInboundOnlyIpv6(hostNetns, link),
-  ],
+  "nftables VIP": () => [...balancers, ...planMeshSourceNat([address]), planInboundOnlyIpv6(hostNetns, link)],
+  "nftables timeout": () => balancers.map(withSynRetry),
   "nftables egress": () => planMeshReplies(hostNetns, link),
   "nftables policy": () => [hostTable, policySection, ...guardNetwork([])],
   ESP: () => encryptionObjects({ link, port }),

@@ -6,6 +6,7 @@ export { addressForProxy, hasMeshPorts } from "./mesh-ports.ts";
 export { planInboundOnlyIpv6, planMeshReplies } from "./mesh-replies.ts";
 export { planMeshSourceNat } from "./mesh-source-nat.ts";
 export { assignSlots, planExposedVip, planMeshPort, planPinnedVip, planVip, type VipSlots } from "./plan.ts";
+export { withSynRetry } from "./syn-retry.ts";
 export { balancerTables } from "./tables.ts";
 export {
   Backend,

@@ -19,6 +19,7 @@ const commands: Readonly<Record<FeatureName, readonly string[]>> = {
   "nftables DNS": ["nft", "table ip t { chain c { type nat hook output priority 0; dnat to 127.0.0.11; }; }"],
   "nftables overlay": ["nft", "table bridge t { chain flood { limit rate 1/second; }; }"],
   "nftables VIP": ["nft", "table ip t { chain slot { numgen inc mod 2 0; jhash ip saddr mod 2 0; }; }"],
+  "nftables timeout": ["nft", "table ip t { ct timeout early { protocol tcp; policy = { syn_sent: 1 }; }; }"],
   "nftables policy": ["nft", "table inet t { chain zones { ct zone 1; }; }"],
   "nftables trace": ["nft", "table inet t { chain traced { limit rate 1/second meta nftrace set 1; }; }"],
   br_netfilter: ["ls", "/proc/sys/net/bridge"],

@@ -9,7 +9,7 @@ import { guardPort } from "../../../src/network/policy-rules/source-guard.ts";
 import { onLinux } from "../../linux/kernel/native/on-linux.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 
-needsKernel("nftables bridge");
+needsKernel("nftables bridge", "nftables timeout");
 
 const inContainers = ["nftables DNS", "nftables egress"];
 const onHost = Object.entries(networkRuleSets).flatMap(([feature, plan]) =>

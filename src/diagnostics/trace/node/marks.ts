@@ -134,3 +134,20 @@ export function markTable(
     chains: { [markChain]: { rules: marking }, ...Object.fromEntries(chains) },
   };
 }
+
+/**
+ * Returns a table that gives probes the usual conntrack timeouts. A load balancer would otherwise send a probe's
+ * retransmission to another task, which would hide the failure. See network/load-balancer/syn-retry.ts.
+ */
+export function usualTimeoutsTable(table: string, round: ProbeRound): nftables.TableDefinition {
+  const probes = marksFor(round, "inet").filter(({ layer }) => layer === "inner");
+  const lists = probes.map(({ clauses }) => [...clauses, nftables.setTimeouts("usual")]);
+  // Set them before and after the load balancer, because the kernel version decides whether the first or last wins.
+  const chains = (["prerouting", "output"] as const).flatMap((hook) =>
+    [-1, 1].map((offset) => [
+      `${hook} ${offset}`,
+      nftables.filterChain("inet", hook, nftables.priorities.dstnat + offset, lists),
+    ]),
+  );
+  return { family: "inet", table, sets: {}, timeouts: { usual: {} }, chains: Object.fromEntries(chains) };
+}

@@ -16,7 +16,7 @@ import {
 import type { TunnelPorts } from "../../../network/drivers/index.ts";
 import type { RuleMatch, TraceEvent } from "../evidence.ts";
 import type { ProbeRound } from "../rpcs.ts";
-import { type Mark, markChain, marksFor, markTable } from "./marks.ts";
+import { type Mark, markChain, marksFor, markTable, usualTimeoutsTable } from "./marks.ts";
 import { ownerOfDrop } from "./rule-owner.ts";
 import { traceEventsOf } from "./trace-events.ts";
 
@@ -50,6 +50,8 @@ export class NamespaceTracer {
         );
       const devices = filteredDevices(this.#socket);
       add("inet");
+      if (round.protocol === "tcp" && nftables.listTcpTimeouts(this.#socket).length > 0)
+        this.#tables.add(usualTimeoutsTable(`${this.#table}-timeouts`, round));
       if (host !== undefined) add("bridge");
       if (devices.length > 0) add("netdev", devices);
       this.#events = inNetnsAt(netns, () =>

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { type Id, KeyedBatches, macFromIpv4, parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
-import { KernelError, meshTableName } from "../../../../src/linux/kernel/index.ts";
+import { KernelError, meshTableName, serviceTableName } from "../../../../src/linux/kernel/index.ts";
 import { overlayOption } from "../../../../src/network/drivers/index.ts";
 import { Policy } from "../../../../src/network/policy-rules/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
@@ -75,6 +75,24 @@ for (const [situation, hasHook, userNamespace, needsSourceNat] of [
       await endpoint.setBackend(backend);
       assert.equal(endpoint.record().join?.backend?.needsSourceNat, needsSourceNat);
       assert.deepEqual(meshObjects(world), needsSourceNat ? [] : ["inet", "netdev"]);
+    }));
+
+for (const hasTimeouts of [true, false])
+  test(`load balancers ${hasTimeouts ? "use" : "work without"} the kernel's per-connection timeouts`, () =>
+    withPublishedService(async (world, network) => {
+      mock.method(world.bare.facts, "missingFeature", (name: string) =>
+        name === "nftables timeout" && !hasTimeouts ? { name } : undefined,
+      );
+      await world.restart();
+      await (await taskOn(world, network)).setBackend(backend);
+      const tables = world.fakeKernel
+        .all()
+        .flatMap(({ object }) => (object.kind === "nft-table" ? object.definition : []))
+        .filter(({ table }) => table === serviceTableName);
+      assert.deepEqual(
+        tables.map(({ timeouts }) => timeouts !== undefined),
+        [hasTimeouts, hasTimeouts], // the mesh and the VIP
+      );
     }));
 
 test("applies source NAT only to the remote tasks that ask for it", () =>

@@ -12,6 +12,7 @@ import {
   planPinnedVip,
   planVip,
   type VirtualService,
+  withSynRetry,
 } from "../../../load-balancer/index.ts";
 import { type ConnectedEndpoint, isConnected } from "../../records/endpoint-state.ts";
 import { awaitsNetns, networkOf } from "../../records/lookups.ts";
@@ -55,7 +56,16 @@ export function servicePlan(
   );
   const mesh = meshPlan(view, service, meshTargets(view, parts, backendsOf, service.balance));
   const own = backendsOf(service);
-  return [...namesPlan(service, own), ...selfPlan(service, own), ...exposedVips(view, service, own), ...mesh];
+  const balancing = withRetries(view, [...exposedVips(view, service, own), ...mesh]);
+  return [...namesPlan(service, own), ...selfPlan(service, own), ...balancing];
+}
+
+/** Makes a plan's load balancers retry unanswered SYNs on another task, if the kernel can. */
+function withRetries({ facts }: PlanView, plan: readonly Wanted[]): readonly Wanted[] {
+  if (plan.length === 0 || facts.missingFeature("nftables timeout") !== undefined) return plan;
+  return plan.map((one) =>
+    one.object.kind === "nft-table" ? { ...one, object: withSynRetry(one.object) } : one,
+  );
 }
 
 /** Returns the records through which a service publishes ports, one per network. */
@@ -223,12 +233,13 @@ function selfPlan(
 
 /** Plans a service's load-balancing rules in the sandbox of an endpoint on its network. */
 export function clientPlan(
-  { tables, paths }: PlanView,
+  view: PlanView,
   { join }: ConnectedEndpoint,
   service: HostServiceRecord,
   targets: readonly BalancerTarget[],
   slots: ServiceSlots,
 ): readonly Wanted[] {
+  const { tables, paths } = view;
   const { id, vips } = service;
   const sandbox = tables.sandboxes.get(join.sandbox);
   if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
@@ -250,7 +261,8 @@ export function clientPlan(
     ...natSysctls(netns, sandbox),
     ...(routesReplies ? planMeshReplies(netns, join.ifname) : []),
   ];
-  return objects
+  const plan = objects
     .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins
     .map((object) => ({ object }));
+  return withRetries(view, plan);
 }
