@@ -34,7 +34,7 @@ suite("a sandbox's /etc/hosts, /etc/resolv.conf and /etc/hostname", () => {
       assert.deepEqual(resolvConf.slice(1), [
         "nameserver 127.0.0.11",
         "search example.test",
-        "options ndots:0",
+        "options attempts:4 ndots:0",
       ]);
       assert.equal(await host.output(sandbox, "cat", "/etc/hostname"), "box1\n");
       assert.equal(await host.output(sandbox, "busybox", "hostname"), "box1\n");

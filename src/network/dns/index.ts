@@ -2,6 +2,7 @@
 // Start with restarting-resolver.ts.
 // May import: linux/kernel, core.
 
+export { withRetryOption } from "./client-options.ts";
 export type { DnsStats } from "./dns-host.ts";
 export { querySourceAddress, type UpstreamServer } from "./forward/upstream-server.ts";
 export { nameKey } from "./name.ts";

@@ -6,6 +6,7 @@ import type { Mount, TaskContainer } from "../../api/index.ts";
 import { engineImageName, shippedIdOf } from "../../containers/images/index.ts";
 import { supportedLimits } from "../../containers/runtime/index.ts";
 import { imageLabel, type OutputChunk } from "../../core/index.ts";
+import { withRetryOption } from "../../network/dns/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { TaskLogLine } from "./executor.ts";
 
@@ -80,7 +81,8 @@ export function containerConfig({ container, ports }: FilledTask) {
     ExposedPorts: Object.fromEntries(Object.keys(PortBindings).map((key) => [key, {}])),
     Volumes: Object.fromEntries(Mounts.filter(isAnonymous).map(({ Target }) => [Target, {}])),
     HostConfig: {
-      ...{ Dns, DnsSearch, DnsOptions, ExtraHosts, Sysctls },
+      ...{ Dns, DnsSearch, ExtraHosts, Sysctls },
+      DnsOptions: Networks.length > 0 ? withRetryOption(DnsOptions) : DnsOptions,
       ...{ ReadonlyRootfs, CapAdd, CapDrop, Privileged, SecurityOpt, Init },
       ...(GroupAdd && { GroupAdd }),
       ...supportedLimits({ Memory, NanoCpus, PidsLimit }).limits,

@@ -13,12 +13,12 @@ needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
 
-/** How each kind of container starts. With NET_ADMIN, queries reach the resolver through NAT. */
+/** How each kind of container starts. With NET_ADMIN, queries reach the resolver through NAT. weft sets the DNS option for tasks. */
 const kinds = [
   { kind: "weft", cli: "weft", args: "--rootfs /var/lib/rootfs" },
   { kind: "nat", cli: "weft", args: "--cap-add NET_ADMIN --rootfs /var/lib/rootfs" },
-  { kind: "docker", cli: "docker", args: "box" },
-  { kind: "podman", cli: "podman", args: "box" },
+  { kind: "docker", cli: "docker", args: "--dns-option attempts:4 box" },
+  { kind: "podman", cli: "podman", args: "--dns-option attempts:4 box" },
 ];
 
 clusterTest("no lookup fails while the daemon restarts or crashes", async ({ lab, nodes }) => {
@@ -51,8 +51,8 @@ clusterTest("no lookup fails while the daemon restarts or crashes", async ({ lab
     for (const stop of ["kill", "weft down", "kill", "weft down"]) {
       const pid = (await worker.client.info()).Pid;
       const down = stop === "kill" ? `kill -9 ${pid}; while [ -e /proc/${pid} ]; do sleep 0.01; done` : stop;
-      // musl tolerates an outage of 2.5 s, so don't let other tests slow the restart down.
-      await sh(`${down}; nice -n -15 weft up`);
+      // musl tolerates an outage of 3.75 s, so don't let other tests slow the restart down.
+      await sh(`${down}; sleep 2; nice -n -15 weft up`);
       // Don't let a retransmission run into the next outage.
       const before = await attempts();
       await until("the delayed lookups are done", async () => (await attempts()) > before + 150);

@@ -1,5 +1,6 @@
 import { addressPart, isLoopback, localSearchDomain, resolverAddress } from "../../../core/index.ts";
 import { type NameServer, ndotsOf, parseResolvConf } from "../../../linux/facts/index.ts";
+import { withRetryOption } from "../../dns/index.ts";
 import type { EndpointAttachment } from "../records/lookups.ts";
 import type { SandboxRecord } from "../records/records.ts";
 import { activeAddresses } from "./disabled-ipv6.ts";
@@ -50,7 +51,7 @@ export function hostnameFile({ hostname }: SandboxRecord): string {
 export function resolvConfFile(sandbox: SandboxRecord, names: boolean): string {
   const host = parseResolvConf(sandbox.hostResolvConf);
   const domains = searchDomains(sandbox);
-  const options = resolverOptions(sandbox);
+  const options = names ? withRetryOption(resolverOptions(sandbox)) : resolverOptions(sandbox);
   const servers = names ? [resolverAddress] : directServers(sandbox, host.nameservers);
   // ndots:0 makes clients try a single-label name as is before appending search domains.
   const ndots = names && ndotsOf(options) === undefined ? ["ndots:0"] : [];

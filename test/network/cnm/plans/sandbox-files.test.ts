@@ -71,7 +71,7 @@ const cases: readonly (readonly [string, Parameters<typeof sandboxRecord>[1], bo
     "the embedded resolver when name resolution is enabled",
     {},
     true,
-    "nameserver 127.0.0.11\nsearch weft-search.internal a b\noptions ndots:3 edns0\n",
+    "nameserver 127.0.0.11\nsearch weft-search.internal a b\noptions ndots:3 edns0 attempts:4\n",
   ],
   [
     "the host's loopback nameservers when using host networking",
@@ -89,13 +89,19 @@ const cases: readonly (readonly [string, Parameters<typeof sandboxRecord>[1], bo
     "no search list if the user sets a dot",
     { dnsSearch: ["."] },
     true,
-    "nameserver 127.0.0.11\noptions ndots:3 edns0\n",
+    "nameserver 127.0.0.11\noptions ndots:3 edns0 attempts:4\n",
   ],
   [
     "ndots:0 if neither the user nor the host sets it",
     { dnsOptions: ["rotate"] },
     true,
-    "nameserver 127.0.0.11\nsearch a b\noptions rotate ndots:0\n",
+    "nameserver 127.0.0.11\nsearch a b\noptions rotate attempts:4 ndots:0\n",
+  ],
+  [
+    "no more attempts than the user sets",
+    { dnsOptions: ["attempts:1"] },
+    true,
+    "nameserver 127.0.0.11\nsearch a b\noptions attempts:1 ndots:0\n",
   ],
 ];
 
