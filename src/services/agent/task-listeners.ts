@@ -75,9 +75,10 @@ export function checkAwaitedPorts(
   }
   const [address] = container.endpoints().flatMap((endpoint) => endpoint.record().addresses);
   const why = address && whyNotListening(listenersOf("tcp", []) ?? [], addressPart(address.address), first);
+  const advice = task.spec.proxyPorts?.length ? "change its port label" : "expose the new port";
   return {
     open: "none",
-    Message: `container ${why ?? `is not listening on ${first}`}. If that is intended, expose the new port or add a health check`,
+    Message: `container ${why ?? `is not listening on ${first}`}. If it has moved, ${advice}`,
   };
 }
 

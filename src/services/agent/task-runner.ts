@@ -93,6 +93,7 @@ const drainMs = 2000;
 /** Polling interval and timeout for a starting task's networks and ports to become ready. */
 const startPollMs = 100;
 const readyTimeoutMs = 30_000;
+const slowStartAdvice = `If it needs more than ${readyTimeoutMs / 1000}s to start, add a health check`;
 /** How long a one-off task waits for its client. */
 const attachTimeoutMs = 60_000;
 /** How often to check a task's ports. Checks are more frequent while any port has no listener. */
@@ -354,7 +355,7 @@ async function untilListening(
     }
     if (isReady || (isLate && !isRequired)) return;
     const Message = published.Message || awaited.Message;
-    if (isLate) report({ State: "starting", Message, IsUnreachable: true });
+    if (isLate) report({ State: "starting", Message: `${Message}. ${slowStartAdvice}`, IsUnreachable: true });
     else if (!published.noListeners && waitedMs >= listenerPollMs.missing)
       report({ State: "starting", Message: published.Message });
     // Poll less often for servers that are slow to start.

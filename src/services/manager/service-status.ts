@@ -170,7 +170,8 @@ function statusOfService(
       ...new Set(running.flatMap(({ status }) => status.warnings ?? [])),
       ...(keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : []),
     ],
-    crowding: isIdle ? crowdingOf(service, running, index, nodes) : undefined,
+    crowding:
+      isIdle && service.update?.state !== "paused" ? crowdingOf(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isIdle
         ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]

@@ -47,11 +47,11 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     version === taskVersion && serviceVersion >= update.since;
   const slots = board.tasksBySlot(service.id);
 
-  // With restart condition `any`, the task should keep running, so exit code 0 is a failure too.
+  // Exit code 0 is a failure too if the task should keep running, or if it was to take over a port and never did.
+  const mustStayUp = ({ spec: { mustListen }, status }: TaskRecord) =>
+    spec.Restart.Condition === "any" || (mustListen !== undefined && status.runningSince === undefined);
   const isFailure = (task: TaskRecord) =>
-    hasFailed(task) ||
-    isStuck(task) ||
-    (task.status.state === "complete" && spec.Restart.Condition === "any");
+    hasFailed(task) || isStuck(task) || (task.status.state === "complete" && mustStayUp(task));
   const failures = slots.flatMap((tasks) => tasks.filter((task) => isNew(task) && isFailure(task)));
   // Restart the monitor period on a new leader, since failures may have gone unreported.
   const monitoredUntil = ({ status }: TaskRecord) => board.deadline(status.runningSince, Monitor * 1000);
@@ -162,11 +162,11 @@ function dueFirst(board: TaskBoard, outdated: readonly TaskRecord[], isBusy: boo
   );
 }
 
-/** When an update pauses, keeps the old tasks and cancels new ones that haven't started or have exited. */
+/** When an update pauses, keeps the old tasks and cancels new ones that haven't started, have exited or don't listen. */
 export function cancelPausedStep(slot: ServiceSlot): void {
   const { update, taskVersion } = slot.service;
   if (update?.state !== "paused") return;
   const [old, task] = [slot.wanted.at(-2), slot.wanted.at(-1)];
   if (old === undefined || old.spec.version === taskVersion || task?.spec.version !== taskVersion) return;
-  if (task.node === undefined || task.spec.isHeld || hasEnded(task)) slot.stop(task);
+  if (task.node === undefined || task.spec.isHeld || hasEnded(task) || isStuck(task)) slot.stop(task);
 }

@@ -45,7 +45,7 @@ test("sends no traffic to a task until the task listens on a required port", asy
   fixture.listeners = listening("127.0.0.1");
   assert.deepEqual(await fixture.after(100_000), [
     `2000 starting: ${onLoopback}`,
-    `30000 starting, unreachable: ${onLoopback}`,
+    `30000 starting, unreachable: ${onLoopback}. If it needs more than 30s to start, add a health check`,
   ]);
   fixture.listeners = listening("0.0.0.0");
   assert.deepEqual(await fixture.after(10_000), ["102000 weight 1", "102000 running"]);

@@ -61,7 +61,7 @@ test("a new task that listens on none of its predecessor's ports fails the updat
   const fixture = await starting(replacing, exposing("80"));
   fixture.listeners = listening([3000]);
   assert.deepEqual(await fixture.after(100_000), [
-    "30000 starting, unreachable: container listens on 3000, not on 80. If that is intended, expose the new port or add a health check",
+    "30000 starting, unreachable: container listens on 3000, not on 80. If it has moved, expose the new port. If it needs more than 30s to start, add a health check",
   ]);
 });
 

@@ -36,7 +36,7 @@ export class ServiceWorld {
   listenFault: (task: FilledTask) => string = () => "";
   /** What each task reports along with the state `running`. */
   details: Partial<TaskReport> = {};
-  faultState: "failed" | "rejected" = "failed";
+  faultState: "failed" | "rejected" | "complete" = "failed";
   onStep = () => {};
   now = 1_800_000_000_000;
   /** How far the manager's wall clock is ahead of `now`, in ms. */

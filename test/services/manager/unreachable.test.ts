@@ -31,7 +31,7 @@ for (const [Update, state, commands] of [
     const { update } = statusOf(world);
     assert.deepEqual([update?.state, commandsOf(world)], [state, commands]);
     assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${listenError}$`));
-    if (state === "paused")
+    if (state === "paused" && Update.Order === "stop-first")
       assert.match(statusOf(world).problems.join(), /is not running: it listens on 3000/);
     await world.put(version("mended"));
     await world.run(60_000);

@@ -209,3 +209,22 @@ test("a rollback stops first if the update does", async () => {
   await world.run(30_000);
   assert.deepEqual([isDown, commandsOf(world)], [true, ["old"]]);
 });
+
+test("an old task is restarted while an update whose task never listened is paused", async () => {
+  const world = await running(published);
+  world.listenFault = ({ container }) => (container.Command.Args[0] === "deaf" ? "listens on 81" : "");
+  await deploy(world, version("deaf", published));
+  await world.run(10_000);
+  await world.fail(world.running[0] ?? assert.fail());
+  await world.run(20_000);
+  assert.deepEqual([world.services.all()[0]?.update?.state, commandsOf(world)], ["paused", ["old"]]);
+});
+
+test("a server that exits with code 0 before it listens fails the update under any restart policy", async () => {
+  const fields: Fields = { ...published, Restart: { Condition: "on-failure" } };
+  const world = await running(fields);
+  world.faultState = "complete";
+  await deploy(world, version("bad", fields));
+  await world.run(20_000);
+  assert.deepEqual([world.services.all()[0]?.update?.state, commandsOf(world)], ["paused", ["old"]]);
+});
