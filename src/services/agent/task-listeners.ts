@@ -50,7 +50,10 @@ export function checkListeners(
     Listeners: {
       checked: digestOf(published),
       closed: closed.slice(0, maxListedPorts),
-      ...compact({ served: listed(served), open: listed(published.length > 0 ? stable : []) }),
+      ...compact({
+        served: listed(served),
+        open: listed(published.length > 0 || task.spec.proxyPorts ? stable : []),
+      }),
     },
     Message: why === "" ? "" : `container ${why}`,
   };

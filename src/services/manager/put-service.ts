@@ -107,7 +107,7 @@ export function putService(
       ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : withNewSpec(previous, spec, now);
   const tasks = deps.index.tasksOf(service.id);
-  checkTargetPorts(service, previous?.spec.Ports ?? [], tasks);
+  if (previous !== undefined) checkTargetPorts(service, previous, tasks);
   if (previous !== undefined) releaseStaticIps(transaction, previous, spec, deps.chosenAddresses);
   putVirtuals(
     transaction,

@@ -1,10 +1,11 @@
 // Keeps a change of a service's target ports from taking it offline.
 
-import type { ServicePort } from "../../api/index.ts";
+import type { ServiceSpec } from "../../api/index.ts";
 import { WeftError } from "../../core/index.ts";
 import { type MeshPort, targetPortOf, type VirtualService } from "../../network/load-balancer/index.ts";
 import { firstEphemeralPort, maxListedPorts } from "../model/protocol.ts";
 import { hasEnded, type ServiceRecord, type TaskRecord } from "../model/records.ts";
+import { proxyPortsOf } from "../model/served-ports.ts";
 import { meshPorts } from "../scheduler/allocate-ports.ts";
 
 /**
@@ -37,7 +38,7 @@ export function meshPortsWithOldTargets(
  */
 export function checkTargetPorts(
   { spec, taskVersion }: ServiceRecord,
-  before: readonly ServicePort[],
+  before: ServiceRecord,
   tasks: readonly TaskRecord[],
 ): void {
   const running = tasks.filter(
@@ -45,19 +46,33 @@ export function checkTargetPorts(
   );
   const open = [...new Set(running.flatMap(({ status }) => status.listeners?.open ?? []))];
   if (open.length >= maxListedPorts) return; // the list may be incomplete
-  const without = (ports: readonly ServicePort[], others: readonly ServicePort[]) =>
-    ports.filter(
-      ({ Protocol, Published, Target }) =>
-        Protocol === "tcp" &&
-        !others.some((other) => other.Published === Published && other.Target === Target),
-    );
-  const lost = without(before, spec.Ports).find(({ Target }) => open.includes(Target));
-  const closed = without(spec.Ports, before).find(
-    ({ Target }) => Target < firstEphemeralPort && !open.includes(Target),
+  // After a failed update, the running tasks still use the ports of the version before it.
+  const current = before.taskVersion === taskVersion ? before.spec : (before.previous ?? before).spec;
+  const without = (routes: readonly Route[], others: readonly Route[]) =>
+    routes.filter(({ name, port }) => !others.some((other) => other.name === name && other.port === port));
+  const lost = without(routesOf(current), routesOf(spec)).find(({ port }) => open.includes(port));
+  const closed = without(routesOf(spec), routesOf(current)).find(
+    ({ port }) => port < firstEphemeralPort && !open.includes(port),
   );
   if (lost !== undefined && closed !== undefined)
     throw new WeftError(
       "INVALID_PORT",
-      `cannot publish port ${closed.Published}:${closed.Target}: the tasks of ${spec.Name} listen on ${open.join(", ")}, not on ${closed.Target}. Correct the target port, or change it together with the image, command or configuration that opens it`,
+      `cannot forward ${closed.name} to port ${closed.port}: the tasks of ${spec.Name} listen on ${open.join(", ")}, not on ${closed.port}. Correct the port, or change it together with the image, command or configuration that opens it`,
     );
+}
+
+/** A way for clients to reach a TCP port of a service's tasks. */
+interface Route {
+  readonly name: string;
+  readonly port: number;
+}
+
+function routesOf(spec: ServiceSpec): readonly Route[] {
+  return [
+    ...spec.Ports.filter(({ Protocol }) => Protocol === "tcp").map(({ Published, Target }) => ({
+      name: `published port ${Published}`,
+      port: Target,
+    })),
+    ...(proxyPortsOf(spec) ?? []).map((port) => ({ name: "Traefik's requests", port })),
+  ];
 }

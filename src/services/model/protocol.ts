@@ -35,7 +35,7 @@ export const TaskReport = z.object({
       checked: z.string().max(16),
       /** The published ports with no listener, like `80/tcp`. */
       closed: listOf(z.string().max(16), maxListedPorts),
-      /** If there are published ports: all open TCP ports below {@link firstEphemeralPort}. */
+      /** If there are published ports or proxy labels: all open TCP ports below {@link firstEphemeralPort}. */
       open: ListedPorts.optional(),
       /** The open TCP ports that the task exposes. See served-ports.ts. */
       served: ListedPorts.optional(),

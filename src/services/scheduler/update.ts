@@ -1,3 +1,4 @@
+import type { ServiceSpec } from "../../api/index.ts";
 import {
   hasEnded,
   hasFailed,
@@ -7,6 +8,7 @@ import {
   slotKey,
   type TaskRecord,
 } from "../model/records.ts";
+import { proxyPortsOf } from "../model/served-ports.ts";
 import { mayPersistWrites } from "../model/storage.ts";
 import { isWanted, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
@@ -139,11 +141,17 @@ function defaultFailureAction(
       task.spec.version === previous?.taskVersion && ["running", "shutdown"].includes(task.status.state),
   );
   const isRunning = tasks.some((task) => isWanted(task) && task.status.state === "running" && isProven(task));
-  // Ports are unpublished when an update begins, so the old tasks' clients are cut off even though they run.
-  const isCutOff = previous?.spec.Ports.some(
-    ({ Published, Mode }) => Mode === "ingress" && !spec.Ports.some((port) => port.Published === Published),
+  const isServing = isRunning && !(previous && cutsOff(spec, previous.spec));
+  return hasWorked && !isServing ? "rollback" : "pause";
+}
+
+/** Whether a spec drops a published port or a proxy's port. That happens immediately, even if the old tasks stay. */
+function cutsOff(spec: ServiceSpec, previous: ServiceSpec): boolean {
+  const isPublished = (number: number) => spec.Ports.some(({ Published }) => Published === number);
+  return (
+    previous.Ports.some(({ Published, Mode }) => Mode === "ingress" && !isPublished(Published)) ||
+    (proxyPortsOf(previous) ?? []).some((port) => !proxyPortsOf(spec)?.includes(port))
   );
-  return hasWorked && (!isRunning || isCutOff) ? "rollback" : "pause";
 }
 
 /**

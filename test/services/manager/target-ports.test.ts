@@ -78,3 +78,22 @@ test("correcting the target port resumes a paused update", async () => {
   await world.run(60_000);
   assert.deepEqual(targetsOf(world), ["v2 80", "v2 80"]);
 });
+
+test("rejects the failed update's target port when its other changes are reverted", async () => {
+  const world = await serving();
+  world.fault = () => "exited with code 1";
+  await world.put({ ...version("v2"), ...ports("8080:81") });
+  await world.run(10_000);
+  await assert.rejects(world.put(version("v1")), { code: "INVALID_PORT" });
+  assert.deepEqual(targetsOf(world), ["v1 80", "v1 80"]);
+});
+
+test("rejects changing a proxy's port label to a port that no task listens on", async () => {
+  const world = await serving();
+  const label = (port: string) => ({
+    Labels: { "traefik.http.services.web.loadbalancer.server.port": port },
+  });
+  await world.put(label("80"));
+  await assert.rejects(world.put(label("81")), /cannot forward Traefik's requests to port 81/);
+  await world.put(label("9000"));
+});

@@ -8,7 +8,8 @@ import { ServiceWorld } from "../manager/service-world.ts";
 type Fields = Partial<ServiceSpecInput>;
 
 const published = { Ports: [{ Published: 8080, Target: 80 }] };
-const proxied = { Labels: { "traefik.http.services.web.loadbalancer.server.port": "80" } };
+const portLabel = "traefik.http.services.web.loadbalancer.server.port";
+const proxied = { Labels: { [portLabel]: "80" } };
 const listening = { Listeners: { checked: "", closed: [], served: [80] } };
 const mounting = (Type: "volume" | "bind", Source: string, ReadOnly = false): Fields => ({
   ...published,
@@ -172,6 +173,7 @@ for (const [what, before, after, state, commands] of [
     "rolled-back",
     ["old"],
   ],
+  ["a server whose port label changed", proxied, { Labels: { [portLabel]: "81" } }, "rolled-back", ["old"]],
   ["a worker", {}, {}, "rolled-back", ["old"]],
   ["one of two workers", { Replicas: 2 }, { Replicas: 2 }, "paused", ["old"]],
   ["a worker that asks to pause", pausing, pausing, "paused", []],
