@@ -9,7 +9,7 @@ export function nodeDrainCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)
     .description("Move a node's tasks to other nodes, and wait until they run there")
     .argument("<node>", "Hostname or ID")
-    .addHelpText("after", "\nExits with code 1 if a replica stays down. The node is drained either way.")
+    .addHelpText("after", "\nExits with code 1 if a replica cannot move. The node is drained either way.")
     .action(async (node: string, { detach, quiet }: WaitOptions) => {
       await context.client.updateNode(node, { Availability: "drain" });
       const failed = detach ? [] : await waitForMoves(context, context.client.drainProgress(node), quiet);

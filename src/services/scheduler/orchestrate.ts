@@ -11,6 +11,7 @@ import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { markOrphans, orphanUnstopped, rejectUnstarted, settleOrphans } from "./unresponsive-nodes.ts";
 import { cancelPausedStep, continueUpdate } from "./update.ts";
+import { isServer, whyStopFirst } from "./update-order.ts";
 
 /** Task history limit per slot. */
 const historyLimit = 4;
@@ -69,11 +70,19 @@ function moveFromDrained(slot: ServiceSlot): void {
   const [oldest, newest] = [wanted.at(0), wanted.at(-1)];
   if (oldest === undefined || newest === undefined) return;
   const isUnplaced = newest.status.state === "pending" && newest.status.blockedVersion === service.version;
-  const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.spec.failures > 0);
+  const isFailing = (hasEnded(newest) || newest.spec.failures > 0) && !mayOutstayDrain(slot, oldest);
+  const isSuccessorStuck = newest !== oldest && (isUnplaced || isFailing);
   for (const task of wanted.filter(isMisplaced))
     if (task.onlyNode !== undefined) slot.stop(task);
     else if (task !== oldest || isSuccessorStuck) slot.stop(task);
   if (newest.onlyNode === undefined && isMisplaced(newest)) slot.add(newest);
+}
+
+/** Whether a task keeps serving while its replacement fails. A drain allows that, but a violated constraint doesn't. */
+function mayOutstayDrain({ cluster, service }: ServiceSlot, task: TaskRecord): boolean {
+  const node = cluster.node(task.node);
+  if (node === undefined || !isServer(service, task) || whyStopFirst(service, task)) return false;
+  return isEligible({ ...node, availability: "active" }, cluster.templateOf(task).constraints);
 }
 
 /** Applies the restart policy to a task that exited, backing off on repeated failures. */

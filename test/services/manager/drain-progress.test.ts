@@ -106,3 +106,24 @@ test("reports a task that the node fails to stop", async () => {
   await world.decide();
   assert.match((await follow(world)).join(), /^web\.1 failed may still be running: timed out/);
 });
+
+const server = web({ Ports: [{ Published: 8080, Target: 80 }], Constraints: ["node.labels.closed!=yes"] });
+
+test("a server whose new task fails keeps running on the drained node until it can move", async () => {
+  const world = await drained(server);
+  world.fault = () => "no such file";
+  assert.match((await follow(world)).at(-1) ?? "", /^web\.1 failed still runs on this node.*: no such file$/);
+  await world.run(20_000);
+  assert.equal(placementOf(world), "web.1@1");
+  world.fault = () => undefined;
+  await world.run(60_000);
+  assert.equal(placementOf(world), "web.1@2");
+});
+
+test("a server stops on a node that violates its constraints, even if its new task fails", async () => {
+  const world = await drained(server);
+  world.fault = () => "no such file";
+  await world.changeNode(nodeAt(world, 1), { labels: { closed: "yes" } });
+  await world.run(5000);
+  assert.equal(placementOf(world), "");
+});
