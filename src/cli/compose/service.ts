@@ -1,6 +1,6 @@
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/registry/index.ts";
-import { compact } from "../../core/index.ts";
+import { compact, parsePortProtocol, parsePortRange, unlessError } from "../../core/index.ts";
 import { hostAddressOf, publishedPorts } from "../options/service-options.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
@@ -74,16 +74,19 @@ function containerOf(service: ComposeValue): ContainerFields {
     DnsSearch: service.get("dns_search")?.texts(),
     DnsOptions: service.get("dns_opt")?.texts(),
     ExtraHosts: hosts?.map(([name, address]) => (address === undefined ? name : `${name}:${address}`)),
-    // Swarm ignores this key, so existing files may have entries such as 8080:80.
-    ExposedPorts: service
-      .get("expose")
-      ?.texts()
-      .filter((port) => /^[1-9][\d-]*(\/\w+)?$/.test(port)),
+    ExposedPorts: service.get("expose")?.texts().filter(isExposedPort),
     Sysctls: service.get("sysctls")?.record(),
     StopSignal: service.get("stop_signal")?.text(),
     StopTimeout: grace && Math.ceil(grace),
     LogConfig: loggingOf(service.get("logging")),
   };
+}
+
+/** Swarm ignores `expose`, so existing files may have invalid entries such as 8080:80. */
+function isExposedPort(text: string): boolean {
+  const [, ports = "", protocol = ""] = /^([^/]*)\/?(.*)$/.exec(text) ?? [];
+  const parse = () => [parsePortRange(ports, "containerPort"), parsePortProtocol(protocol, text)];
+  return unlessError("INVALID_PORT", parse) !== undefined;
 }
 
 function loggingOf(logging: ComposeValue | undefined): ContainerFields["LogConfig"] {

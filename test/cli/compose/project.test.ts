@@ -133,7 +133,7 @@ const keys: readonly (readonly [line: string, field: string, value: unknown])[] 
   ],
   ["restart: always\n    expose: [80]", "Services.0.Restart.Condition", "any"],
   [
-    'expose: [80, "53/udp", 8000-8010, "8080:80"]',
+    'expose: [80, "53/udp", 8000-8010, "8080:80", 80/http, 0]',
     "Services.0.Container.ExposedPorts",
     ["80", "53/udp", "8000-8010"],
   ],
