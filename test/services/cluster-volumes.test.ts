@@ -319,7 +319,7 @@ test("accepts the name that it prints for a node that rejoined under a taken hos
   await change({ availability: "drain" });
   assert.match(
     (await services.service("db")).Problems.join(),
-    new RegExp(`active ${name},.*--node ${name} data`),
+    new RegExp(`activate ${name},.*--node ${name} data`),
   );
   addVolume(1);
   assert.deepEqual((await run(services.releaseVolume("data", { node: name, to: "host1" }))).Copies, [

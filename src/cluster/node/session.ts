@@ -280,7 +280,7 @@ export class Session {
   }
 
   /**
-   * Resolves once the host has the services and endpoints that were added while its daemon was down, or after
+   * Resolves once the host has the records and endpoints that were added while its daemon was down, or after
    * {@link catchUpMs}. Never rejects.
    */
   async catchUp(): Promise<void> {

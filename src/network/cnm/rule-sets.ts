@@ -20,7 +20,7 @@ import {
 } from "../load-balancer/index.ts";
 import { guardNetwork, policySection } from "../policy-rules/index.ts";
 import { takenPortsTable } from "./plans/ports/taken-ports.ts";
-import { resolverNatTable, resolverTable } from "./plans/resolver/resolver-table.ts";
+import { hostResolverTable, resolverNatTable, resolverTable } from "./plans/resolver/resolver-table.ts";
 
 // The sample values don't matter, except that the link must exist in a new namespace.
 const link = "lo";
@@ -39,6 +39,7 @@ export const networkRuleSets: RuleSets = {
     ...connectionLimitObjects([{ name: "", subnets: [subnet] }]),
   ],
   "nftables DNS": () => [
+    hostResolverTable(),
     resolverNatTable(hostNetns, port),
     ...(runsInUserNamespace() ? [] : [resolverTable(hostNetns, port)]),
   ],

@@ -2,7 +2,7 @@ import { isGlobal, isJob } from "../../api/index.ts";
 import { isReleased, jobProgress } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
 import { failuresAfter, restartDelayMs } from "../model/restart-policy.ts";
-import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
+import { acceptsTasks, isEligible, matches, mayRunOn } from "./constraints.ts";
 import { cutOver, isExclusive } from "./cutover.ts";
 import { stopFenced } from "./move-fence.ts";
 import { place } from "./placement.ts";
@@ -82,7 +82,7 @@ function moveFromDrained(slot: ServiceSlot): void {
 function mayOutstayDrain({ cluster, service }: ServiceSlot, task: TaskRecord): boolean {
   const node = cluster.node(task.node);
   if (node === undefined || !isServer(service, task) || whyStopFirst(service, task)) return false;
-  return isEligible({ ...node, availability: "active" }, cluster.templateOf(task).constraints);
+  return matches(node, cluster.templateOf(task).constraints);
 }
 
 /** Applies the restart policy to a task that exited, backing off on repeated failures. */
