@@ -197,10 +197,11 @@ const testTimeoutMs = 30 * 60_000;
 
 /**
  * Returns a `test`-like function for tests that share one lab. The nodes form a cluster unless `joined` is
- * false. Containers, services and cluster networks are removed after each test.
+ * false. Containers, services and cluster networks are removed after each test, unless `cleanUp` is false.
  */
 export function clusterTests({
   joined = true,
+  cleanUp = true,
   fastPath = process.env.WEFT_FAST_PATH === "1",
 } = {}): (name: string, work: (fixture: ClusterFixture) => Promise<void>) => void {
   const lab = new TestLab();
@@ -232,10 +233,10 @@ export function clusterTests({
         await work(fixture);
       } catch (error) {
         for (const node of fixture.nodes) console.error(node.logTail());
-        await clean(fixture).catch(() => {}); // keep the original error
+        if (cleanUp) await clean(fixture).catch(() => {}); // keep the original error
         throw error;
       }
-      await clean(fixture);
+      if (cleanUp) await clean(fixture);
     });
 }
 

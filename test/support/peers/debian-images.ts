@@ -58,17 +58,18 @@ export function debianImage(
   return imageOf([base, ...own, [...users, ...files]], config);
 }
 
-export const nginxImage = () =>
+/** Builds an nginx that answers every request with `body`. `config` overrides fields of the image's config. */
+export const nginxImage = ({ port = 80, body = "$hostname", config = {} } = {}) =>
   debianImage(
     ["nginx"],
     [
       {
         name: "etc/nginx/nginx.conf",
-        content: "pid /run/nginx.pid; events {} http { server { listen 80; return 200 $hostname; } }",
+        content: `pid /run/nginx.pid; events {} http { server { listen ${port}; return 200 ${body}; } }`,
       },
       ...["var/lib/nginx/", "var/log/nginx/"].map((name) => ({ name })),
     ],
-    { Cmd: ["nginx", "-g", "daemon off;"], StopSignal: "SIGQUIT" },
+    { Cmd: ["nginx", "-g", "daemon off;"], StopSignal: "SIGQUIT", ...config },
   );
 
 export const redisImage = () =>
