@@ -39,7 +39,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   /** Multi-node tests in a lab. */
   cluster: [
     "test/e2e/cluster/database/runtime.full.test.ts",
-    "test/e2e/cluster/examples.full.test.ts",
     "test/e2e/cluster/expose.full.test.ts",
     "test/e2e/cluster/fast-path.full.test.ts",
     "test/e2e/cluster/faults.full.test.ts",
@@ -57,7 +56,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/stack.full.test.ts",
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
-    "test/cluster/etcd/space-reclaimer.full.test.ts",
+    "test/e2e/cluster/zero-downtime.full.test.ts",
     "test/core/store/etcd-store.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",
   ],
