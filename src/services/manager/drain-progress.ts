@@ -59,11 +59,12 @@ export class DrainProgress {
     if (task === undefined) return undefined;
     if (service !== undefined && isJob(service.spec)) return moving("waiting for the job to finish");
     if (this.#services.listedState(task) === "unknown") return moving("waiting for the node to respond");
-    const failed = service && culpritOf(tasks, service, { has: () => true });
+    const next = tasks.findLast(isWanted);
+    const failed = next && hasEnded(next) ? next : service && culpritOf(tasks, service, { has: () => true });
     if (isWanted(task) && failed !== undefined && hasEnded(failed))
       return {
         State: "failed",
-        Message: `still runs on this node, because its new task failed: ${failed.status.message}`,
+        Message: `still runs on this node, because its new task stopped: ${failed.status.message}. To retry now, activate the node and drain it again`,
       };
     return moving(isWanted(task) ? "starting the new task" : "stopping the old task");
   }

@@ -75,6 +75,10 @@ function moveFromDrained(slot: ServiceSlot): void {
   for (const task of wanted.filter(isMisplaced))
     if (task.onlyNode !== undefined) slot.stop(task);
     else if (task !== oldest || isSuccessorStuck) slot.stop(task);
+  // Give up on a failing move once the old task may stay or has exited, so that the restart policy applies to it.
+  const isMove = newest !== oldest && newest.spec.version === oldest.spec.version;
+  const isBetweenAttempts = hasEnded(newest) || (newest.node === undefined && newest.spec.failures > 0);
+  if (isMove && isBetweenAttempts && !isMisplaced(oldest)) slot.stop(newest);
   if (newest.onlyNode === undefined && isMisplaced(newest)) slot.add(newest);
 }
 

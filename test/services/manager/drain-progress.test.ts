@@ -4,6 +4,7 @@ import type { ServiceSpec } from "../../../src/api/index.ts";
 import type { NodeRecord } from "../../../src/cluster/index.ts";
 import { DrainProgress } from "../../../src/services/manager/drain-progress.ts";
 import { hasEnded } from "../../../src/services/model/records.ts";
+import { isWanted } from "../../../src/services/scheduler/slot.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 import { nodeAt, placementOf, specWith, volume } from "./stateful-world.ts";
 
@@ -112,7 +113,10 @@ const server = web({ Ports: [{ Published: 8080, Target: 80 }], Constraints: ["no
 test("a server whose new task fails keeps running on the drained node until it can move", async () => {
   const world = await drained(server);
   world.fault = () => "no such file";
-  assert.match((await follow(world)).at(-1) ?? "", /^web\.1 failed still runs on this node.*: no such file$/);
+  assert.match(
+    (await follow(world)).at(-1) ?? "",
+    /^web\.1 failed still runs on this node.*: no such file\. To retry/,
+  );
   await world.run(20_000);
   assert.equal(placementOf(world), "web.1@1");
   world.fault = () => undefined;
@@ -127,3 +131,25 @@ test("a server stops on a node that violates its constraints, even if its new ta
   await world.run(5000);
   assert.equal(placementOf(world), "");
 });
+
+for (const Condition of ["any", "on-failure"] as const)
+  test(`activating a node cancels a failing move under restart condition ${Condition}`, async () => {
+    const world = await drained({ ...server, Restart: { ...server.Restart, Condition } });
+    world.faultState = "complete";
+    world.fault = ({ node }) => (node === nodeAt(world, 2).id ? "exited with code 0" : undefined);
+    assert.match((await follow(world)).at(-1) ?? "", /^web\.1 failed still runs/);
+    await world.changeNode(nodeAt(world, 1), { availability: "active" });
+    await world.run(20_000);
+    assert.deepEqual(
+      world.services
+        .tasks()
+        .filter(isWanted)
+        .map(({ status }) => status.state),
+      ["running"],
+    );
+
+    world.fault = () => undefined;
+    await world.changeNode(nodeAt(world, 1), { availability: "drain" });
+    await world.decide();
+    assert.equal((await follow(world)).at(-1), "web.1 moved to host2");
+  });
