@@ -26,6 +26,7 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
+import { proxyPortsOf } from "../model/served-ports.ts";
 import { allocatePorts } from "../scheduler/allocate-ports.ts";
 import { isEligible } from "../scheduler/constraints.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
@@ -247,7 +248,8 @@ function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): Se
     return { ...next, previous, taskVersion, update };
   }
   // Other update settings or a corrected target port may be all that a paused update needs.
-  const isCorrected = !deepEqual([spec.Update, spec.Ports], [service.spec.Update, service.spec.Ports]);
+  const correctable = (one: ServiceSpec) => [one.Update, one.Ports, proxyPortsOf(one)];
+  const isCorrected = !deepEqual(correctable(spec), correctable(service.spec));
   return service.update?.state === "paused" && isCorrected
     ? { ...next, previous, update }
     : { ...next, previous };

@@ -25,9 +25,12 @@ export function servedPorts({ spec, status: { listeners } }: TaskRecord): readon
 
 /** Returns the ports that a new task must listen on, given a task of the same service that ran before it. */
 export function portsToAwait(spec: ServiceSpec, previous: TaskRecord): readonly number[] {
-  if (spec.Ports.length > 0) return []; // the target ports take precedence
   const [labeled = [], served] = [proxyPortsOf(spec), servedPorts(previous)];
   // Swarm requires a port label even where nothing listens, so ignore one that has never worked.
   const isUnused = (port: number) => previous.spec.proxyPorts?.includes(port) && !served.includes(port);
-  return labeled.length > 0 ? labeled.filter((port) => !isUnused(port)) : served;
+  const expected = labeled.filter((port) => !isUnused(port));
+  // Target ports are checked separately. Next to them, only a label that has worked before counts.
+  if (spec.Ports.length > 0)
+    return previous.spec.proxyPorts?.some((port) => served.includes(port)) ? expected : [];
+  return labeled.length > 0 ? expected : served;
 }

@@ -230,3 +230,15 @@ test("a server that exits with code 0 before it listens fails the update under a
   await world.run(20_000);
   assert.deepEqual([world.services.all()[0]?.update?.state, commandsOf(world)], ["paused", ["old"]]);
 });
+
+for (const [what, served, awaited] of [
+  ["has worked", [80], [81]],
+  ["is only a placeholder", undefined, undefined],
+] as const)
+  test(`a published service ${awaited ? "waits for" : "ignores"} a port label that ${what}`, async () => {
+    const Listeners = { checked: "", closed: [], ...(served && { served: [...served] }) };
+    const world = await running({ ...published, ...proxied }, { Listeners });
+    await deploy(world, version("new", { ...published, Labels: { [portLabel]: "81" } }));
+    await world.run(30_000);
+    assert.deepEqual(world.running[0]?.spec.awaitedPorts, awaited);
+  });
