@@ -60,12 +60,11 @@ test("most connections get past a dead host that hasn't been detected", () =>
       "table inet dead { chain in { type filter hook prerouting priority -500; drop; }; }",
     );
     // Half of the connections start at the dead task. With three tries or more, 87 of 100 get through on average.
-    await Promise.all(
-      paths.map(async (path) => {
-        const replies = await countReplies(path, 100, 6000);
-        assert.ok(replies >= 70, `${path.name}: ${replies} of 100`);
-      }),
-    );
+    // One path at a time, because an emulated CPU can't open 600 connections in time.
+    for (const path of paths) {
+      const replies = await countReplies(path, 100, 6000);
+      assert.ok(replies >= 70, `${path.name}: ${replies} of 100`);
+    }
     three.host.netns.exec("nft", "delete table inet dead");
   }));
 
