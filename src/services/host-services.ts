@@ -32,7 +32,7 @@ import {
   inSlices,
   parseTime,
   timeText,
-  withErrorContext,
+  WeftError,
 } from "../core/index.ts";
 import type { StoreReader } from "../core/store/index.ts";
 import { clusterPolicies, type HostPolicies, networksOf } from "../policy/index.ts";
@@ -46,6 +46,7 @@ import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
+import { StackProblems } from "./manager/stack-problems.ts";
 import { volumeNotices } from "./manager/volume-checks.ts";
 import { sharingNotices } from "./manager/writer-checks.ts";
 import { exampleContainer } from "./model/placeholders.ts";
@@ -309,7 +310,9 @@ export class HostServices implements ServiceOperations {
       Prune,
     } = stack;
     const services = this.#services;
-    const warnings = specs.map((spec) => withErrorContext("service", spec.Name, () => checkContainer(spec)));
+    const problems = new StackProblems();
+    const warnings = specs.map((spec) => problems.check("service", spec.Name, () => checkContainer(spec)));
+    problems.throwIfAny(); // the checks below need well-formed names and images
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Resolve each image once, so that services sharing it get the same digest even during a push.
     const digests = new Map<string, Promise<string>>();
@@ -341,6 +344,7 @@ export class HostServices implements ServiceOperations {
       logins: sharedLogins(Registries),
       prune: Prune,
       step: stack.Step,
+      problems,
     };
     const watches = specs.map(({ Name }) => watchPorts(store, Name));
     let notices: readonly (readonly string[])[] = [];
@@ -349,14 +353,14 @@ export class HostServices implements ServiceOperations {
       notices = specs.map(({ Name }) => volumes.warningsFor(Name, reader));
       opened = watches.map((openedPorts) => openedPorts(reader, change.remove));
     };
-    const changes = stack.DryRun
+    const { changes, error } = stack.DryRun
       ? await services.plan(request, volumes.storage, readNotices)
-      : await services.deploy(request, volumes.storage);
+      : { changes: await services.deploy(request, volumes.storage) };
     if (!stack.DryRun) readNotices(store);
     const bypasses = await Promise.all(opened.map((ports) => firewallWarnings(this.#node, ports)));
     const unenforced =
       stack.DryRun || networks.length === 0 ? [] : await this.#enforcePolicies(name, changes, signal);
-    return changes.map((change) => {
+    const plan = changes.map((change) => {
       if (change === changes.find(({ Kind }) => Kind === "policy") && unenforced.length > 0)
         return { ...change, Warnings: [...(change.Warnings ?? []), ...unenforced] };
       const at = specs.findIndex(({ Name }) => change.Kind === "service" && Name === change.Name);
@@ -369,6 +373,8 @@ export class HostServices implements ServiceOperations {
       ].flatMap((list) => list ?? []);
       return Warnings.length === 0 ? change : { ...change, Warnings };
     });
+    if (error === undefined) return plan;
+    throw new WeftError(error.code, error.message, { cause: error, details: { ...error.details, plan } });
   }
 
   /** Completes a deploy's policy changes, and returns a warning for each node that did not confirm them. */

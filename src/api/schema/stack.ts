@@ -29,7 +29,10 @@ export const StackSpec = z
     DryRun: z
       .boolean()
       .optional()
-      .meta({ description: "Validate the stack and report the changes without applying them." }),
+      .meta({
+        description:
+          "Validate the stack and report the changes without applying them. An error has the changes in `details.plan`.",
+      }),
     Step: z
       .strictObject({
         Services: z.array(z.string()).meta({ description: "The services to create or update now." }),

@@ -7,7 +7,7 @@ import type {
   StackChange,
   StackSpecInput,
 } from "../../api/index.ts";
-import { discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
+import { discoverySocketPath, isDockerSocket, isWeftError, stackLabel } from "../../core/index.ts";
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
@@ -79,16 +79,24 @@ function deployCommand(command: Command, context: CliContext): void {
         Prune: options.prune,
         AbandonData: options.abandonData,
       };
+      const printPlan = (plan: readonly StackChange[]) =>
+        printChanges(context, plan, locations, describePlanned);
       const send = (body: StackSpecInput) =>
-        context.client
-          .deployStack(name, body)
-          .catch((error: unknown) => failWithLocations(context, locations, error));
-      if (options.dryRun)
-        return printChanges(context, await send({ ...request, DryRun: true }), locations, describePlanned);
+        context.client.deployStack(name, body).catch(async (error: unknown) => {
+          if (options.dryRun) await printPlan(planIn(error));
+          return failWithLocations(context, locations, error);
+        });
+      if (options.dryRun) return printPlan(await send({ ...request, DryRun: true }));
       const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
       const warn = (changes: readonly StackChange[]) => printWarnings(context, changes, locations);
       await deployInOrder(context, { stack: request, dependencies, send, print, warn }, options);
     });
+}
+
+/** Returns the changes that a rejected dry run would otherwise have made. */
+function planIn(error: unknown): readonly StackChange[] {
+  // The client doesn't validate successful responses either.
+  return isWeftError(error) && Array.isArray(error.details.plan) ? error.details.plan : [];
 }
 
 function replacingDockerSocket(path: string): (spec: ServiceSpecInput) => ServiceSpecInput {

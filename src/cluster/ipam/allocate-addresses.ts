@@ -108,8 +108,8 @@ async function attempt<T>(transact: (abort: Abort) => Promise<T>): Promise<{ rea
   try {
     return { value: await transact(abort) };
   } catch (error) {
-    if (shortage === undefined || !isWeftError(error, shortage.error.code)) throw error;
-    return { ...shortage, error }; // keeps any added context, such as which part of a stack failed
+    if (shortage === undefined || !isWeftError(error)) throw error;
+    return { ...shortage, error }; // keeps any added context, such as a stack's other problems
   }
 }
 

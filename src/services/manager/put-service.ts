@@ -35,6 +35,7 @@ import { loginTable, type SecretDeps } from "../secrets/index.ts";
 import { checkSpec } from "./check-spec.ts";
 import { assignServiceAddresses, checkVips, releaseStaticIps } from "./service-addresses.ts";
 import { withSecretVersions } from "./service-secrets.ts";
+import { failFast, type Report } from "./stack-problems.ts";
 import { checkTargetPorts, meshPortsWithOldTargets } from "./target-ports.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
@@ -49,6 +50,8 @@ export interface ServiceDeps extends SecretDeps {
   /** Called on an address shortage; see withFreeAddresses(). By default the change fails without a retry. */
   readonly abort?: Abort;
   readonly createNetwork: CreateNetwork;
+  /** Receives each port that another service has. By default the first one is thrown. */
+  readonly report?: Report;
 }
 
 /**
@@ -92,6 +95,7 @@ export function putService(
       desired.Ports,
       previous?.spec.Ports ?? [],
       serviceTable.list(transaction).filter(isOther),
+      deps.report ?? failFast,
     ),
     Container: { ...desired.Container, Networks: networks.map(({ endpoint }) => endpoint) },
   };

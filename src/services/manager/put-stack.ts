@@ -1,6 +1,6 @@
 import type { AuthConfig, SecretCreate, ServiceSpec, StackChange, StackSpec } from "../../api/index.ts";
 import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
-import { compact, deepEqual, lengthOf, stackLabel, WeftError, withErrorContext } from "../../core/index.ts";
+import { compact, deepEqual, lengthOf, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
@@ -17,6 +17,7 @@ import { diffServices } from "./service-diff.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
+import type { StackProblems } from "./stack-problems.ts";
 import { putPendingServices, takesOver, yieldPorts } from "./stack-steps.ts";
 import type { StorageChange, StorageRequest } from "./storage-change.ts";
 import { checkStorage } from "./volume-checks.ts";
@@ -38,22 +39,29 @@ export interface StackRequest {
   readonly prune: boolean;
   /** If omitted, all services are deployed together. */
   readonly step?: StackSpec["Step"];
+  /** What was found wrong with the stack before the transaction. */
+  readonly problems?: StackProblems;
 }
 
 /**
- * Creates or updates a stack's resources. Throws INVALID_NAME, INVALID_REQUEST, NETWORK_EXISTS,
- * POLICY_REJECTED, or any error from createNetwork(), putSecret(), {@link putService} or {@link checkStorage},
- * in which case nothing is written.
+ * Creates or updates a stack's resources, and returns the changes that succeeded. Throws INVALID_NAME or
+ * INVALID_REQUEST. Adds NETWORK_EXISTS, POLICY_REJECTED, and any error from createNetwork(), putSecret(),
+ * {@link putService} or {@link checkStorage} to `problems`, in which case the caller must abort the transaction.
  */
 export function putStack(
   transaction: Transaction,
   deps: ServiceDeps,
   request: StackRequest,
   storage: StorageRequest,
+  problems: StackProblems,
 ): readonly StackChange[] {
   const now = deps.clock.now();
+  const apply = (Kind: StackChange["Kind"], Name: string, work: () => StackChange["Action"]) =>
+    problems.check(Kind, Name, (): StackChange => ({ Kind, Name, Action: work() })) ?? [];
   // Bind first, so that services that share a volume with a pinned service are placed next to it.
-  const bound = request.services.map((spec) => bindProject(transaction, spec, request.origin, now));
+  const bound = request.services.map(
+    (spec) => problems.attempt(() => bindProject(transaction, spec, request.origin, now)) ?? spec,
+  );
   const stack = { ...request, services: bound };
   checkName("stack", stack.name);
   const names = stack.services.map(({ Name }) => Name);
@@ -84,16 +92,20 @@ export function putStack(
   // Create networks with explicit subnets first, so those subnets aren't auto-allocated to others.
   const networks = stack.networks
     .toSorted((a, b) => b.subnets.length - a.subnets.length)
-    .map((network) =>
-      changeOf("network", network.name, () => putNetwork(transaction, deps, stack.name, network)),
+    .flatMap((network) =>
+      apply("network", network.name, () => putNetwork(transaction, deps, stack.name, network)),
     );
+  const missing = stack.networks
+    .map(({ name }) => name)
+    .filter((name) => !networkTable.list(transaction).some((network) => network.name === name));
 
-  const policies = stack.policies === undefined ? [] : putStackPolicies(transaction, stack, stack.policies);
+  const policies =
+    problems.attempt(() => stack.policies && putStackPolicies(transaction, stack, stack.policies)) ?? [];
 
   // Services reference each secret's latest version, so a new version updates the service.
   const secrets = (["secret", "config"] as const).flatMap((kind) =>
-    (stack[`${kind}s`] ?? []).map((secret) =>
-      changeOf(kind, secret.Name, () => putSecret(transaction, deps, kind, secret, stack.name).action),
+    (stack[`${kind}s`] ?? []).flatMap((secret) =>
+      apply(kind, secret.Name, () => putSecret(transaction, deps, kind, secret, stack.name).action),
     ),
   );
 
@@ -105,17 +117,22 @@ export function putStack(
       stack.services.find(({ Name }) => Name === service.spec.Name),
       deps.chosenAddresses,
     );
-  for (const spec of pending) yieldPorts(transaction, deps, deployedAs(spec.Name), spec, selected);
+  for (const spec of pending)
+    problems.check("service", spec.Name, () =>
+      yieldPorts(transaction, deps, deployedAs(spec.Name), spec, selected),
+    );
 
   // A published port may move between services. Temporarily delete its current owner to avoid a conflict.
   const holders = updated.filter((service) => holdsPortOfOther(service, selected));
   for (const { id } of holders) serviceTable.delete(transaction, id);
   const changes: StorageChange[] = [];
   const obsolete = deployed.filter((service) => !stays(service));
-  const services = selected.map((spec) =>
-    changeOf("service", spec.Name, () => {
+  const services = selected.flatMap((spec) =>
+    apply("service", spec.Name, () => {
       const previous = deployedAs(spec.Name);
-      const service = putService(transaction, deps, withStackLabels(stack.name, spec, previous), previous);
+      const desired = withStackLabels(stack.name, withoutNetworks(spec, missing), previous);
+      const report = (problem: WeftError) => problems.add("service", spec.Name, problem);
+      const service = putService(transaction, { ...deps, report }, desired, previous);
       changes.push({ ...storage, service, previous, file: stack.services, obsolete, index: deps.index, now });
       shareLogin(transaction, deps.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
@@ -123,9 +140,9 @@ export function putStack(
       return "unchanged";
     }),
   );
-  checkStorage(transaction, changes);
+  checkStorage(transaction, changes, problems);
   return [
-    ...removed.map(({ spec }) => changeOf("service", spec.Name, () => "removed")),
+    ...removed.flatMap(({ spec }) => apply("service", spec.Name, () => "removed")),
     ...networks,
     ...secrets,
     ...(stack.configs === undefined ? [] : pruneBundles(transaction, stack.name, stack.configs)),
@@ -134,8 +151,10 @@ export function putStack(
   ];
 }
 
-function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChange["Action"]): StackChange {
-  return { Kind, Name, Action: withErrorContext(Kind, Name, work) };
+/** Leaves out networks that could not be created, so that the rest of the service can still be checked. */
+function withoutNetworks(spec: ServiceSpec, missing: readonly string[]): ServiceSpec {
+  const Networks = spec.Container.Networks.filter(({ Network }) => !missing.includes(Network));
+  return { ...spec, Container: { ...spec.Container, Networks } };
 }
 
 function withDetails(

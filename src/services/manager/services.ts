@@ -17,6 +17,7 @@ import {
 } from "../../cluster/index.ts";
 import { configuredIps } from "../../containers/index.ts";
 import {
+  asWeftError,
   deepEqual,
   findRecordByPrefix,
   type Id,
@@ -49,6 +50,7 @@ import { deleteService, putService, restarted, rollbackService, type ServiceDeps
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { pruneUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
+import { StackProblems } from "./stack-problems.ts";
 import type { StorageRequest } from "./storage-change.ts";
 import { recordReport } from "./task-reports.ts";
 import { checkStorage } from "./volume-checks.ts";
@@ -227,34 +229,37 @@ export class Services {
     });
   }
 
-  /** Deploys a stack atomically. See {@link putStack} for errors. */
+  /** Deploys a stack atomically. Throws one error for all the problems that {@link putStack} finds. */
   deploy(stack: StackRequest, storage = noSurvey): Promise<readonly StackChange[]> {
     return this.#change((transaction, deps) => {
+      const problems = new StackProblems(stack.problems);
       putClaims(transaction, storage.claims);
-      return putStack(transaction, depsFor(stack.services, deps), stack, storage);
+      const changes = putStack(transaction, depsFor(stack.services, deps), stack, storage, problems);
+      problems.throwIfAny();
+      return changes;
     });
   }
 
   /**
-   * Returns or throws what {@link deploy} would, by running its transaction and discarding the writes.
-   * `inspect` can read the resulting state before it is discarded.
+   * Returns what {@link deploy} would change and the error that it would throw, by running its transaction and
+   * discarding the writes. `inspect` can read the resulting state before it is discarded.
    */
   async plan(
     stack: StackRequest,
     storage = noSurvey,
     inspect?: (reader: StoreReader) => void,
-  ): Promise<readonly StackChange[]> {
+  ): Promise<{ readonly changes: readonly StackChange[]; readonly error?: WeftError }> {
     const discard = new WeftError("ABORTED", "dry run");
     let changes: readonly StackChange[] = [];
-    await this.#change((transaction, deps) => {
+    const error = await this.#change((transaction, deps) => {
+      const problems = new StackProblems(stack.problems);
       putClaims(transaction, storage.claims);
-      changes = putStack(transaction, depsFor(stack.services, deps), stack, storage);
+      changes = putStack(transaction, depsFor(stack.services, deps), stack, storage, problems);
       inspect?.(transaction);
+      problems.throwIfAny();
       throw discard;
-    }).catch((error: unknown) => {
-      if (error !== discard) throw error;
-    });
-    return changes;
+    }).catch(asWeftError);
+    return error === discard ? { changes } : { changes, error };
   }
 
   /** Records a node's task and port status reports. Terminal task states are final. */

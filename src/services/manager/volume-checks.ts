@@ -2,7 +2,7 @@
 
 import { isGlobal } from "../../api/index.ts";
 import { type NodeRecord, nodeTable } from "../../cluster/index.ts";
-import { WeftError, withErrorContext } from "../../core/index.ts";
+import { WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
@@ -23,19 +23,26 @@ import {
   type VolumeLocation,
 } from "../scheduler/volume-placement.ts";
 import { dataLeftBehind, inheritData } from "./data-checks.ts";
+import { failFast, type Report, type StackProblems } from "./stack-problems.ts";
 import type { StorageChange } from "./storage-change.ts";
 import { checkWriters } from "./writer-checks.ts";
 
 /**
  * Applies the storage rules to a request's services. Every request that can start a task calls this in its
  * transaction, so a refusal changes nothing. Throws VOLUME_CONFLICT if a replica would be separated from its data,
- * and VOLUME_IN_USE for a second writer.
+ * and VOLUME_IN_USE for a second writer. A deploy passes `problems` to collect them instead.
  */
-export function checkStorage(transaction: Transaction, changes: readonly StorageChange[]): void {
-  const each = (check: (change: StorageChange) => void) => {
-    for (const change of changes)
-      if (change.file === undefined) check(change);
-      else withErrorContext("service", change.service.spec.Name, () => check(change));
+export function checkStorage(
+  transaction: Transaction,
+  changes: readonly StorageChange[],
+  problems?: StackProblems,
+): void {
+  const each = (check: (change: StorageChange, report: Report) => void) => {
+    for (const change of changes) {
+      const { Name } = change.service.spec;
+      if (problems === undefined) check(change, failFast);
+      else problems.check("service", Name, () => check(change, (one) => problems.add("service", Name, one)));
+    }
   };
   const left = new Set<string>();
   each((change) => {
@@ -47,12 +54,13 @@ export function checkStorage(transaction: Transaction, changes: readonly Storage
   });
   // The flag covers the whole request, so the error lists everything that it would allow.
   if (left.size > 0 && !changes.every(({ abandonsData }) => abandonsData))
-    throw new WeftError(
-      "VOLUME_CONFLICT",
-      `a replica would start without its data: ${[...left].join("; ")}. Undo the change, or use --abandon-data to start without it`,
+    (problems?.report ?? failFast)(
+      new WeftError(
+        "VOLUME_CONFLICT",
+        `a replica would start without its data: ${[...left].join("; ")}. Undo the change, or use --abandon-data to start without it`,
+      ),
     );
-  // Writers come last, so that a dry run finds other problems while the previous deployment is still serving.
-  each((change) => change.service !== change.previous && checkWriters(transaction, change));
+  each((change, report) => change.service !== change.previous && checkWriters(transaction, change, report));
 }
 
 /** Throws VOLUME_CONFLICT if a replica can't run where its data is, or it's unclear which copy to use. */

@@ -25,6 +25,7 @@ import { copiesOf, imageIn, type WrittenStorage, writtenStorage } from "../model
 import { matches } from "../scheduler/constraints.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { isOn, isRequired, locateVolumes } from "../scheduler/volume-placement.ts";
+import type { Report } from "./stack-problems.ts";
 import type { StorageChange } from "./storage-change.ts";
 
 /** A container or service that writes to the same storage as the service being checked. */
@@ -43,10 +44,10 @@ const optIn =
   "--allow-multiple-writers (in Compose, x-weft-allow-multiple-writers: true) if the application supports it";
 
 /**
- * Throws VOLUME_IN_USE if a service would be a second copy, or would adopt storage that something else is
+ * Reports VOLUME_IN_USE if a service would be a second copy, or would adopt storage that something else is
  * writing to. Otherwise records the sharing that its definition states.
  */
-export function checkWriters(transaction: Transaction, change: StorageChange): void {
+export function checkWriters(transaction: Transaction, change: StorageChange, report: Report): void {
   const { service, previous, file } = change;
   if (service.spec.AllowMultipleWriters) return;
   const { Command } = service.spec.Container;
@@ -60,7 +61,11 @@ export function checkWriters(transaction: Transaction, change: StorageChange): v
     if (copies.length > 0 && copies.every(({ Content }) => Content === "file")) continue;
     const isAdopted = !hasUsed(transaction, previous, storage);
     const others = service.spec.Replicas === 0 ? [] : otherWriters(transaction, change, storage);
-    for (const other of others) checkOtherWriter(change, { storage, program, isAdopted }, other);
+    const conflicts = others.flatMap(
+      (other) => conflictWith(change, { storage, program, isAdopted }, other) ?? [],
+    );
+    for (const conflict of conflicts) report(conflict);
+    if (conflicts.length > 0) continue;
 
     const twin = others.find((other) => deepEqual(other.program, program));
     const key = sharingKey(service, storage.mount);
@@ -77,21 +82,18 @@ export function checkWriters(transaction: Transaction, change: StorageChange): v
     const withData = copies.filter(({ Content }) => Content === "data");
     const isImported = storage.mount.Type === "volume" && withData.length === 1 && !withData[0]?.IsFromSwarm;
     const isProtected = wasWritten ? (isDatabase ?? Command.Image !== undefined) : isImported && isDatabase;
-    if (isProtected || !isDefinition)
-      throw new WeftError(
-        "VOLUME_IN_USE",
-        `${dangerOf(added[0], storage, twin)}. Mount it read-only, or use ${optIn}`,
-      );
-    sharingTable.put(transaction, key, [...approved, ...added]);
+    const refusal = `${dangerOf(added[0], storage, twin)}. Mount it read-only, or use ${optIn}`;
+    if (isProtected || !isDefinition) report(new WeftError("VOLUME_IN_USE", refusal));
+    else sharingTable.put(transaction, key, [...approved, ...added]);
   }
 }
 
-/** Throws VOLUME_IN_USE unless a service may run next to `other`, or its definition can allow that. */
-function checkOtherWriter(
+/** Returns VOLUME_IN_USE unless a service may run next to `other`, or its definition can allow that. */
+function conflictWith(
   { service }: StorageChange,
   own: { readonly storage: WrittenStorage; readonly program: Program; readonly isAdopted: boolean },
   { description, program, relation }: OtherWriter,
-): void {
+): WeftError | undefined {
   const { Type, Volume, Project } = own.storage.mount;
   const isStranger = relation === "outside" || (relation === "leftover" && own.isAdopted);
   const isExternal = Type === "bind" ? Project === undefined : Volume?.Labels[stackLabel] === undefined;
@@ -99,7 +101,7 @@ function checkOtherWriter(
   const isRefused = isCopy
     ? isStranger || relation === "one-off" || service.oneOff !== undefined
     : isStranger && own.isAdopted && (!isExternal || program.repository === own.program.repository);
-  if (!isRefused) return;
+  if (!isRefused) return undefined;
 
   const conflict = isCopy
     ? `${description} is writing to ${own.storage.name} with the same image and command, and a second copy could corrupt the data`
@@ -108,7 +110,7 @@ function checkOtherWriter(
   if (relation === "leftover")
     remedy = "It is no longer in the Compose file, so deploy with --prune to replace it";
   else if (isCopy && service.oneOff !== undefined) remedy = "Run a different command";
-  throw new WeftError("VOLUME_IN_USE", `${conflict}. ${remedy}, or use ${optIn}`);
+  return new WeftError("VOLUME_IN_USE", `${conflict}. ${remedy}, or use ${optIn}`);
 }
 
 /** Lists the reasons why several of a service's own tasks could write to a mount concurrently. */

@@ -34,13 +34,14 @@ export function publishedText({ HostAddress, Published, Protocol }: ServicePort)
 }
 
 /**
- * Picks a published port wherever the user didn't specify one, reusing earlier assignments. Throws
- * PORT_IN_USE or PORTS_EXHAUSTED.
+ * Picks a published port wherever the user didn't specify one, reusing earlier assignments. Reports
+ * PORT_IN_USE for each port that another service has. Throws PORTS_EXHAUSTED.
  */
 export function allocatePorts(
   desired: readonly ServicePort[],
   previous: readonly ServicePort[],
   others: readonly ServiceRecord[],
+  report: (problem: WeftError) => void,
 ): ServicePort[] {
   const taken = others.flatMap(({ spec }) => spec.Ports.map((port) => ({ ...port, name: spec.Name })));
   const holders = groupBy(taken, ({ Published }) => Published);
@@ -54,10 +55,8 @@ export function allocatePorts(
     if (holder !== undefined) {
       const isSame = holder.HostAddress === port.HostAddress;
       const where = isSame ? "" : ` on ${holder.HostAddress ?? "all addresses"}`;
-      throw new WeftError(
-        "PORT_IN_USE",
-        `port ${publishedText(port)} is already in use by service ${holder.name}${where}. Choose a different port`,
-      );
+      const message = `port ${publishedText(port)} is already in use by service ${holder.name}${where}. Choose a different port`;
+      report(new WeftError("PORT_IN_USE", message));
     }
     if (port.Published !== 0) return port;
     const { first, last } = dynamicPorts;

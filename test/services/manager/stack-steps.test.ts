@@ -25,10 +25,9 @@ test("a dry run reports the same changes as the deploy and writes nothing", asyn
     specWith("e", []),
   );
   const before = [...store.range("")];
-  const plan = await services.plan(next);
-  await assert.rejects(services.plan(stackOf(specWith("a", [], port), specWith("b", [], port))), {
-    code: "PORT_IN_USE",
-  });
+  const { changes: plan } = await services.plan(next);
+  const { error } = await services.plan(stackOf(specWith("a", [], port), specWith("b", [], port)));
+  assert.equal(error?.code, "PORT_IN_USE");
   assert.deepEqual([...store.range("")], before);
   assert.deepEqual(summaryOf(plan), ["d removed", "a unchanged", "b updated", "c updated", "e created"]);
   assert.deepEqual(

@@ -31,8 +31,8 @@ const front = {
   labels: {},
 };
 
-const deploy = (world: ServiceWorld, spec: ServiceSpec, method: "deploy" | "plan" = "deploy") =>
-  world.services[method]({ name: "app", networks: [front], services: [spec], prune: false });
+const stackOf = (spec: ServiceSpec) => ({ name: "app", networks: [front], services: [spec], prune: false });
+const deploy = (world: ServiceWorld, spec: ServiceSpec) => world.services.deploy(stackOf(spec));
 
 /** Returns a one-node cluster that runs the version "old", whose tasks report `details`. */
 async function running(fields: Fields, details: Partial<TaskReport> = {}): Promise<ServiceWorld> {
@@ -92,7 +92,7 @@ const cases: readonly (readonly [
 for (const [what, fields, order, downtime, details] of cases)
   test(`a service with ${what} is updated ${order}`, async () => {
     const world = await running(fields, details);
-    const [, planned] = await deploy(world, version("new", fields), "plan");
+    const [, planned] = (await world.services.plan(stackOf(version("new", fields)))).changes;
     assert.match(planned?.Downtime ?? "", downtime ?? /^$/);
 
     let [overlaps, isDown] = [false, false];
@@ -122,7 +122,8 @@ test("a server that gains a host directory stops first", async () => {
 
 test("a dry run reports no downtime if other replicas keep serving", async () => {
   const fields: Fields = { ...published, Replicas: 2, Update: { Order: "stop-first" } };
-  const [, planned] = await deploy(await running(fields), version("new", fields), "plan");
+  const world = await running(fields);
+  const [, planned] = (await world.services.plan(stackOf(version("new", fields)))).changes;
   assert.deepEqual([planned?.Restarts, planned?.Downtime], [true, undefined]);
 });
 
