@@ -3,9 +3,8 @@
 
 import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
-import { findExecutable, messageOf } from "../../core/index.ts";
+import { findExecutable, messageOf, shellQuote } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
-import { shellQuote } from "../options/shell-words.ts";
 import { commandPath } from "../weft-command.ts";
 
 /** Splits positional arguments into an image and a command. */

@@ -1,6 +1,5 @@
 import type { Command } from "commander";
-import { isWeftError, WeftError } from "../../core/index.ts";
-import { shellQuote } from "../options/shell-words.ts";
+import { isWeftError, shellQuote, WeftError } from "../../core/index.ts";
 
 /** If the daemon suggested options for free ports, adds the user's command with those options to the error. */
 export function withRetryCommand(error: unknown, command: Command): unknown {

@@ -1,7 +1,6 @@
 import { Readable } from "node:stream";
-import { byteSizeText, WeftError, weftVersion } from "../../core/index.ts";
+import { byteSizeText, shellQuote, WeftError, weftVersion } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { shellQuote } from "../options/shell-words.ts";
 import { Progress } from "../text/progress.ts";
 import { type InspectedHost, stagingPrefix } from "./inspect-host.ts";
 import { installerCommand } from "./installer.ts";

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
-import { shellQuote } from "../options/shell-words.ts";
+import { shellQuote } from "../../core/index.ts";
 
 /** Returns a shell command that contains all of install.sh and runs it with `args`. */
 export function installerCommand(args: readonly string[]): string {

@@ -1,5 +1,4 @@
-import { WeftError } from "../../core/index.ts";
-import { shellQuote } from "../options/shell-words.ts";
+import { shellQuote, WeftError } from "../../core/index.ts";
 import type { SshAddress } from "../ssh/ssh-address.ts";
 import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
 import { connectionFailure, lastLines } from "../ssh/ssh-failure.ts";

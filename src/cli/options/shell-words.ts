@@ -8,8 +8,3 @@ export function shellSplit(text: string): string[] | undefined {
   };
   return (text.match(word) ?? []).map((one) => one.replace(/\\.|'[^']*'|"(?:[^"\\]|\\.)*"/gs, unquoted));
 }
-
-/** Quotes an argument for a POSIX shell, if necessary. */
-export function shellQuote(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
-}

@@ -1,5 +1,5 @@
+import { shellQuote } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
-import { shellQuote } from "../options/shell-words.ts";
 
 /** The address of a remote daemon reached over SSH. */
 export interface SshAddress {

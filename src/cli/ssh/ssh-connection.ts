@@ -1,8 +1,7 @@
 import { once } from "node:events";
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
 import type { Duplex, Readable } from "node:stream";
-import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
-import { shellQuote } from "../options/shell-words.ts";
+import { isWeftError, messageOf, shellQuote, WeftError } from "../../core/index.ts";
 import {
   adviceHeader,
   connectionOver,

@@ -1,5 +1,4 @@
-import { WeftError } from "../../core/index.ts";
-import { shellQuote } from "../options/shell-words.ts";
+import { shellQuote, WeftError } from "../../core/index.ts";
 import { shorten } from "../text/printable.ts";
 import { destinationOf, type SshAddress, sshAddressText, sshLine } from "./ssh-address.ts";
 
