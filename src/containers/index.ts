@@ -9,6 +9,7 @@ export { isEngineOwned, isPodmanNetns } from "./container-engine.ts";
 export { checkRunner, execCall } from "./container-exec.ts";
 export type { ContainerRunner } from "./container-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";
+export { type ContainerMounts, runtimeMounts } from "./container-mounts.ts";
 export { containerProcesses } from "./container-process.ts";
 export {
   type ContainerConfig,

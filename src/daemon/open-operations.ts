@@ -2,7 +2,7 @@ import { realpathSync } from "node:fs";
 import { join } from "node:path";
 import type { HostService } from "../api/index.ts";
 import { usedByOthers } from "../cluster/index.ts";
-import { checkOwner } from "../containers/index.ts";
+import { checkOwner, runtimeMounts } from "../containers/index.ts";
 import { HostDns, HostNetworks } from "../containers/networking/index.ts";
 import { VolumeFiles } from "../containers/volumes/index.ts";
 import { weftVersion } from "../core/index.ts";
@@ -17,7 +17,14 @@ import {
   overlapWarnings,
   ruleSets,
 } from "../diagnostics/index.ts";
-import { Attachments, DockerImages, EngineApi, engineWriters, HostEngines } from "../engines/index.ts";
+import {
+  Attachments,
+  DockerImages,
+  EngineApi,
+  engineMounts,
+  engineWriters,
+  HostEngines,
+} from "../engines/index.ts";
 import { LinuxFacts } from "../linux/facts/index.ts";
 import { HostPolicies, type PolicyFollower } from "../policy/index.ts";
 import type { DiscoverySocket } from "../services/docker-api/index.ts";
@@ -101,6 +108,11 @@ export async function openOperations(
     node,
     executors,
     writers,
+    containerMounts: async () => [
+      ...Array.from(registry.all(), runtimeMounts),
+      ...(await engineMounts(new EngineApi(engines.dockerSocket))),
+      ...(await engineMounts(new EngineApi(engines.podmanSocket, "Podman"))),
+    ],
     secretFiles: new SecretFiles(realpathSync(root)),
     addressesOf: (selector) => controller.selectedAddresses(selector),
     onRun: ({ name, container }, pid) => discovery.remountIn(name, pid, container.Command.Mounts),

@@ -6,7 +6,7 @@ import { programOf, type Writer, type WriterSource, writtenBy } from "../contain
 import { imageLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
-const OptionalMap = z
+export const OptionalMap = z
   .record(z.string(), z.string())
   .nullish()
   .transform((map) => map ?? {});

@@ -8,6 +8,7 @@ export { DockerImages } from "./docker/docker-images.ts";
 export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
 export { digestViaDocker } from "./engine-images.ts";
+export { engineMounts } from "./engine-mounts.ts";
 export { EngineTaskImages } from "./engine-task-images.ts";
 export { EngineArgs, EngineVolume, EngineVolumes, engineWriters } from "./engine-writers.ts";
 export { HostEngines } from "./host-engines.ts";

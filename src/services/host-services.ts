@@ -42,6 +42,7 @@ import { firewallWarnings, type OpenedPorts, watchPorts } from "./firewall-warni
 import { checkServiceName } from "./manager/check-spec.ts";
 import { DrainProgress } from "./manager/drain-progress.ts";
 import { followChanges } from "./manager/follow-changes.ts";
+import { resolveMounts, surveyMounts } from "./manager/relative-mounts.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
@@ -300,19 +301,15 @@ export class HostServices implements ServiceOperations {
     signal: AbortSignal = new AbortController().signal,
   ): Promise<readonly StackChange[]> {
     this.#node.requireKernel("deploying a stack");
-    const {
-      Networks,
-      Secrets,
-      Configs,
-      Policies: put,
-      Services: specs,
-      Registries = defaultAccess,
-      Prune,
-    } = stack;
+    const { Networks, Secrets, Policies: put, Registries = defaultAccess, Prune } = stack;
     const services = this.#services;
     const problems = new StackProblems();
-    const warnings = specs.map((spec) => problems.check("service", spec.Name, () => checkContainer(spec)));
+    const warnings = stack.Services.map((spec) =>
+      problems.check("service", spec.Name, () => checkContainer(spec)),
+    );
     problems.throwIfAny(); // the checks below need well-formed names and images
+    const mounts = await surveyMounts(this.#node, name, stack);
+    const { Services: specs, Configs, substitutes } = resolveMounts(mounts, stack, problems);
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Resolve each image once, so that services sharing it get the same digest even during a push.
     const digests = new Map<string, Promise<string>>();
@@ -353,9 +350,10 @@ export class HostServices implements ServiceOperations {
       notices = specs.map(({ Name }) => volumes.warningsFor(Name, reader));
       opened = watches.map((openedPorts) => openedPorts(reader, change.remove));
     };
+    const storage = { ...volumes.storage, substitutes };
     const { changes, error } = stack.DryRun
-      ? await services.plan(request, volumes.storage, readNotices)
-      : { changes: await services.deploy(request, volumes.storage) };
+      ? await services.plan(request, storage, readNotices)
+      : { changes: await services.deploy(request, storage) };
     if (!stack.DryRun) readNotices(store);
     const bypasses = await Promise.all(opened.map((ports) => firewallWarnings(this.#node, ports)));
     const unenforced =
@@ -371,7 +369,8 @@ export class HostServices implements ServiceOperations {
         bypasses[at],
         change.Warnings,
       ].flatMap((list) => list ?? []);
-      return Warnings.length === 0 ? change : { ...change, Warnings };
+      const Mounts = substitutes.filter(({ Service }) => at >= 0 && Service === change.Name);
+      return { ...change, ...(Warnings.length > 0 && { Warnings }), ...(Mounts.length > 0 && { Mounts }) };
     });
     if (error === undefined) return plan;
     throw new WeftError(error.code, error.message, { cause: error, details: { ...error.details, plan } });

@@ -121,11 +121,11 @@ test("removing a stack keeps a network that another service still uses", async (
 test("stack removal does not wait for the tasks of a concurrent redeploy", async () => {
   const { fixture, services, during } = await twoHosts();
   const stack = StackSpec.parse({ Networks: [], Services: [specOf("shop_web")] });
-  await services.deployStack("shop", stack);
+  await during(services.deployStack("shop", stack));
   await fixture.pass(2);
   const removal = services.removeStack("shop", signal);
   await fixture.pass(0.5);
-  await services.deployStack("shop", stack);
+  await during(services.deployStack("shop", stack));
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
 });
 
@@ -140,7 +140,7 @@ for (const [failure, seconds] of [
     const Services = ["host1", "host2"].map((host) =>
       specOf(`shop_${host}`, "front", { Constraints: [`node.hostname==${host}`] }),
     );
-    await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
+    await during(services.deployStack("shop", StackSpec.parse({ Networks: [], Services })));
     await fixture.pass(2);
     await during(fixture.host(2)[failure]());
     await fixture.pass(seconds);
@@ -154,7 +154,7 @@ for (const [failure, seconds] of [
 test("stack removal warns about an unreachable task that has already been replaced", async () => {
   const { fixture, services, during } = await twoHosts();
   const Services = [specOf("shop_web", "front", { Replicas: 2 })];
-  await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
+  await during(services.deployStack("shop", StackSpec.parse({ Networks: [], Services })));
   await fixture.pass(2);
   await fixture.host(2).kill();
   await fixture.pass(120);
@@ -283,14 +283,18 @@ test("resolves image digests with the service's stored credentials unless new on
       AuthConfigs: [{ Registry: "example.org", Username, Password: "hush" }],
       WithRegistryAuth,
     });
-  await services.deployStack("app", StackSpec.parse({ Services: [spec(1)], Registries: as("ann", true) }));
+  await fixture.cluster.during(
+    services.deployStack("app", StackSpec.parse({ Services: [spec(1)], Registries: as("ann", true) })),
+  );
   await services.updateService(
     "app_web",
     { ...spec(2), Labels: (await services.service("app_web")).Spec.Labels },
     1,
   );
-  await services.deployStack("app", StackSpec.parse({ Services: [spec(3)] }));
-  await services.deployStack("app", StackSpec.parse({ Services: [spec(4)], Registries: as("bob", false) }));
+  await fixture.cluster.during(services.deployStack("app", StackSpec.parse({ Services: [spec(3)] })));
+  await fixture.cluster.during(
+    services.deployStack("app", StackSpec.parse({ Services: [spec(4)], Registries: as("bob", false) })),
+  );
   assert.deepEqual(users, ["ann", "ann", "ann", "bob"]);
 });
 

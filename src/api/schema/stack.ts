@@ -6,6 +6,36 @@ import { PolicyWarning } from "./policy.ts";
 import { SecretCreate } from "./secret.ts";
 import { AbandonData, ServiceSpec } from "./service.ts";
 
+/** A bind mount whose source is relative to the Compose file. Its service has the client's substitute at `Target`. */
+export const RelativeMount = z
+  .strictObject({
+    Service: z.string(),
+    Target: z.string(),
+    ReadOnly: z.boolean(),
+    Path: z.string().max(4096).meta({ description: "The source, relative to the project directory." }),
+    Volume: z.string().max(255).meta({
+      description: "The volume to mount instead if it exists. An uploaded config has the same name.",
+    }),
+    Digest: z.string().optional().meta({ description: "Identifies the uploaded files." }),
+    Problem: z.string().optional().meta({ description: "The error to report unless the volume exists." }),
+  })
+  .meta({ id: "RelativeMount" });
+export type RelativeMount = z.infer<typeof RelativeMount>;
+
+/** What a relative mount became, if it isn't what the Compose file says. */
+export const MountSubstitute = RelativeMount.pick({ Service: true, Target: true, Path: true })
+  .extend({
+    Volume: z
+      .string()
+      .optional()
+      .meta({ description: "Unset for files that were uploaded and are read-only." }),
+    IsNew: z.boolean().meta({ description: "Whether this deploy is the service's first with it." }),
+    IsEmpty: z.boolean().meta({ description: "Whether this deploy creates the volume." }),
+    HidesFiles: z.boolean().meta({ description: "Whether the volume replaces files that the client sent." }),
+  })
+  .meta({ id: "MountSubstitute" });
+export type MountSubstitute = z.infer<typeof MountSubstitute>;
+
 /** Body of POST /v1/stacks/NAME: services and related resources that are deployed together. */
 export const StackSpec = z
   .strictObject({
@@ -19,6 +49,10 @@ export const StackSpec = z
       .meta({ description: "Secrets managed by the stack. Changing a secret's data creates a new version." }),
     Configs: z.array(SecretCreate).default([]),
     Services: z.array(ServiceSpec),
+    RelativeMounts: z
+      .array(RelativeMount)
+      .default([])
+      .meta({ description: "The mounts to check against the data on the nodes." }),
     Policies: z.array(Policy).default([]),
     Registries: RegistryAccess.optional(),
     Prune: z
@@ -26,13 +60,10 @@ export const StackSpec = z
       .default(false)
       .meta({ description: "Remove services and policies that are no longer part of the stack." }),
     AbandonData,
-    DryRun: z
-      .boolean()
-      .optional()
-      .meta({
-        description:
-          "Validate the stack and report the changes without applying them. An error has the changes in `details.plan`.",
-      }),
+    DryRun: z.boolean().optional().meta({
+      description:
+        "Validate the stack and report the changes without applying them. An error has the changes in `details.plan`.",
+    }),
     Step: z
       .strictObject({
         Services: z.array(z.string()).meta({ description: "The services to create or update now." }),
@@ -71,6 +102,7 @@ export const StackChange = z
       .string()
       .optional()
       .meta({ description: "Why replacing the tasks of a server interrupts it, if it does." }),
+    Mounts: z.array(MountSubstitute).optional(),
     FieldWarnings: z.array(PolicyWarning).optional(),
     Warnings: z.array(z.string()).optional(),
   })

@@ -89,12 +89,13 @@ function stackOf(
     request && !isBuildSecret(file, key) ? request : [],
   );
   const Configs = [...declarations.configs.values()].flatMap(({ request }) => request ?? []);
-  const { services, configs } = resolveRelativeMounts(Services, file, origin);
+  const { services, configs, relativeMounts } = resolveRelativeMounts(Services, file, origin);
   return {
     Networks,
     Secrets,
     Configs: [...Configs, ...configs],
     ...(Policies.length > 0 && { Policies }),
     Services: services,
+    ...(relativeMounts.length > 0 && { RelativeMounts: relativeMounts }),
   };
 }

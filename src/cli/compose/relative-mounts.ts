@@ -1,60 +1,108 @@
-// A relative bind mount refers to the machine that runs the deploy, but tasks can run on any node. Small
-// read-only sources are uploaded as configs. The rest stay where they are, and the managers pin the service
-// to that node (services/manager/project-files.ts).
+// A relative bind mount refers to the machine that runs the deploy, but tasks can run on any node. Each source
+// becomes one of three things:
+//
+// - An *upload*: a small tree is stored as a config, and mounted read-only.
+// - A *volume*, named after the path, if the daemon is remote and there is nothing to upload.
+// - A *directory* on the manager that receives the deploy, which pins the service there
+//   (services/manager/project-files.ts).
+//
+// This machine can't tell whether a node has the real data, so the managers have the last word on everything but
+// plain read-only uploads (services/manager/relative-mounts.ts).
 
 import { createHash } from "node:crypto";
-import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
-import { bundleLabel, type FileBundle, type SecretCreate, type ServiceSpecInput } from "../../api/index.ts";
+import {
+  bundleLabel,
+  type FileBundle,
+  type RelativeMount,
+  type SecretCreate,
+  type ServiceSpecInput,
+} from "../../api/index.ts";
+import { compact, shellQuote, stackLabel, treeDigest } from "../../core/index.ts";
 import type { MountInput } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
 import { localPathOf, parseProjectPath } from "./project-path.ts";
-import { type BundleResult, readBundle } from "./read-bundle.ts";
+import { type BundleResult, readBundle, stateFileIn } from "./read-bundle.ts";
 import { serviceName } from "./service-name.ts";
 
-/** Replaces the services' relative bind mounts, and returns the configs to deploy with them. */
+/** A relative path that one or more services mount. */
+interface Source {
+  /** Relative to the project directory `dir`. */
+  readonly path: string;
+  readonly dir: string;
+  /** The path on this machine. */
+  readonly local: string;
+  /** The name of its config or volume. */
+  readonly name: string;
+  /** Whether any service mounts it without `:ro`. */
+  readonly isWritten: boolean;
+  readonly content: BundleResult;
+}
+
+/** With a `problem`, the deploy fails unless the volume already exists. */
+type Outcome =
+  | { readonly kind: "upload"; readonly entries: FileBundle }
+  | { readonly kind: "volume"; readonly problem?: string }
+  | { readonly kind: "directory" };
+
+export interface ResolvedMounts {
+  readonly services: ServiceSpecInput[];
+  /** The uploads. */
+  readonly configs: readonly SecretCreate[];
+  /** The mounts that the managers have to check. */
+  readonly relativeMounts: RelativeMount[];
+}
+
+/** Replaces the services' relative bind mounts. */
 export function resolveRelativeMounts(
   specs: readonly ServiceSpecInput[],
   file: ComposeValue,
   { stack, isRemote }: StackContext,
-): { readonly services: ServiceSpecInput[]; readonly configs: readonly SecretCreate[] } {
-  const bundles = bundlesOf(specs.flatMap(mountsIn));
+): ResolvedMounts {
+  const all = specs.flatMap(mountsIn);
+  const sources = sourcesOf(stack, all);
   const configs = new Map<string, SecretCreate>();
+  const relativeMounts: RelativeMount[] = [];
   const declared = file.get("services")?.entries() ?? [];
+
   const services = specs.map((spec) => {
     const [, service] = declared.find(([key]) => serviceName(stack, key) === spec.Name) ?? [];
     const Mounts: MountInput[] = [];
     const Configs = [...(spec.Configs ?? [])];
     for (const mount of mountsIn(spec)) {
-      const { Source = "", Target } = mount;
-      const [local, bundle] = [parseProjectPath(Source), bundles.get(Source)];
-      if (local === undefined) Mounts.push(mount);
-      else if (bundle?.kind === "bundle") {
-        const config = configOf(stack, local.path, bundle.entries);
-        configs.set(config.Name, config);
-        Configs.push({ Name: config.Name, Target, Bundle: true });
+      const source = sources.get(mount.Source ?? "");
+      if (source === undefined) {
+        Mounts.push(mount);
+        continue;
+      }
+      const { Target, ReadOnly = false } = mount;
+      const { path, name } = source;
+      const outcome = isRemote ? remoteOutcome(source, mount) : localOutcome(source, all);
+      if (isRemote) checkOverlap(service, source, [...sources.values()]);
+
+      if (outcome.kind === "upload") {
+        const Data = Buffer.from(JSON.stringify(outcome.entries)).toString("base64");
+        configs.set(name, { Name: name, Labels: { [bundleLabel]: path }, Data });
+        Configs.push({ Name: name, Target, Bundle: true });
         // Swarm files use this to mount each node's own live copy, such as certificates that get renewed.
         if (isPlaced(service))
           service
             ?.get("volumes")
             ?.warn(
-              `./${local.path} is copied on each deploy. To mount the node's own files as Swarm does, use an absolute path`,
+              `./${path} is copied on each deploy. To mount the node's own files as Swarm does, use an absolute path`,
             );
-      } else if (isRemote)
-        rejectRemote(service, Source, local.path, mount.ReadOnly ? bundle?.reason : undefined);
-      else if (isPlaced(service)) Mounts.push({ ...mount, Source: localPathOf(Source) });
-      else {
-        if (mount.ReadOnly && !existsSync(localPathOf(Source)) && mount.CreateSource === undefined)
-          service?.get("volumes")?.warn(`./${local.path} does not exist and will be created as a directory`);
-        const Project = { Volume: `${stack}.project`, Dir: local.dir };
-        Mounts.push({
-          ...mount,
-          Source: localPathOf(Source),
-          CreateSource: mount.CreateSource ?? true,
-          Project,
+      } else if (outcome.kind === "volume") {
+        const Volume = { Labels: { [stackLabel]: stack }, Options: {} };
+        Mounts.push({ Type: "volume", Source: name, Target, ReadOnly, Volume });
+      } else Mounts.push(directoryMount(stack, service, source, mount));
+
+      if (outcome.kind !== "upload" || source.isWritten)
+        relativeMounts.push({
+          ...{ Service: spec.Name, Target, ReadOnly, Path: path, Volume: name },
+          ...(outcome.kind === "upload" && compact({ Digest: treeDigest(outcome.entries) })),
+          ...(outcome.kind === "volume" && compact({ Problem: outcome.problem })),
         });
-      }
     }
     return {
       ...spec,
@@ -62,43 +110,111 @@ export function resolveRelativeMounts(
       Container: { ...spec.Container, Command: { ...spec.Container?.Command, Mounts } },
     };
   });
-  return { services, configs: [...configs.values()] };
+  return { services, configs: [...configs.values()], relativeMounts };
 }
 
 function mountsIn({ Container }: ServiceSpecInput): readonly MountInput[] {
   return Container?.Command?.Mounts ?? [];
 }
 
-/** Decides which read-only relative sources to upload. */
-function bundlesOf(mounts: readonly MountInput[]): ReadonlyMap<string, BundleResult> {
-  const written = mounts
-    .filter(({ ReadOnly }) => !ReadOnly)
-    .flatMap(({ Type, Source, Volume }) => (Type === "bind" ? Source : Volume?.Options?.device) ?? [])
-    .filter((path) => path.startsWith("/") && path !== "/"); // monitoring agents mount the whole host
-  const results = new Map<string, BundleResult>();
-  for (const { Source = "", ReadOnly } of mounts) {
-    if (!ReadOnly || parseProjectPath(Source) === undefined || results.has(Source)) continue;
-    const isShared = written.some((path) => contains(path, Source) || contains(Source, path));
-    results.set(
-      Source,
-      isShared ? { kind: "unsuitable", reason: "a service writes to it" } : readBundle(localPathOf(Source)),
-    );
+/** Reads each relative source once. The keys are the mounts' sources. */
+function sourcesOf(stack: string, mounts: readonly MountInput[]): ReadonlyMap<string, Source> {
+  const sources = new Map<string, Source>();
+  for (const { Source: text = "" } of mounts) {
+    const parsed = parseProjectPath(text);
+    if (parsed === undefined || sources.has(text)) continue;
+    const local = localPathOf(text);
+    const isWritten = mounts.some(({ Source, ReadOnly }) => Source === text && !ReadOnly);
+    const name = nameOf(stack, parsed.path);
+    sources.set(text, { ...parsed, local, name, isWritten, content: readBundle(local) });
   }
-  return results;
+  return sources;
 }
 
-function contains(dir: string, path: string): boolean {
-  return join(path, "/").startsWith(join(dir, "/"));
-}
-
-/** The name depends only on the relative path, so new content becomes a new version of the same config. */
-function configOf(stack: string, path: string, entries: FileBundle): SecretCreate {
+/** Depends only on the relative path, so that every checkout gets the same config or volume. */
+function nameOf(stack: string, path: string): string {
   const readable = basename(path)
     .replace(/[^\w.-]/g, "-")
     .slice(0, 40);
-  const digest = createHash("sha256").update(path).digest("hex").slice(0, 8);
-  const Data = Buffer.from(JSON.stringify(entries)).toString("base64");
-  return { Name: `${stack}_${readable}-${digest}`, Labels: { [bundleLabel]: path }, Data };
+  return `${stack}_${readable}-${createHash("sha256").update(path).digest("hex").slice(0, 8)}`;
+}
+
+/** A manager can mount its own files, so it only uploads those that nothing writes to. */
+function localOutcome({ local, content }: Source, mounts: readonly MountInput[]): Outcome {
+  const isWritten = mounts
+    .filter(({ ReadOnly }) => !ReadOnly)
+    .flatMap(({ Type, Source, Volume }) => (Type === "bind" ? Source : Volume?.Options?.device) ?? [])
+    .filter((path) => path.startsWith("/") && path !== "/") // monitoring agents mount the whole host
+    .some((path) => overlaps(localPathOf(path), local));
+  // An empty directory is only useful if something on the host fills it later.
+  return !isWritten && content.kind === "bundle" && content.entries.some(({ Data }) => Data !== undefined)
+    ? { kind: "upload", entries: content.entries }
+    : { kind: "directory" };
+}
+
+/** Docker would create a directory for such a path, but that is never what its author meant. */
+const fileName =
+  /\.(json|ya?ml|toml|conf|cfg|cnf|ini|env|xml|properties|pem|key|crt|db|sqlite3?|sql|sh|js|py|txt)$/i;
+
+const onNode = "or mount an absolute path on a node and add a node.hostname constraint";
+
+function remoteOutcome(source: Source, { CreateSource }: Pick<MountInput, "CreateSource">): Outcome {
+  const { path, local, name, isWritten, content } = source;
+  const rejected = (reason: string, isDirectory: boolean): Outcome => {
+    const advice = isDirectory
+      ? `To start with an empty volume instead, run weft volume create ${name}. To start with these files, run tar -C ${shellQuote(local)} -c . | weft volume import ${name} -`
+      : `Put it in ${isWritten ? "a named volume" : "the image"}, ${onNode}`;
+    return { kind: "volume", problem: `cannot upload ./${path} because ${reason}. ${advice}` };
+  };
+  switch (content.kind) {
+    case "missing":
+      if (CreateSource !== false && !fileName.test(path)) return { kind: "volume" };
+      return { kind: "volume", problem: `./${path} does not exist on this machine. Create it, ${onNode}` };
+    case "unsuitable":
+      return rejected(content.reason, content.isDirectory);
+    case "bundle": {
+      const { entries } = content;
+      if (!isWritten) return { kind: "upload", entries };
+      if (treeDigest(entries) === undefined) return { kind: "volume" };
+      const state = stateFileIn(local, entries);
+      if (state === undefined) return { kind: "upload", entries };
+      return rejected(
+        `an upload is read-only, and the service changes ${state}`,
+        entries[0]?.Data === undefined,
+      );
+    }
+  }
+}
+
+/** Rejects a path that is inside or around a volume, because neither would see the other's files. */
+function checkOverlap(service: ComposeValue | undefined, source: Source, sources: readonly Source[]): void {
+  const volume = sources
+    .filter((other) => other !== source && other.isWritten && overlaps(other.local, source.local))
+    .find((other) => remoteOutcome(other, {}).kind === "volume");
+  if (volume !== undefined)
+    service
+      ?.get("volumes")
+      ?.reject(
+        `./${source.path} and ./${volume.path} overlap, but would no longer share their files. Mount only one of them, or use absolute paths on a node and add a node.hostname constraint`,
+      );
+}
+
+function overlaps(one: string, other: string): boolean {
+  const [a, b] = [join(one, "/"), join(other, "/")];
+  return a.startsWith(b) || b.startsWith(a);
+}
+
+function directoryMount(
+  stack: string,
+  service: ComposeValue | undefined,
+  { path, dir, local, content }: Source,
+  mount: MountInput,
+): MountInput {
+  if (isPlaced(service)) return { ...mount, Source: local };
+  if (mount.ReadOnly && content.kind === "missing" && mount.CreateSource === undefined)
+    service?.get("volumes")?.warn(`./${path} does not exist and will be created as a directory`);
+  const Project = { Volume: `${stack}.project`, Dir: dir };
+  return { ...mount, Source: local, CreateSource: mount.CreateSource ?? true, Project };
 }
 
 /** Whether the file chooses the service's nodes. The constraints derived from `platform` don't count. */
@@ -106,21 +222,4 @@ function isPlaced(service: ComposeValue | undefined): boolean {
   const deploy = service?.get("deploy");
   const constraints = deploy?.get("placement")?.get("constraints")?.items() ?? [];
   return constraints.length > 0 || deploy?.get("mode")?.text().startsWith("global") === true;
-}
-
-function rejectRemote(
-  service: ComposeValue | undefined,
-  source: string,
-  path: string,
-  reason = "it is writable. Add :ro to upload a copy",
-): void {
-  const sourceOf = (item: ComposeValue) =>
-    item.form === "mapping" ? item.get("source")?.text() : item.text().split(":")[0];
-  const item = service
-    ?.get("volumes")
-    ?.items()
-    .find((one) => sourceOf(one) === source);
-  (item ?? service)?.reject(
-    `cannot use local path ./${path} with a remote daemon because ${reason}. For data, use a named volume, or an absolute path with a node.hostname constraint`,
-  );
 }

@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { existsSync } from "node:fs";
 import { type ClusterNode, isManagerUnavailable, maxMessageLength } from "../../cluster/index.ts";
+import type { ContainerMounts } from "../../containers/index.ts";
 import {
   type Clock,
   ConcurrencyLimit,
@@ -16,6 +17,7 @@ import { reportTasks } from "../manager/routes.ts";
 import {
   logsRpc,
   maxReports,
+  mountedDataRpc,
   prepareRpc,
   surveyRpc,
   type TaskReport,
@@ -34,6 +36,7 @@ import type { SecretFiles } from "../secrets/index.ts";
 import { type Executors, executorFor, type TaskExecutor } from "./executor.ts";
 import { collectionSchedule, ImageCollector } from "./image-collector.ts";
 import { localTask, localTasks } from "./local-tasks.ts";
+import { mountedData } from "./mounted-data.ts";
 import { surveyNode } from "./storage-survey.ts";
 import { taskLogs } from "./task-logs.ts";
 import { pullImage, runTask, type TaskContext } from "./task-runner.ts";
@@ -43,6 +46,8 @@ export interface TaskAgentInit {
   readonly node: TaskContext["node"] & Pick<ClusterNode, "nodeRpc">;
   readonly executors: Executors;
   readonly writers: TaskContext["writers"];
+  /** Lists the containers of all engines, including stopped ones. */
+  readonly containerMounts: () => Promise<readonly ContainerMounts[]>;
   readonly secretFiles: TaskContext["secretFiles"] & Pick<SecretFiles, "tasks" | "removePermit">;
   readonly shipped: TaskContext["shipped"];
   readonly addressesOf: TaskContext["addressesOf"];
@@ -100,6 +105,7 @@ export class TaskAgent {
     node.nodeRpc.handle(logsRpc, taskLogs({ ...this.#init, records: node.records }));
     node.nodeRpc.handle(volumesRpc, ({ names }) => nodeVolumes(executors, names));
     node.nodeRpc.handle(surveyRpc, (request) => surveyNode(executors, this.#init.writers, request));
+    node.nodeRpc.handle(mountedDataRpc, mountedData(this.#init.containerMounts));
     node.nodeRpc.handle(prepareRpc, async ({ login, ...task }, canceled) => {
       const executor = executorFor(executors, task);
       try {

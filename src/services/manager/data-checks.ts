@@ -19,7 +19,7 @@ import {
   volumeBindingKey,
   volumeBindingTable,
 } from "../model/storage.ts";
-import { copiesOf, mayHaveData } from "../model/survey.ts";
+import { copiesOf, hasResponded, mayHaveData } from "../model/survey.ts";
 import { acceptsTasks, matches } from "../scheduler/constraints.ts";
 import { describeData, whyStale } from "../scheduler/replica-data.ts";
 import { locateVolumes } from "../scheduler/volume-placement.ts";
@@ -44,10 +44,14 @@ export function dataLeftBehind(transaction: Transaction, change: StorageChange):
     .filter((data) => !mountsData(service, data) || isOutOfReach(transaction, change, data));
   // An abandoned volume stays bound, which keeps it from being pruned.
   for (const data of lost) dataTable.delete(transaction, dataKey(data));
-  // A relative mount that becomes read-only is uploaded with its files.
-  const isUploaded = ({ target }: ReplicaData) => Configs.some(({ Target }) => Target === target);
+  // A directory's files move with a relative mount that becomes read-only, and predecessors.ts checks the others.
+  const substitutes = [...Configs, ...(change.substitutes ?? []).filter(({ Service }) => Service === Name)];
+  const isReplaced = ({ source, target, node }: ReplicaData) =>
+    source.startsWith("/") &&
+    hasResponded(change, node.id) &&
+    substitutes.some(({ Target }) => Target === target);
   const withFiles = lost.filter(
-    (data) => mayHaveData(change, data.node.id, data.source) && !isUploaded(data),
+    (data) => mayHaveData(change, data.node.id, data.source) && !isReplaced(data),
   );
   return [...withFiles.map(describeData), ...leftOnOtherNodes(transaction, change)];
 }

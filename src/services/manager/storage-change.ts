@@ -1,4 +1,4 @@
-import type { ServiceSpec } from "../../api/index.ts";
+import type { MountSubstitute, ServiceSpec } from "../../api/index.ts";
 import type { ServiceRecord } from "../model/records.ts";
 import type { Survey } from "../model/survey.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
@@ -7,6 +7,8 @@ import type { TaskIndex } from "../scheduler/task-index.ts";
 export interface StorageRequest extends Survey {
   /** Whether the user allowed replicas to start without their data. */
   readonly abandonsData?: boolean | undefined;
+  /** For a deploy, the relative mounts that became uploads or volumes. */
+  readonly substitutes?: readonly MountSubstitute[];
 }
 
 /** A service that a request has just written. */

@@ -191,3 +191,40 @@ export type SurveyItem = z.infer<typeof SurveyItem>;
 
 /** RPC that describes the requested storage and images that a node has. The total response size is limited. */
 export const surveyRpc = nodeMethod({ name: "survey-storage", body: SurveyRequest, item: SurveyItem });
+
+/** Selects bind mounts by their `targets`, the writable mounts of a Compose `project`, and host `paths`. */
+const MountedDataRequest = z.object({
+  project: z.string(),
+  targets: z.array(z.string()),
+  paths: z.array(z.string()),
+});
+export type MountedDataRequest = z.infer<typeof MountedDataRequest>;
+
+/** A file or directory on a node. */
+const MountedData = z.object({
+  path: StatusMessage,
+  isFile: z.boolean(),
+  /** The result of treeDigest(), so unset if there are no files. Empty if there are too many to compare. */
+  digest: z.string().max(64).optional(),
+  /** Unset for one of the request's `paths`. */
+  container: z
+    .object({
+      name: StatusMessage,
+      engine: z.enum(["weft", "docker", "podman"]),
+      isRunning: z.boolean(),
+      target: StatusMessage,
+      /** Its service, if it belongs to the requested project. */
+      service: StatusMessage.optional(),
+      /** Unset for a bind mount. */
+      volume: StatusMessage.optional(),
+    })
+    .optional(),
+});
+export type MountedData = z.infer<typeof MountedData>;
+
+/** RPC that describes what containers other than tasks have mounted. The total response size is limited. */
+export const mountedDataRpc = nodeMethod({
+  name: "mounted-data",
+  body: MountedDataRequest,
+  item: MountedData,
+});

@@ -40,7 +40,7 @@ export function writtenStorage(service: Pick<ServiceRecord, "id" | "spec">): rea
 }
 
 /** Returns the nodes' reports about a volume name or host path. */
-export function copiesOf({ responses }: Survey, source: string) {
+export function copiesOf({ responses }: Pick<Survey, "responses">, source: string) {
   return responses.flatMap(({ node, hostname, items }) =>
     items.flatMap((item) =>
       item.Kind === "storage" && item.Source === source ? { ...item, node, hostname } : [],
@@ -48,11 +48,15 @@ export function copiesOf({ responses }: Survey, source: string) {
   );
 }
 
+export function hasResponded({ responses }: Survey, node: Id): boolean {
+  return responses.some((one) => one.node === node && one.failure === undefined);
+}
+
 /** Whether a node has files in a volume or directory, or did not say. */
 export function mayHaveData(survey: Survey, node: Id, source: string): boolean {
-  const hasResponded = survey.responses.some((one) => one.node === node && one.failure === undefined);
   return (
-    !hasResponded || copiesOf(survey, source).some((copy) => copy.node === node && copy.Content === "data")
+    !hasResponded(survey, node) ||
+    copiesOf(survey, source).some((copy) => copy.node === node && copy.Content === "data")
   );
 }
 

@@ -513,7 +513,15 @@ const cases: readonly Case[] = [
     call: [
       "deployStack",
       "app",
-      { Networks: [], Secrets: [], Configs: [], Policies: [], Services: [], Prune: false },
+      {
+        Networks: [],
+        Secrets: [],
+        Configs: [],
+        Policies: [],
+        Services: [],
+        RelativeMounts: [],
+        Prune: false,
+      },
     ],
     response: StackChange.array(),
   },

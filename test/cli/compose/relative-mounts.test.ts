@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { chmodSync, chownSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { StackSpec } from "../../../src/api/index.ts";
@@ -10,9 +10,23 @@ import { readComposeFiles } from "../../../src/cli/compose/index.ts";
 function project(t: TestContext): string {
   const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
   t.after(() => rmSync(dir, { recursive: true }));
-  for (const name of ["conf", "empty", "links"]) mkdirSync(join(dir, name));
-  const files = { "conf/run": "go", "conf/key": "", large: "x".repeat(600_000) };
-  for (const [name, content] of Object.entries(files)) writeFileSync(join(dir, name), content);
+  for (const name of ["empty", "links"]) mkdirSync(join(dir, name));
+  const files = {
+    "conf/run": "go",
+    "conf/key": "",
+    large: "x".repeat(600_000),
+    "kept/.gitkeep": "",
+    "kept/logs/README.md": "",
+    "state/pg/PG_VERSION": "17",
+    "state/redis/dump.rdb": "REDIS",
+    "state/sqlite/store": "SQLite format 3\0",
+    "state/certbot/accounts/acme-v02.api.letsencrypt.org/directory/key": "",
+    "state/traefik/acme.json": "",
+  };
+  for (const [name, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(dir, name)), { recursive: true });
+    writeFileSync(join(dir, name), content);
+  }
   symlinkSync("/etc/passwd", join(dir, "links/passwd"));
   return dir;
 }
@@ -26,8 +40,8 @@ async function read(dir: string, web: string, other = "", isRemote = false) {
     { composeFile: ["-"] },
     { cwd: () => dir, env: {}, stdin, isRemote },
   );
-  const { Services, Configs } = StackSpec.parse(spec);
-  return { service: Services[0] ?? assert.fail(), Configs, errors, warnings };
+  const { Services, Configs, RelativeMounts } = StackSpec.parse(spec);
+  return { service: Services[0] ?? assert.fail(), Configs, RelativeMounts, errors, warnings };
 }
 
 for (const [web, other, outcome] of [
@@ -57,8 +71,45 @@ for (const [web, other, outcome] of [
       { uploaded: [], pinned: [[dir, true]], "left alone": [[undefined, false]] }[outcome],
     );
     assert.equal(service.Configs.length, outcome === "uploaded" ? 1 : 0);
-    const remote = await read(dir, web, other, true);
-    assert.equal(/^stdin:2: .*use a named volume/.test(remote.errors[0] ?? ""), outcome !== "uploaded");
+  });
+
+for (const [web, other, outcome] of [
+  ["./conf:/a", "", /^upload$/],
+  ["./conf/key:/a", "./conf:/a", /^upload$/],
+  ["./empty:/a:ro", "", /^upload$/],
+  ["./state/pg:/a:ro", "", /^upload$/],
+  ["./missing:/a", "", /^volume$/],
+  ["./missing.d:/a:ro", "./missing.d:/b", /^volume$/],
+  ["./empty:/a", "", /^volume$/],
+  ["./kept:/a", "", /^volume$/],
+  ["./missing.yml:/a", "", /^\.\/missing.yml does not exist/],
+  ["{ type: bind, source: ./missing, target: /a, bind: { create_host_path: false } }", "", /does not exist/],
+  ["./large:/a:ro", "", /larger than 512 KiB\. Put it in the image/],
+  [
+    "./links:/a",
+    "",
+    /not a regular file.*run tar -C \S+\/links -c \. \| weft volume import app_links-\w+ -$/,
+  ],
+  ["./state/pg:/a", "", /the service changes PG_VERSION\. .*weft volume create app_pg-/],
+  ["./state/pg:/a:ro", "./state/pg:/b", /the service changes PG_VERSION/],
+  ["./state/redis:/a", "", /changes dump.rdb/],
+  ["./state/sqlite:/a", "", /changes store\./],
+  ["./state/certbot:/a", "", /changes accounts/],
+  ["./state/traefik:/a", "", /changes acme.json/],
+  ["./state/traefik/acme.json:/a", "", /changes acme.json\. Put it in a named volume/],
+  ["./conf:/a:ro", "./conf/new:/a", /^stdin:2: .*\.\/conf and \.\/conf\/new overlap/],
+  ["./missing/db:/a", "./missing:/a", /overlap/],
+] as const)
+  test(`from a laptop, ${web}${other && ` next to ${other}`} gives ${outcome}`, async (t) => {
+    const { service, errors, RelativeMounts } = await read(
+      project(t),
+      `volumes: [${web}]`,
+      `volumes: [${other}]`,
+      true,
+    );
+    const chosen = service.Container.Command.Mounts[0]?.Type ?? "upload";
+    assert.match(errors[0] ?? RelativeMounts[0]?.Problem ?? chosen, outcome);
+    assert.equal(service.Configs.length, chosen === "upload" ? 1 : 0);
   });
 
 test("uploads a shared source once, with its modes and the owners of private files", async (t) => {

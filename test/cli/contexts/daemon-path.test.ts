@@ -27,7 +27,7 @@ test("warns when an absolute path sent to a remote daemon looks like a local use
   assert.equal(checkRemotePath("/srv", "/"), undefined);
 });
 
-test("rejects relative bind mount paths in a stack when the daemon is remote", async () => {
+test("rejects home directories and relative devices in a stack when the daemon is remote", async () => {
   const input = `services:
   web:
     image: nginx
@@ -42,7 +42,7 @@ volumes:
   const { status, stderr } = await weftAt("ssh://east", ["stack", "config", "-c", "-"], { input });
   assert.equal(status, 1);
   assert.match(stderr, /^weft: warning: stdin:7: .*logs refers to a path on the remote host/);
-  assert.deepEqual(stderr.match(/(?<=stdin:)\d+(?=.* cannot use local path)/g), ["5", "6", "11"]);
+  assert.deepEqual(stderr.match(/(?<=stdin:)\d+(?=.* cannot use local path)/g), ["6", "11"]);
   assert.equal((await weftAt("/socket", ["stack", "config", "-c", "-"], { input })).stderr, "");
 });
 

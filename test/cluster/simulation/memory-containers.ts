@@ -1,5 +1,5 @@
 import type { Timers } from "../../../src/cluster/gossip/index.ts";
-import type { Writer } from "../../../src/containers/index.ts";
+import type { ContainerMounts, Writer } from "../../../src/containers/index.ts";
 import { Events, type Id } from "../../../src/core/index.ts";
 import type { StoredVolume } from "../../../src/services/agent/executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
@@ -35,6 +35,8 @@ export class MemoryContainers {
   readonly images = new Map<string, ImageConfig>();
   /** Running containers that are not tasks. */
   readonly foreign = new Set<Writer>();
+  /** What the containers that are not tasks have mounted. */
+  otherMounts: readonly ContainerMounts[] = [];
   /** Fires when a container starts. */
   readonly starts = new Events<MemoryContainer>();
   /** Fires when a container exits. */

@@ -270,6 +270,7 @@ export class MemoryHost {
       node,
       executors,
       writers: new WriterGuard([(locations) => executor.writers(locations)], life.clock),
+      containerMounts: async () => this.containers.otherMounts,
       addressesOf: (selector) => controller.selectedAddresses(selector),
       secretFiles: memoryPermits(this.#permits),
       processExists: () => true, // simulated containers are not in /proc, so only the executor can confirm their exit

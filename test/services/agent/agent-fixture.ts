@@ -220,6 +220,7 @@ export class AgentFixture {
         runtime: { ...executor, has: (task) => this.containers.has(task) },
         engine: { ...executor, tasks: async () => [], unusedImages: async () => [], start, isAdded: true },
       },
+      containerMounts: async () => [],
       writers: new WriterGuard([async () => this.writers], this.clock),
       secretFiles: this.#secretFiles(),
       addressesOf: () => [],

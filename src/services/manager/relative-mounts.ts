@@ -1,0 +1,166 @@
+// The managers' side of relative mounts that come from another machine.
+//
+// The client chooses an upload, a volume or a directory for each one from what it has itself
+// (cli/compose/relative-mounts.ts). Two rules override that choice. Once a path's volume exists, it is used
+// wherever the stack is deployed from. And a service never gets a new mount in place of data that is on a node
+// (predecessors.ts).
+
+import {
+  Mount,
+  type MountSubstitute,
+  type RelativeMount,
+  type ServiceSpec,
+  type StackSpec,
+} from "../../api/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
+import { stackLabel, WeftError } from "../../core/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { mountedDataRpc, surveyRpc } from "../model/protocol.ts";
+import { serviceTable } from "../model/records.ts";
+import { volumeBindingTable } from "../model/storage.ts";
+import { copiesOf } from "../model/survey.ts";
+import {
+  deployedSpec,
+  earlierDirectories,
+  type MountFacts,
+  mountAt,
+  whyMountIsUnsafe,
+  whyServiceIsUnsafe,
+} from "./predecessors.ts";
+import type { StackProblems } from "./stack-problems.ts";
+
+/** The part of a deploy request that these rules read. */
+type MountRequest = Pick<StackSpec, "Services" | "Configs" | "RelativeMounts" | "AbandonData">;
+
+export interface ResolvedMounts extends Pick<StackSpec, "Services" | "Configs"> {
+  readonly substitutes: readonly MountSubstitute[];
+}
+
+const allNodes = { nodes: "all", idleMs: 15_000 } as const;
+
+/** Asks the nodes about a stack's new mounts and services. Asks nothing if there are none. */
+export async function surveyMounts(
+  { manager: { store: reader }, nodeRpc }: ClusterNode,
+  stack: string,
+  request: MountRequest,
+): Promise<MountFacts> {
+  const added = request.RelativeMounts.filter((mount) => !isDeployed(reader, request, mount));
+  const created = request.Services.filter(({ Name }) => deployedSpec(reader, Name) === undefined);
+  const query = {
+    project: stack,
+    targets: added.map(({ Target }) => Target),
+    paths: added.flatMap((mount) => earlierDirectories(reader, mount)),
+  };
+  const sources = [
+    ...added.flatMap((mount) => [mount.Volume, chosenMount(request, mount)?.Source ?? mount.Volume]),
+    ...created
+      .flatMap(({ Container }) => Container.Command.Mounts)
+      .flatMap(({ Type, Source }) => (Type === "volume" && Source !== "" ? Source : [])),
+  ];
+  const [data, responses] = await Promise.all([
+    added.length + created.length === 0 ? [] : nodeRpc.collect(mountedDataRpc, query, allNodes),
+    sources.length === 0
+      ? []
+      : nodeRpc.collect(surveyRpc, { sources: [...new Set(sources)], images: [] }, allNodes),
+  ]);
+  return { reader, stack, data, responses };
+}
+
+/** Decides what each relative mount becomes. Adds VOLUME_CONFLICT for the data that the deploy would leave behind. */
+export function resolveMounts(
+  facts: MountFacts,
+  request: MountRequest,
+  problems: StackProblems,
+): ResolvedMounts {
+  const { reader, stack } = facts;
+  const rejected = new Set<string>();
+  const substitutes: MountSubstitute[] = [];
+  const reject = (service: string, message: string) =>
+    problems.add("service", service, new WeftError("VOLUME_CONFLICT", message));
+
+  for (const mount of request.RelativeMounts) {
+    const { Service, Target, Path, Volume } = mount;
+    const chosen = chosenMount(request, mount);
+    const IsNew = !isDeployed(reader, request, mount);
+    const isInUse = usesVolume(reader, Volume);
+    // A worker could make up a volume, so its word must not replace files that a service already runs with.
+    const isSettled = request.RelativeMounts.some(
+      (one) => one.Volume === Volume && isDeployed(reader, request, one),
+    );
+    const exists = isInUse || (!isSettled && copiesOf(facts, Volume).length > 0);
+
+    const isChecked = IsNew && !isInUse && !request.AbandonData;
+    // A node's data comes first, or the advice would be to import the client's copy over it.
+    const problem =
+      (isChecked ? whyMountIsUnsafe(facts, mount, chosen, exists) : undefined) ??
+      (exists ? undefined : mount.Problem);
+    if (problem !== undefined && !rejected.has(Volume)) reject(Service, problem); // once for all who share it
+    if (problem !== undefined) rejected.add(Volume);
+
+    const substitute = { Service, Target, Path, IsNew, IsEmpty: false, HidesFiles: false };
+    if (exists) substitutes.push({ ...substitute, Volume, HidesFiles: chosen === undefined });
+    else if (chosen?.Type === "volume") substitutes.push({ ...substitute, Volume, IsEmpty: true });
+    else if (chosen === undefined && !mount.ReadOnly) substitutes.push(substitute);
+  }
+
+  for (const spec of request.Services) {
+    if (request.AbandonData || deployedSpec(reader, spec.Name) !== undefined) continue;
+    const checked = request.RelativeMounts.filter(({ Service }) => Service === spec.Name);
+    const isInUse = (volume: string) => usesVolume(reader, volume);
+    for (const problem of whyServiceIsUnsafe(facts, spec, checked, isInUse)) reject(spec.Name, problem);
+  }
+
+  const isVolume = (name: string) => substitutes.some(({ Volume }) => Volume === name);
+  const volumes = request.RelativeMounts.filter(({ Volume }) => isVolume(Volume));
+  return {
+    Services: request.Services.map((spec) => withVolumes(stack, spec, volumes)),
+    Configs: request.Configs.filter(({ Name }) => !isVolume(Name)),
+    substitutes,
+  };
+}
+
+/** Whether a volume is already part of a stack. Bindings outlive the stack. */
+function usesVolume(reader: StoreReader, volume: string): boolean {
+  return (
+    volumeBindingTable.find(reader, "volume", volume).length > 0 ||
+    serviceTable
+      .list(reader)
+      .some(({ spec }) => spec.Container.Command.Mounts.some(({ Source }) => Source === volume))
+  );
+}
+
+/** Whether a service already has the kind of mount that the client chose, or the path's volume. */
+function isDeployed(reader: StoreReader, request: MountRequest, mount: RelativeMount): boolean {
+  const previous = deployedSpec(reader, mount.Service);
+  if (previous === undefined) return false;
+  const [deployed, chosen] = [mountAt(previous, mount.Target), chosenMount(request, mount)];
+  if (deployed?.Source === mount.Volume) return true;
+  if (chosen === undefined) return previous.Configs.some(({ Name }) => Name === mount.Volume);
+  return chosen.Type === "bind" && deployed?.Type === "bind";
+}
+
+/** Returns the client's choice, or undefined for an upload. */
+function chosenMount({ Services }: MountRequest, { Service, Target }: RelativeMount): Mount | undefined {
+  const spec = Services.find(({ Name }) => Name === Service);
+  return spec && mountAt(spec, Target);
+}
+
+/** Mounts the volumes in place of the client's choices. They always come last, so that any client gets one spec. */
+function withVolumes(stack: string, spec: ServiceSpec, all: readonly RelativeMount[]): ServiceSpec {
+  const own = all.filter(({ Service }) => Service === spec.Name);
+  const stays = ({ Target }: { readonly Target: string }) => !own.some((one) => one.Target === Target);
+  const volumes = own.map(({ Volume, Target, ReadOnly }) =>
+    Mount.parse({
+      Type: "volume",
+      Source: Volume,
+      Target,
+      ReadOnly,
+      Volume: { Labels: { [stackLabel]: stack } },
+    }),
+  );
+  const Command = {
+    ...spec.Container.Command,
+    Mounts: [...spec.Container.Command.Mounts.filter(stays), ...volumes],
+  };
+  return { ...spec, Configs: spec.Configs.filter(stays), Container: { ...spec.Container, Command } };
+}
