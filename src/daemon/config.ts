@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import { z } from "zod";
+import { helperNamePattern } from "../containers/images/index.ts";
 import { messageOf, parseAddress, parseInterfaceAddress, parsePrefix, WeftError } from "../core/index.ts";
 import type { ControllerOptions, EngineDirs, PredefinedNetworks } from "../network/cnm/index.ts";
 
@@ -108,6 +109,17 @@ export const DaemonConfig = z.strictObject({
     .describe(
       "Registries allowed to use plain HTTP or an untrusted certificate, as `HOST:PORT` or a subnet.",
     ),
+  "weft-credential-helpers": z
+    .record(
+      z.string(),
+      z.string().regex(helperNamePattern, "must be the NAME in docker-credential-NAME, such as ecr-login"),
+    )
+    .refine(
+      (helpers) => Object.keys(helpers).every((registry) => /^[\w.:[\]-]+$/.test(registry)),
+      "each key must be a registry's HOST or HOST:PORT",
+    )
+    .default({})
+    .describe("[Credential helpers](images.md#credential-helpers) to run for pulls, keyed by registry."),
   group: z.string().default("weft").describe("Group that can access the daemon socket."),
   "metrics-addr": z
     .string()

@@ -1,4 +1,4 @@
-import { type Images, parseImageName } from "../containers/images/index.ts";
+import { type Images, type NodeHelpers, parseImageName, withNodeLogin } from "../containers/images/index.ts";
 import { WeftError } from "../core/index.ts";
 import { digestViaDocker, type HostEngines } from "../engines/index.ts";
 import type { DigestOf } from "../services/index.ts";
@@ -10,13 +10,9 @@ const registryTimeoutMs = 10_000;
 export function imageDigests(
   images: Pick<Images, "isLocalOnly" | "digestOf">,
   engines: Pick<HostEngines, "docker">,
+  helpers: NodeHelpers = {},
 ): DigestOf {
-  return async (image, credentials) => {
-    if (await images.isLocalOnly(image))
-      throw new WeftError(
-        "IMAGE_UNAVAILABLE",
-        "the image on this node was not pulled from a registry. To ship it to all nodes, load it into Docker or Podman on the machine you deploy from. Otherwise, run weft image load on each node",
-      );
+  const askRegistry: DigestOf = async (image, credentials) => {
     const signal = AbortSignal.timeout(registryTimeoutMs);
     const { docker } = engines;
     try {
@@ -31,5 +27,16 @@ export function imageDigests(
         { cause },
       );
     }
+  };
+  return async (image, given) => {
+    if (await images.isLocalOnly(image))
+      throw new WeftError(
+        "IMAGE_UNAVAILABLE",
+        "the image on this node was not pulled from a registry. To ship it to all nodes, load it into Docker or Podman on the machine you deploy from. Otherwise, run weft image load on each node",
+      );
+    // The registry's timeout starts after the helper has run, so a slow helper can't use it up.
+    return withNodeLogin(helpers, parseImageName(image).registry, given, (login) =>
+      askRegistry(image, login),
+    );
   };
 }

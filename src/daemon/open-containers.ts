@@ -40,6 +40,7 @@ export async function openContainers(
     root,
     records: controller.own("images"),
     config,
+    helpers: config["weft-credential-helpers"],
     docker,
     usersOf: (id) => manager.namesOf(({ image }) => image === id),
     clock,

@@ -86,6 +86,7 @@ export async function openOperations(
     follower,
     emit: (event) => events.add(event),
   });
+  const helpers = deps.config["weft-credential-helpers"];
   const executors = {
     runtime: new RuntimeExecutor({
       manager,
@@ -96,7 +97,7 @@ export async function openOperations(
       volumes,
       clock,
     }),
-    engine: new EngineExecutor(engines, controller, volumes),
+    engine: new EngineExecutor(engines, controller, volumes, helpers),
   };
   const shipped = new ShippedImages(
     node,
@@ -172,7 +173,7 @@ export async function openOperations(
     cluster: new HostCluster(node, prober),
     secrets: new HostSecrets("secret", node, servicesWith),
     configs: new HostSecrets("config", node, servicesWith),
-    services: new HostServices(node, clock, imageDigests(images, engines), policies),
+    services: new HostServices(node, clock, imageDigests(images, engines, helpers), policies),
     channels,
     engines,
     explain,

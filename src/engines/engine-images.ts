@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";
-import { findLogin, hub, parseImageName } from "../containers/images/index.ts";
+import { findLogin, parseImageName, serverAddress, tokenUsername } from "../containers/images/index.ts";
 import { isWeftError, WeftError } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
@@ -65,8 +65,9 @@ export async function digestViaDocker(
 function withAuth(api: EngineApi, image: string, given: AuthConfig | undefined): EngineApi {
   const login = given ?? findLogin(parseImageName(image), process.env);
   if (login === undefined) return api;
-  const serveraddress = login.Registry === hub ? "https://index.docker.io/v1/" : login.Registry;
-  const json = JSON.stringify({ username: login.Username, password: login.Password, serveraddress });
+  const { Registry, Username: username, Password: password } = login;
+  const secret = username === tokenUsername ? { identitytoken: password } : { username, password };
+  const json = JSON.stringify({ ...secret, serveraddress: serverAddress(Registry) });
   // Go expects URL-safe base64 with padding, which Node's base64url omits.
   const text = Buffer.from(json).toString("base64").replaceAll("+", "-").replaceAll("/", "_");
   return api.withHeaders({ "x-registry-auth": text });

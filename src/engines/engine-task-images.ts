@@ -3,8 +3,11 @@ import type { AuthConfig } from "../api/index.ts";
 import {
   canonicalName,
   type ImageArchive,
+  type NodeHelpers,
+  parseImageName,
   shippedRegistry,
   type UnusedImage,
+  withNodeLogin,
 } from "../containers/images/index.ts";
 import { arrayOf, recordOf, type Store, Table } from "../core/store/index.ts";
 import type { EngineApi } from "./engine-api.ts";
@@ -38,10 +41,16 @@ export class EngineTaskImages {
   }
 
   /** Pulls an image if the engine doesn't already have it. */
-  async pull(name: string, login: AuthConfig | undefined, signal: AbortSignal): Promise<void> {
+  async pull(
+    name: string,
+    login: AuthConfig | undefined,
+    signal: AbortSignal,
+    helpers: NodeHelpers = {},
+  ): Promise<void> {
     if ((await this.#inspect(name)) !== undefined) return;
     const existing = await this.#api.get("/images/json?all=1", ImageList);
-    await pullImage(this.#api, name, login, signal);
+    const pull = (chosen?: AuthConfig) => pullImage(this.#api, name, chosen, signal);
+    await withNodeLogin(helpers, parseImageName(name).registry, login, pull);
     const id = (await this.#inspect(name))?.Id;
     if (id === undefined) return;
     await this.#store.transact((transaction) => {

@@ -67,6 +67,21 @@ suite("daemon configuration", () => {
       '{"metrics-addr": "0.0.0.0:9323"}',
       /metrics-addr: must be 127\.0\.0\.1:PORT/,
     ],
+    [
+      "a path as a credential helper",
+      '{"weft-credential-helpers": {"a.io": "x/../../sh"}}',
+      /a\.io: must be the NAME/,
+    ],
+    [
+      "a credential helper for a wildcard",
+      '{"weft-credential-helpers": {"*.io": "x"}}',
+      /must be a registry's HOST/,
+    ],
+    [
+      "a credential helper for a repository",
+      '{"weft-credential-helpers": {"a.io/b": "x"}}',
+      /must be a registry's HOST/,
+    ],
     ["a non-numeric size", '{"log-opts": {"max-size": "ten"}}', /log-opts\.max-size: must be a size/],
   ];
   for (const [why, text, pattern] of invalid)

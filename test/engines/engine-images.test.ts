@@ -3,8 +3,10 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { MemoryStore } from "../../src/core/store/index.ts";
 import { pullImage } from "../../src/engines/engine-images.ts";
-import { DockerImages, digestViaDocker, EngineApi } from "../../src/engines/index.ts";
+import { DockerImages, digestViaDocker, EngineApi, EngineTaskImages } from "../../src/engines/index.ts";
+import { FakeHelpers, respond } from "../containers/images/registry/fake-helpers.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { expireNextTimer } from "../support/expire-timer.ts";
 
@@ -35,6 +37,38 @@ test("sends registry credentials as padded base64url, and only when pulling", as
     password: "???>>>~",
     serveraddress: "https://index.docker.io/v1/",
   });
+});
+
+test("sends an identity token instead of a password", async (t) => {
+  const { api, logins } = await engineWith(t, { "/images/create": {} });
+  await pullImage(
+    api,
+    "example.org/box",
+    { Registry: "example.org", Username: "<token>", Password: "t" },
+    signal,
+  );
+  assert.deepEqual(JSON.parse(Buffer.from(String(logins[0]), "base64url").toString()), {
+    identitytoken: "t",
+    serveraddress: "example.org",
+  });
+});
+
+test("pulls a task's image with the node's credential helper, unless the engine has it", async (t) => {
+  const { api, logins } = await engineWith(t, {
+    "/images/json": [],
+    "/images/create": {},
+    "/images/here/json": { Id: "1" },
+  });
+  const helpers = new FakeHelpers(t).onProcessPath();
+  helpers.add("cloud", respond("ann", "fresh"));
+  const expired = { Registry: "docker.io", Username: "ann", Password: "expired" };
+  for (const name of ["here", "missing"])
+    await new EngineTaskImages(api, new MemoryStore()).pull(name, expired, signal, { "docker.io": "cloud" });
+  assert.deepEqual(
+    logins.filter(Boolean).map((header) => JSON.parse(atob(String(header))).password),
+    ["fresh"],
+  );
+  assert.equal(helpers.calls().length, 1);
 });
 
 test("suggests weft login when a pull requires credentials", async (t) => {

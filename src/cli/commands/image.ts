@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
 import type { Image, ImageRemoval } from "../../api/index.ts";
-import { findLogin, parseImageName } from "../../containers/images/registry/index.ts";
+import { findLogins, helperOf, parseImageName } from "../../containers/images/registry/index.ts";
 import { byteSizeText, durationText, UnnamedFile, WeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
@@ -38,11 +38,18 @@ export async function pull(
   Name: string,
   { IfMissing, quiet = false }: { readonly IfMissing: boolean; readonly quiet?: boolean | undefined },
 ): Promise<string> {
-  const AuthConfig = findLogin(parseImageName(Name), environment.env);
+  const name = parseImageName(Name);
+  // A helper may be slow or prompt the user, so don't run it for an image that is already there.
+  const skipsHelper =
+    IfMissing &&
+    helperOf(name.registry, environment.env) &&
+    (await client.image(Name).then(Boolean, () => false));
+  const { logins, problems } = await findLogins(skipsHelper ? [] : [name], environment.env);
+  const [AuthConfig] = logins;
   const progress = new Progress(environment);
   const showsBytes = environment.terminals().stderr; // byte counts would flood a log file
   for await (const { Step, Bytes, Id, Error: failure } of client.pullImage({ Name, AuthConfig, IfMissing })) {
-    if (failure !== undefined) throw new WeftError("IMAGE_UNAVAILABLE", failure);
+    if (failure !== undefined) throw new WeftError("IMAGE_UNAVAILABLE", [...problems, failure].join("; "));
     if (Id !== undefined) return Id;
     if (!quiet)
       await progress.show(

@@ -2,9 +2,12 @@ import { text } from "node:stream/consumers";
 import type { Command } from "commander";
 import {
   findLogin,
+  getFromHelper,
+  helperOf,
   hub,
   registryOf,
   removeLogin,
+  runHelper,
   saveLogin,
 } from "../../containers/images/registry/index.ts";
 import type { CliContext } from "../context.ts";
@@ -35,9 +38,14 @@ export function loginCommand(command: Command, context: CliContext): void {
         if (Username === "" || Password === "") throw new UsageError("username and password are required");
         const login = { Registry: registryOf(server ?? hub), Username, Password };
         await context.client.checkAuth(login);
-        await context.print(
-          `Login succeeded. Credentials are stored unencrypted in ${saveLogin(login, env)}.\n`,
-        );
+        const helper = helperOf(login.Registry, env);
+        if (helper === undefined)
+          return context.print(
+            `Login succeeded. Credentials are stored unencrypted in ${saveLogin(login, env)}.\n`,
+          );
+        await runHelper(helper, "store", login);
+        removeLogin(login.Registry, env); // don't leave an older password in plain text
+        await context.print(`Login succeeded. Credentials are stored by ${helper.program}.\n`);
       },
     );
 }
@@ -48,10 +56,12 @@ export function logoutCommand(command: Command, context: CliContext): void {
     .action(async (server: string | undefined) => {
       const { env } = context.environment;
       const registry = registryOf(server ?? hub);
+      const wasInFile = removeLogin(registry, env);
+      const helper = helperOf(registry, env);
+      const wasInHelper = helper !== undefined && (await getFromHelper(helper)) !== undefined;
+      if (wasInHelper) await runHelper(helper, "erase");
       await context.print(
-        removeLogin(registry, env)
-          ? `Removed credentials for ${registry}\n`
-          : `Not logged in to ${registry}\n`,
+        wasInFile || wasInHelper ? `Removed credentials for ${registry}\n` : `Not logged in to ${registry}\n`,
       );
       if (findLogin({ registry, repository: "" }, env) !== undefined)
         await context.printWarnings([

@@ -1,6 +1,11 @@
 import { type Command, Option } from "commander";
 import type { RegistryAccess } from "../../api/index.ts";
-import { findLogin, type ImageName, parseImageName } from "../../containers/images/registry/index.ts";
+import {
+  findLogins,
+  type ImageName,
+  parseImageName,
+  shippedRegistry,
+} from "../../containers/images/registry/index.ts";
 import { unlessError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
@@ -26,23 +31,26 @@ export function addRegistryOptions(command: Command, form: "service" | "stack"):
 }
 
 /**
- * Collects credentials and digest settings for `images`. Warns if --with-registry-auth is set but no
- * credentials are found.
+ * Collects credentials and digest settings for `images`. Warns if a credential helper fails, or if
+ * --with-registry-auth is set but no credentials are found.
  */
 export async function registryAccess(
   context: CliContext,
   images: readonly (string | undefined)[],
   { withRegistryAuth = false, resolveImage = true }: RegistryOptions,
 ): Promise<RegistryAccess> {
-  const names = images.flatMap(namesOf);
-  const registries = [...new Set(names.map(({ registry }) => registry))];
-  const found = names.flatMap((name) => findLogin(name, context.environment.env) ?? []);
-  const AuthConfigs = [...new Map(found.map((login) => [login.Registry, login])).values()];
-  if (withRegistryAuth && AuthConfigs.length === 0 && registries.length > 0)
-    await context.printWarnings([
-      `--with-registry-auth found no credentials for ${registries.join(" or ")} (credential helpers are not supported). Run weft login`,
-    ]);
   const Resolve = typeof resolveImage === "string" ? resolveImage : resolveImage ? "always" : "never";
+  // A helper may be slow or prompt the user, so look up only the credentials that will be used.
+  const needsLogin = ({ registry, digest }: ImageName) =>
+    registry !== shippedRegistry && (withRegistryAuth || (Resolve !== "never" && digest === undefined));
+  const names = images.flatMap(namesOf).filter(needsLogin);
+  const registries = [...new Set(names.map(({ registry }) => registry))];
+  const { logins: AuthConfigs, problems } = await findLogins(names, context.environment.env);
+  await context.printWarnings(problems);
+  if (withRegistryAuth && AuthConfigs.length + problems.length === 0 && registries.length > 0)
+    await context.printWarnings([
+      `--with-registry-auth found no credentials for ${registries.join(" or ")}. Run weft login ${registries[0]}`,
+    ]);
   return { AuthConfigs, WithRegistryAuth: withRegistryAuth, Resolve };
 }
 

@@ -29,6 +29,7 @@ import { mountableArchive, saveArchive, unpackArchive } from "./archives.ts";
 import { findImage, lookUp, pruneImages, putImage, removeImage, type UsersOf } from "./image-catalog.ts";
 import { type ImageRecord, imageTable, imageView, isTag } from "./image-record.ts";
 import { LayerStore } from "./layer-store.ts";
+import { type NodeHelpers, withNodeLogin } from "./node-login.ts";
 import { type OnStep, progressOf } from "./pull-progress.ts";
 import { Registries, type RegistryConfig } from "./registries.ts";
 import {
@@ -67,6 +68,7 @@ export interface ImagesInit {
   readonly root: string;
   readonly records: Pick<Store, "get" | "range" | "transact">;
   readonly config: RegistryConfig;
+  readonly helpers?: NodeHelpers;
   readonly docker: LocalDocker;
   readonly usersOf: UsersOf;
   readonly clock: Clock;
@@ -154,7 +156,7 @@ export class Images implements ImageOperations {
     signal: AbortSignal,
     onStep: OnStep = () => {},
   ) {
-    const { records, docker } = this.#init;
+    const { records, docker, helpers = {} } = this.#init;
     const name = parseImageName(Name);
     const local = () => (IfMissing ? lookUp(records, Name) : undefined);
     const present = local();
@@ -168,7 +170,8 @@ export class Images implements ImageOperations {
         const dockerId = checkDocker ? (await docker.find(Name))?.id : undefined;
         if (dockerId !== undefined && dockerId !== image?.dockerId)
           return this.#copyFromDocker(name, dockerId, signal, onStep);
-        return image ?? this.#fetch(name, AuthConfig, signal, onStep, isForTask && Name);
+        const fetch = (login?: AuthConfig) => this.#fetch(name, login, signal, onStep, isForTask && Name);
+        return image ?? withNodeLogin(helpers, name.registry, AuthConfig, fetch);
       }),
     );
   }

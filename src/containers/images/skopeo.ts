@@ -15,6 +15,7 @@ import {
 } from "../../core/index.ts";
 import { runsInUserNamespace } from "../../linux/kernel/index.ts";
 import { ConfinedProcess, loggedMessage } from "../runtime/index.ts";
+import { tokenUsername } from "./registry/index.ts";
 
 /** A single invocation of skopeo(1). */
 export interface SkopeoCall {
@@ -158,9 +159,10 @@ export class Skopeo {
     const dir = mkdtempSync(join(this.#runDir, "call-"));
     mkdirSync(join(dir, "credentials"));
     const auth = login && Buffer.from(`${login.Username}:${login.Password}`).toString("base64");
+    const identitytoken = login?.Username === tokenUsername ? login.Password : undefined;
     writeFileSync(
       join(dir, "credentials/auth.json"),
-      JSON.stringify({ auths: login ? { [login.Registry]: { auth } } : {} }),
+      JSON.stringify({ auths: login ? { [login.Registry]: { auth, identitytoken } } : {} }),
     );
     return dir;
   }

@@ -6,6 +6,7 @@ import {
   type ImageArchive,
   ImageHealth,
   ImagePorts,
+  type NodeHelpers,
   type UnusedImage,
 } from "../../containers/images/index.ts";
 import { runCheck } from "../../containers/runtime/index.ts";
@@ -64,8 +65,15 @@ export class EngineExecutor implements TaskExecutor {
   readonly #engines: HostEngines;
   readonly #controller: Controller;
   readonly #volumes: Pick<Volumes, "tryMount">;
+  readonly #helpers: NodeHelpers;
 
-  constructor(engines: HostEngines, controller: Controller, volumes: Pick<Volumes, "tryMount">) {
+  constructor(
+    engines: HostEngines,
+    controller: Controller,
+    volumes: Pick<Volumes, "tryMount">,
+    helpers: NodeHelpers = {},
+  ) {
+    this.#helpers = helpers;
     this.#volumes = volumes;
     this.#engines = engines;
     this.#controller = controller;
@@ -101,7 +109,9 @@ export class EngineExecutor implements TaskExecutor {
     archive?: ImageArchive,
   ): Promise<void> {
     const images = this.#imagesOf(this.#requireApi());
-    await (archive === undefined ? images.pull(image, login, signal) : images.load(image, archive, signal));
+    await (archive === undefined
+      ? images.pull(image, login, signal, this.#helpers)
+      : images.load(image, archive, signal));
   }
 
   async imageConfig(image: string): Promise<ImageConfig | undefined> {

@@ -1,6 +1,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
 import { inNetnsAt } from "../../../src/linux/kernel/index.ts";
 import type { CraftedImage } from "./crafted-image.ts";
 
@@ -12,6 +13,8 @@ export class FakeRegistry {
   readonly blobs = new Map<string, Buffer>();
   /** Set to `NAME:PASSWORD` to require authentication. */
   credentials: string | undefined;
+  /** Set to require a bearer token, which the registry issues in exchange for this OAuth refresh token. */
+  identityToken: string | undefined;
   /** The blob digest or manifest tag whose download stalls halfway. */
   stalled: string | undefined;
   /** Number of clients waiting on a stalled download. */
@@ -45,8 +48,19 @@ export class FakeRegistry {
     await once(this.#server.close(), "close");
   }
 
-  #handle({ url = "", headers }: IncomingMessage, response: ServerResponse): void {
+  async #issueToken(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const isValid = new URLSearchParams(await text(request)).get("refresh_token") === this.identityToken;
+    response.writeHead(isValid ? 200 : 401).end(isValid ? '{"access_token": "access"}' : "{}");
+  }
+
+  #handle(request: IncomingMessage, response: ServerResponse): void {
+    const { url = "", headers } = request;
     this.requests.push(url);
+    if (url.startsWith("/token")) return void this.#issueToken(request, response);
+    if (this.identityToken !== undefined && headers.authorization !== "Bearer access")
+      return void response
+        .writeHead(401, { "www-authenticate": `Bearer realm="http://${this.host}/token"` })
+        .end();
     const reject = (status: number, code: string, message: string) =>
       response
         .writeHead(status, { "www-authenticate": 'Basic realm="test"' })

@@ -23,6 +23,7 @@ export class ImageFixture {
     "registry-mirrors": [],
     "insecure-registries": [],
   };
+  readonly helpers: Record<string, string> = {};
   readonly docker: LocalDocker = {
     find: async () => undefined,
     save: () => assert.fail("Docker has no image"),
@@ -40,8 +41,8 @@ export class ImageFixture {
   /** Opens the image store as a restarted daemon would. */
   open(): Images {
     const usersOf = (id: string) => this.users.get(id) ?? [];
-    const { root, records, config, docker, clock, jobs } = this;
-    return new Images({ root, records, config, docker, usersOf, clock, jobs });
+    const { root, records, config, helpers, docker, clock, jobs } = this;
+    return new Images({ root, records, config, helpers, docker, usersOf, clock, jobs });
   }
 
   pull(Name: string, more: Partial<ImagePull> = {}, signal: AbortSignal = this.signal) {

@@ -24,6 +24,7 @@ import {
 } from "./crafted-image.ts";
 import { FakeRegistry } from "./fake-registry.ts";
 import { withImages } from "./image-fixture.ts";
+import { FakeHelpers, respond } from "./registry/fake-helpers.ts";
 
 const layer = (name: string, content: string | Buffer = name): TarEntry[] => [{ name, content }];
 const base = layer("base");
@@ -108,6 +109,19 @@ test("sends credentials to the registry without leaving them on disk", () =>
     await fixture.pull(name, { AuthConfig });
     assert.deepEqual(readdirSync(join(fixture.root, "run/images")).sort(), ["state", "storage.conf"]);
     assert.equal(statSync(join(fixture.root, "run/images")).mode & 0o777, 0o700);
+  }));
+
+test("pulls with an identity token from the node's credential helper", (t) =>
+  withImages(async (fixture) => {
+    const name = fixture.registry.push("app:1", imageOf([base]));
+    const helpers = new FakeHelpers(t).onProcessPath();
+    helpers.add("cloud", respond("<token>", "refresh"));
+    fixture.registry.identityToken = "refresh";
+    await assert.rejects(fixture.pull(name), { code: "IMAGE_UNAVAILABLE" });
+    fixture.helpers[fixture.registry.host] = "cloud";
+    await fixture.pull(name);
+    await fixture.pull(name, { IfMissing: true });
+    assert.deepEqual(helpers.calls(), [`cloud get ${fixture.registry.host}`]);
   }));
 
 test("pulls Docker Hub images from the first mirror that has them", () =>

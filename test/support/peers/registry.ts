@@ -9,6 +9,9 @@ import { type RunningProgram, runProgram, startServer } from "./programs.ts";
 export const registryCreds = { user: "ann", password: "secret" } as const;
 /** The credentials in htpasswd(1) format, hashed with bcrypt at minimum cost. */
 const passwords = "ann:$2b$04$PDT8e3sK9takDLUO02avu.o9j6sk0hf91tek4OYRrdCpDS3CyAn2e\n";
+/** The password after {@link TestRegistry.rotatePassword}. */
+export const rotatedPassword = "rotated";
+const rotatedPasswords = "ann:$2b$04$sXFhYlAtnqM9lurX2Y/3EemOWNaCOjfMCXFOntIDoHz/.MZlshyB6\n";
 
 /** Writes a self-signed server certificate for `address` to `NAME.crt` and its key to `NAME.key`. */
 export function makeCertificate(dir: string, name: string, address: string): void {
@@ -51,6 +54,11 @@ export class TestRegistry {
       ["serve", at("config.yaml")],
       "listening on",
     );
+  }
+
+  /** Makes the original password expire. The registry rereads the file when it changes. */
+  rotatePassword(): void {
+    writeFileSync(join(this.dir, "passwords"), rotatedPasswords);
   }
 
   /** Installs the registry's CA for skopeo, Docker and Podman on the host whose `/` is at `root`. */

@@ -54,6 +54,11 @@ export function registryOf(text: string): string {
   return hubAliases.includes(host) ? hub : host;
 }
 
+/** Returns the name that Docker uses for a registry's credentials. */
+export function serverAddress(registry: string): string {
+  return registry === hub ? "https://index.docker.io/v1/" : registry;
+}
+
 /** Pins an image by ID for a service spec, as in `weft.local/app:latest@sha256:…`. Throws INVALID_NAME. */
 export function shippedReference(name: string, id: string): string {
   const { repository, tag } = parseImageName(name);

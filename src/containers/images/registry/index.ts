@@ -1,5 +1,6 @@
 // A separate entry point for the CLI, which starts faster without loading the rest of src/containers/images.
 
+export { getFromHelper, helperNamePattern, runHelper, tokenUsername } from "./credential-helper.ts";
 export {
   canonicalName,
   engineImageName,
@@ -8,10 +9,11 @@ export {
   type ImageName,
   parseImageName,
   registryOf,
+  serverAddress,
   shippedIdOf,
   shippedReference,
   shippedRegistry,
   shippedTag,
   shortName,
 } from "./image-name.ts";
-export { findLogin, removeLogin, saveLogin } from "./logins.ts";
+export { findLogin, findLogins, helperOf, removeLogin, saveLogin } from "./logins.ts";

@@ -4,27 +4,53 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import type { AuthConfig } from "../../../api/index.ts";
-import { renameDurably, unlessError, WeftError } from "../../../core/index.ts";
+import { messageOf, renameDurably, unlessError, WeftError } from "../../../core/index.ts";
+import { getFromHelper, type Helper, tokenUsername } from "./credential-helper.ts";
 import { type ImageName, registryOf } from "./image-name.ts";
 
-type Env = Readonly<Record<string, string | undefined>>;
+type Env = Helper["env"];
+type Repository = Pick<ImageName, "registry" | "repository">;
 
 /**
- * Returns the user's credentials for a repository from `weft login`, falling back to `docker login` and then
- * `podman login`. Throws INVALID_CONFIG.
+ * Returns the user's credentials, at most one per registry. A helper takes precedence over the files, which
+ * may be stale. Its failure is only listed in `problems`, since the image may be public. Throws INVALID_CONFIG.
  */
-export function findLogin(
-  { registry: Registry, repository }: Pick<ImageName, "registry" | "repository">,
+export async function findLogins(
+  names: readonly Repository[],
   env: Env,
-): AuthConfig | undefined {
-  const { HOME = homedir(), DOCKER_CONFIG = join(HOME, ".docker"), XDG_RUNTIME_DIR } = env;
+): Promise<{ readonly logins: AuthConfig[]; readonly problems: readonly string[] }> {
+  const problems = new Set<string>();
+  const loginAt = async (registry: string) => {
+    const helper = helperOf(registry, env);
+    const fresh =
+      helper && (await getFromHelper(helper).catch((error) => void problems.add(messageOf(error))));
+    const repositories = names.filter((name) => name.registry === registry);
+    return fresh ?? repositories.flatMap((name) => findLogin(name, env) ?? []).slice(-1);
+  };
+  const logins = await Promise.all([...new Set(names.map(({ registry }) => registry))].map(loginAt));
+  return { logins: logins.flat(), problems: [...problems] };
+}
+
+/** Returns the helper that the user's Docker config selects: from `credHelpers`, or else `credsStore`. */
+export function helperOf(registry: string, env: Env): Helper | undefined {
+  const config = unlessError("INVALID_CONFIG", () => readConfig(dockerFile(env)));
+  const helpers = [...membersOf(config?.get("credHelpers"))];
+  const name = helpers.find(([server]) => registryOf(server) === registry)?.[1] ?? config?.get("credsStore");
+  return name ? { program: `docker-credential-${name}`, registry, env } : undefined;
+}
+
+/**
+ * Returns the credentials for a repository that `weft login` saved in a file, falling back to `docker login`
+ * and then `podman login`. Runs no helper. Throws INVALID_CONFIG.
+ */
+export function findLogin({ registry: Registry, repository }: Repository, env: Env): AuthConfig | undefined {
+  const { XDG_RUNTIME_DIR } = env;
   const podmanDir = XDG_RUNTIME_DIR
     ? `${XDG_RUNTIME_DIR}/containers`
     : `/run/containers/${process.geteuid?.()}`;
-  const files = [
-    readLogins(authFile(env)),
-    ...[join(DOCKER_CONFIG, "config.json"), join(podmanDir, "auth.json")].map(tryReadLogins),
-  ];
+  // Docker ignores the credentials in its file if the registry has a helper.
+  const docker = helperOf(Registry, env) === undefined ? [dockerFile(env)] : [];
+  const files = [readLogins(authFile(env)), ...[...docker, join(podmanDir, "auth.json")].map(tryReadLogins)];
   // Podman credentials can be scoped to a path within a registry, and the most specific match wins. The path
   // in a full URL is not a scope.
   const scopeOf = (server: string) => /^[^/]+\/([^/].*?)\/*$/.exec(server)?.[1] ?? "";
@@ -66,11 +92,24 @@ function authFile({ HOME = homedir(), XDG_CONFIG_HOME }: Env): string {
   return join(XDG_CONFIG_HOME || join(HOME, ".config"), "weft/auth.json");
 }
 
-/** Maps each server to its base64 NAME:PASSWORD. Avoids zod, which would slow down `weft run` startup. */
+function dockerFile({ HOME = homedir(), DOCKER_CONFIG }: Env): string {
+  return join(DOCKER_CONFIG || join(HOME, ".docker"), "config.json");
+}
+
+/** Maps each server to its base64 NAME:PASSWORD. */
 function readLogins(file: string): Map<string, string> {
-  let content: unknown;
+  return new Map(
+    Array.from(membersOf(readConfig(file).get("auths")), ([server, entry]) => {
+      const { auth = "", identitytoken: token } = Object.fromEntries(membersOf(entry));
+      return [server, token ? Buffer.from(`${tokenUsername}:${token}`).toString("base64") : String(auth)];
+    }),
+  );
+}
+
+/** Avoids zod, which would slow down `weft run` startup. */
+function readConfig(file: string): ReadonlyMap<string, unknown> {
   try {
-    content = JSON.parse(readFileSync(file, "utf8") || "{}");
+    return membersOf(JSON.parse(readFileSync(file, "utf8") || "{}"));
   } catch (error) {
     if (!(error instanceof SyntaxError)) return new Map(); // the file is missing or unreadable
     // Omit the parser's message, which could leak credentials from the file.
@@ -79,14 +118,10 @@ function readLogins(file: string): Map<string, string> {
       `${file} is not valid JSON. Fix the file, or remove it and log in again`,
     );
   }
-  const membersOf = (value: unknown): ReadonlyMap<string, unknown> =>
-    new Map(typeof value === "object" && value !== null ? Object.entries(value) : []);
-  return new Map(
-    Array.from(membersOf(membersOf(content).get("auths")), ([server, entry]) => [
-      server,
-      String(membersOf(entry).get("auth") ?? ""),
-    ]),
-  );
+}
+
+function membersOf(value: unknown): ReadonlyMap<string, unknown> {
+  return new Map(typeof value === "object" && value !== null ? Object.entries(value) : []);
 }
 
 function writeLogins(file: string, logins: ReadonlyMap<string, string>): void {

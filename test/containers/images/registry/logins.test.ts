@@ -28,6 +28,13 @@ test("looks for registry credentials in weft's config first, then Docker's, then
   );
   assert.deepEqual([user(), user("ghcr.io")], ["docker", undefined]);
 
+  write(
+    ".docker/config.json",
+    JSON.stringify({ auths: { "docker.io": { auth: btoa("0:"), identitytoken: "t" } } }),
+  );
+  assert.equal(user(), "<token>");
+  write(".docker/config.json", JSON.stringify({ auths: { "docker.io": { auth: btoa("docker:p") } } }));
+
   const login = { Registry: "docker.io", Username: "own", Password: "a:b" };
   assert.equal(statSync(saveLogin(login, variables)).mode & 0o777, 0o600);
   assert.deepEqual(findLogin({ registry: "docker.io", repository: "a" }, variables), login);
