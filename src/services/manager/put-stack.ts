@@ -18,7 +18,7 @@ import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
 import type { StackProblems } from "./stack-problems.ts";
-import { putPendingServices, takesOver, yieldPorts } from "./stack-steps.ts";
+import { putPendingServices, reservePendingAddresses, takesOver, yieldPorts } from "./stack-steps.ts";
 import type { StorageChange, StorageRequest } from "./storage-change.ts";
 import { checkStorage } from "./volume-checks.ts";
 
@@ -83,7 +83,7 @@ export function putStack(
   // The previous version may need its obsolete services and policies until the last step replaces it.
   const isLastStep = pending.length === 0;
   const isInTheWay = (obsolete: ServiceRecord) =>
-    selected.some((spec) => takesOver(obsolete.spec, spec, deployedAs(spec.Name)?.spec));
+    selected.some((spec) => takesOver(transaction, obsolete, spec, deployedAs(spec.Name)?.spec));
   const removed = deployed.filter(
     (service) => stack.prune && !stays(service) && (isLastStep || isInTheWay(service)),
   );
@@ -140,6 +140,7 @@ export function putStack(
       return "unchanged";
     }),
   );
+  reservePendingAddresses(transaction, deps, stack.name, obsolete, problems);
   checkStorage(transaction, changes, problems);
   return [
     ...removed.flatMap(({ spec }) => apply("service", spec.Name, () => "removed")),

@@ -11,9 +11,10 @@ import {
   unpinAddresses,
 } from "../../cluster/index.ts";
 import { contains, type Id, type IpAddress, WeftError } from "../../core/index.ts";
-import type { Transaction } from "../../core/store/index.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
 import { type ServiceRecord, serviceTable, virtualTable } from "../model/records.ts";
+import { pendingServiceTable } from "../model/storage.ts";
 
 /** A VIP exists only in clients' NAT rules, so hosts on a physical network could not reach it. */
 function supportsVips({ driver }: ClusterNetwork): boolean {
@@ -68,6 +69,13 @@ export function releaseStaticIps(
   }
 }
 
+/** Names the service that owns an address, for error messages. */
+export function describeOwner(reader: StoreReader, owner: Id): string | undefined {
+  const service =
+    serviceTable.get(reader, owner) ?? pendingServiceTable.list(reader).find(({ id }) => id === owner);
+  return service && `service ${service.spec.Name}`;
+}
+
 /**
  * Reserves a service's static task addresses in a network and returns its VIPs there. VIPs are kept unless
  * the user specifies new ones. Services use the same allocator as nodes, so addresses cannot collide.
@@ -80,10 +88,7 @@ export function assignServiceAddresses(
   avoided: readonly IpAddress[],
   abort: Abort = giveUp,
 ): readonly IpAddress[] {
-  const nameOf = (owner: Id) => {
-    const name = owner === id ? spec.Name : serviceTable.get(transaction, owner)?.spec.Name;
-    return name && `service ${name}`;
-  };
+  const nameOf = (owner: Id) => (owner === id ? `service ${spec.Name}` : describeOwner(transaction, owner));
   const shortage = pinAddresses(
     transaction,
     network,

@@ -28,7 +28,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../core/store/index.ts";
-import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import { staticAddresses } from "../model/fixed-addresses.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type FilledTask, fillTask } from "../model/placeholders.ts";
 import type { TaskReports } from "../model/protocol.ts";
@@ -344,7 +344,7 @@ function depsFor(specs: readonly ServiceSpec[], deps: ServiceDeps): ServiceDeps 
   const configuredHosts = specs.flatMap(({ Container }) => configuredIps(Container));
   return {
     ...deps,
-    chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Container)]),
+    chosenAddresses: specs.flatMap(staticAddresses),
     createNetwork: (transaction, request) => deps.createNetwork(transaction, { ...request, configuredHosts }),
   };
 }

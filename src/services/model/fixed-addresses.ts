@@ -15,3 +15,8 @@ export function taskAddresses(
 export function fixedVips({ FixedVIPs = [] }: Pick<ServiceSpec, "FixedVIPs">): readonly IpAddress[] {
   return FixedVIPs.map(parseAddress);
 }
+
+/** Returns the static addresses of a service and of its task. Throws INVALID_ADDRESS. */
+export function staticAddresses(spec: ServiceSpec): readonly IpAddress[] {
+  return [...fixedVips(spec), ...taskAddresses(spec.Container)];
+}

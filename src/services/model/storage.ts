@@ -293,8 +293,9 @@ export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): read
 }
 
 /**
- * Services with local volumes that an ordered deploy has not reached yet, keyed by `STACK/SERVICE`. The first
- * service to use a shared volume decides where it lives, so placement has to consider the later ones too.
+ * Services with local volumes or static addresses that an ordered deploy has not reached yet, keyed by
+ * `STACK/SERVICE`. The first service to use a shared volume decides where it lives, so placement has to consider
+ * the later ones too. Their addresses are reserved under `id`.
  */
 export const pendingServiceTable = new ClusterTable({
   name: "pending-services",
