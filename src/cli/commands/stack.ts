@@ -11,6 +11,7 @@ import { discoverySocketPath, isDockerSocket, isWeftError, stackLabel } from "..
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
+import { withReplicaCounts } from "../deploy/replica-counts.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { abandonDataOption } from "../options/service-options.ts";
@@ -75,6 +76,7 @@ function deployCommand(command: Command, context: CliContext): void {
       const images = spec.Services.map(({ Container }) => Container?.Command?.Image);
       const request = {
         ...spec,
+        Services: await withReplicaCounts(context, name, spec.Services),
         Registries: await registryAccess(context, images, options),
         Prune: options.prune,
         AbandonData: options.abandonData,

@@ -1,0 +1,32 @@
+// A deploy keeps a manual replica count if the file sets none. A count is manual if it differs from the one that
+// the last deploy asked for, so removing `replicas: 3` from a file still returns to the default.
+import type { ServiceSpecInput } from "../../api/index.ts";
+import { stackLabel } from "../../core/index.ts";
+import type { CliContext } from "../context.ts";
+
+/** Holds the count that the file asked for, unless it is the default. */
+const countLabel = `${stackLabel}.replicas`;
+
+/** Sets the count that each service will have, and prints those that change or are manual. */
+export async function withReplicaCounts(
+  context: CliContext,
+  stack: string,
+  specs: readonly ServiceSpecInput[],
+): Promise<ServiceSpecInput[]> {
+  const deployed = await context.client.services({ filters: { label: [`${stackLabel}=${stack}`] } });
+  const result: ServiceSpecInput[] = [];
+  for (const spec of specs) {
+    const { Name, Mode = "replicated", Replicas = 1, Labels } = spec;
+    const previous = deployed.find(({ Spec }) => Spec.Name === Name && Spec.Mode === Mode)?.Spec;
+    const current = previous?.Replicas ?? Replicas;
+    const isManual = current !== Number(previous?.Labels[countLabel] ?? 1);
+    if (spec.Replicas === undefined && isManual && current > 1) {
+      await context.print(`service ${Name} keeps ${current} replicas (scaled manually)\n`);
+      result.push({ ...spec, Replicas: current });
+      continue;
+    }
+    if (current !== Replicas) await context.print(`service ${Name} replicas: ${current} -> ${Replicas}\n`);
+    result.push(Replicas === 1 ? spec : { ...spec, Labels: { ...Labels, [countLabel]: String(Replicas) } });
+  }
+  return result;
+}
