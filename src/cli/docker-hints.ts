@@ -6,6 +6,7 @@ type Hints = Readonly<Record<string, string>>;
 
 const unsupportedCommand = "weft does not support this Docker command";
 const unsupportedOption = "weft does not support this Docker option";
+export const noGpus = "GPUs are not supported. Remove the GPU request, or run this container with Docker";
 const noBuilds = "weft only runs images. Build and push them with Docker, Podman or Buildah";
 const noTemplates = "weft stores the data as is, without external drivers or templating";
 const noLock = "locking managers is not supported. Use disk encryption instead";
@@ -40,13 +41,15 @@ const run: Hints = {
     "the only supported memory limit is --memory",
   "--blkio-weight --blkio-weight-device --device-read-bps --device-read-iops --device-write-bps --device-write-iops --io-maxbandwidth --io-maxiops --storage-opt":
     "disk I/O and storage limits are not supported",
-  "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --gpus --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
+  "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
     unsupportedOption,
+  "--gpus": noGpus,
 };
 
 const service: Hints = {
+  "--gpus": noGpus,
   "--generic-resource --generic-resource-add --generic-resource-rm":
-    "only memory and CPUs can be reserved. Use --constraint to select nodes",
+    "only memory and CPUs can be reserved, and GPUs are not supported. Use --constraint to select nodes",
   "--rollback-max-failure-ratio": "the first task failure triggers --rollback-failure-action",
   "--update-max-failure-ratio": "the first task failure triggers --update-failure-action",
   "--restart-window": "a task is considered successful after running for 5 minutes",

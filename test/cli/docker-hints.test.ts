@@ -50,6 +50,7 @@ for (const [line, message] of [
     /^weft: unknown option '--generic-resource-add': only memory and CPUs can be reserved/,
   ],
   ["service update --rollback --env-add A=1 web", /--rollback cannot be combined/],
+  ["service create --gpus all box", /GPUs are not supported/],
   ["service update -d web", /no changes specified/],
   ["stack rm -d shop", /always waits/],
 ] as const)
@@ -102,4 +103,9 @@ for (const [docker, native] of [
     const outcome = await weft(docker.split(" "));
     assert.equal(outcome.status, 0, outcome.stderr);
     assert.deepEqual(outcome, await weft(native.split(" ")));
+  });
+
+for (const flag of ["--gpus=all", "--device=nvidia.com/gpu=all"])
+  test(`weft run ${flag} says that GPUs are unsupported`, async () => {
+    assert.match((await weft(["run", flag, "box"])).stderr, /GPUs are not supported/);
   });

@@ -1,6 +1,6 @@
 import { messageOf, parseByteSize, parseDuration } from "../../core/index.ts";
 import { splitAtEquals } from "../weft-command.ts";
-import type { ComposeNode, Diagnostic, SourceLocation } from "./compose-node.ts";
+import { type ComposeNode, composeText, type Diagnostic, type SourceLocation } from "./compose-node.ts";
 
 /**
  * Typed accessor for a value in a Compose file. It tracks which keys were read, so that none is silently
@@ -28,6 +28,11 @@ export class ComposeValue {
 
   get place(): SourceLocation {
     return this.#node.place;
+  }
+
+  /** The value as YAML, for inspecting it without marking its keys as read. */
+  get yaml(): string {
+    return composeText(this.#node).trim();
   }
 
   /** Reports an error. Only the first per value is kept, since later ones are just consequences. */

@@ -103,7 +103,7 @@ function shortForm(text: string): MountInput {
 export function devicesOf(devices: ComposeValue | undefined) {
   return devices?.items().flatMap((item) => {
     if (item.form !== "mapping") return item.parse(deviceOf) ?? [];
-    const Source = item.get("source")?.text() ?? "";
+    const Source = item.get("source")?.parse(deviceOf)?.Source ?? "";
     return {
       Source,
       Target: item.get("target")?.text() ?? Source,

@@ -1,3 +1,4 @@
+import { noGpus } from "../docker-hints.ts";
 import type { ComposeValue } from "./compose-value.ts";
 
 const likeDocker = "Docker stacks also ignore it";
@@ -36,6 +37,10 @@ const ignored = new Map(
   }),
 );
 
+/** Matches a `KEY: VALUE` that requests a GPU. A CDI name in `devices` is rejected when it is parsed. */
+const gpuRequest =
+  /^gpus:|^(runtime|deploy\.resources\.reservations\.(devices|generic_resources)):.*(gpu|nvidia|\bamd\b)/is;
+
 /** Suggested alternatives for unsupported keys. */
 const hints = new Map(
   Object.entries({
@@ -53,13 +58,15 @@ const hints = new Map(
  */
 export function reportUnsupported(unread: readonly ComposeValue[]): void {
   const keyOf = ({ path }: ComposeValue) => (path[0] === "services" ? path.slice(2).join(".") : "");
+  const settingOf = (value: ComposeValue) => `${keyOf(value)}: ${value.yaml}`;
   const values = unread.filter(
     (value) => !/^x-(?!weft-)/.test(value.path.at(-1) ?? "") && !noOpKeys.includes(keyOf(value)),
   );
   for (const value of values) {
     const reason = ignored.get(keyOf(value));
     const hint = hints.get(value.path.at(-1) ?? "") ?? "Check the spelling or remove it";
-    if (reason === undefined) value.reject(`unsupported key. ${hint}`);
+    if (gpuRequest.test(settingOf(value))) value.reject(noGpus);
+    else if (reason === undefined) value.reject(`unsupported key. ${hint}`);
     else value.warn(`key ignored. ${reason}`);
   }
 }

@@ -2,6 +2,7 @@ import type { ContainerCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { daemonPath } from "../contexts/daemon-path.ts";
+import { noGpus } from "../docker-hints.ts";
 import { UsageError } from "../failures.ts";
 import { csvFields, splitAtEquals } from "../weft-command.ts";
 
@@ -65,6 +66,7 @@ export function tmpfsMount(text: string): MountInput {
 
 /** Parses `--device SOURCE[:TARGET][:rwm]`. Throws UsageError. */
 export function deviceOf(text: string): NonNullable<CommandFields["Devices"]>[number] {
+  if (/^[\w.-]+\/[\w.-]*gpu[\w.-]*=/i.test(text)) throw new UsageError(noGpus); // a CDI name: nvidia.com/gpu=all
   const [, Source, Target, Permissions = "rwm"] =
     /^(\/[^:]*)(?::(\/[^:]*))?(?::([rwm]{1,3}))?$/.exec(text) ?? [];
   if (Source !== undefined) return { Source, Target: Target ?? Source, Permissions };

@@ -115,7 +115,7 @@ const diagnostics = {
       "4: services.web.build.privileged: unsupported key. The image will not be built",
     ],
     [
-      "deploy:\n      resources:\n        reservations: { devices: [] }",
+      "deploy:\n      resources:\n        reservations: { devices: [{ capabilities: [tpu] }] }",
       "6: services.web.deploy.resources.reservations.devices: key ignored",
     ],
     [
@@ -177,6 +177,28 @@ for (const level of ["warnings", "errors"] as const)
       const all = [...result.errors, ...result.warnings];
       assert.ok(all.length === 1 && result[level][0]?.startsWith(`stdin:${start}`), all.join("\n"));
     });
+
+const reserving = (request: string) => `deploy: { resources: { reservations: { ${request} } } }`;
+for (const line of [
+  "gpus: all",
+  "gpus: [{ driver: other, count: 1 }]",
+  "runtime: nvidia",
+  "devices: [/dev/fuse, nvidia.com/gpu=all]",
+  "devices: [{ source: amd.com/gpu=0, target: amd.com/gpu=0 }]",
+  reserving("devices: [{ count: 1, capabilities: [gpu] }]"),
+  reserving("devices: [{ driver: nvidia, capabilities: [compute] }]"),
+  reserving("devices: [{ driver: cdi, device_ids: [intel.com/gpu=0] }]"),
+  reserving("generic_resources: [{ discrete_resource_spec: { kind: NVIDIA-GPU, value: 1 } }]"),
+])
+  test(`rejects the GPU request ${line}, unless its profile is disabled`, async () => {
+    const { errors, warnings } = await read(withLine(line));
+    assert.match(
+      [...errors, ...warnings].join("\n"),
+      /^stdin:4: services.web.\S+: GPUs are not supported.*$/,
+    );
+    const disabled = await read(withLine(`\n  llm: { image: box, profiles: [gpu], ${line} }`));
+    assert.deepEqual([...disabled.errors, ...disabled.warnings], []);
+  });
 
 test("rejects an empty Compose file so that --prune can't remove everything by accident", async () => {
   assert.deepEqual((await read("")).errors, ["stdin:1: top level: no services defined"]);
