@@ -123,7 +123,7 @@ function addProjectOptions(command: Command): Command {
   return command
     .option(
       "-c, --compose-file <file>",
-      "Compose file, or - for stdin; later files override earlier ones (default: compose.yaml)",
+      "Compose file, or - for stdin; later files override earlier ones (default: $COMPOSE_FILE or compose.yaml)",
       collect,
     )
     .option("--env-file <file>", "Environment file (default: .env next to the first Compose file)", collect)
@@ -134,10 +134,13 @@ function addProjectOptions(command: Command): Command {
 async function translate(
   context: CliContext,
   stack: string | undefined,
-  options: ProjectOptions,
+  options: ProjectOptions & Pick<DeployOptions, "dryRun">,
 ): Promise<ComposeResult> {
   const { readComposeFiles } = await import("../compose/index.ts"); // lazy, to keep the YAML parser out of CLI startup
   const translation = await readComposeFiles(stack, options, context.environment);
+  // As in Compose, -c opts out of the override file. A dry run still mentions it, and it may explain errors.
+  if (options.composeFile === undefined || options.dryRun || translation.errors.length > 0)
+    await context.printWarnings(translation.override === undefined ? [] : [translation.override]);
   await context.printWarnings(translation.warnings);
   for (const error of translation.errors) await context.printError(error);
   if (translation.errors.length > 0) throw new ExitError(1);

@@ -20,6 +20,8 @@ export interface ComposeResult {
   readonly builds: ReadonlyMap<string, Build>;
   readonly warnings: readonly string[];
   readonly errors: readonly string[];
+  /** A warning about an override file that `docker compose up` would have loaded. */
+  readonly override: string | undefined;
   /** Maps a daemon error prefix, such as `service shop_db`, to that resource's `FILE:LINE`. */
   readonly locations: ReadonlyMap<string, string>;
   /** Returns the merged Compose file with variables interpolated. */
@@ -35,7 +37,7 @@ export async function readComposeFiles(
   const diagnostics: Diagnostic[] = [];
   const locations = new Map<string, string>();
   const report = (one: Diagnostic) => void diagnostics.push(one);
-  const { root, variables } = await readProject(options, environment, report);
+  const { root, variables, override } = await readProject(options, environment, report);
   const file = new ComposeValue(root, report);
   const declare = (part: string, value: ComposeValue) =>
     void locations.set(part, formatLocation(value.place));
@@ -51,7 +53,7 @@ export async function readComposeFiles(
     formatDiagnostics(diagnostics, "warning"),
     formatDiagnostics(diagnostics, "error"),
   ];
-  return { spec, builds, dependencies, warnings, errors, locations, text: () => composeText(root) };
+  return { spec, override, builds, dependencies, warnings, errors, locations, text: () => composeText(root) };
 }
 
 function stackOf(

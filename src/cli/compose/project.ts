@@ -2,9 +2,9 @@
 
 import { existsSync, statSync } from "node:fs";
 import { homedir } from "node:os";
-import { dirname, isAbsolute, join, resolve } from "node:path";
+import { basename, delimiter, dirname, isAbsolute, join, resolve } from "node:path";
 import { text as readStream } from "node:stream/consumers";
-import { messageOf } from "../../core/index.ts";
+import { messageOf, shellQuote } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { checkRemotePath } from "../contexts/daemon-path.ts";
 import { readUserFile } from "../options/user-file.ts";
@@ -25,7 +25,7 @@ import { normalizeBuild, withDefaultContexts } from "./service-build.ts";
 
 /** Selects the files and profiles that make up a stack. */
 export interface ProjectOptions {
-  /** Later files override earlier ones; `-` is stdin. Defaults to the first standard file name found. */
+  /** Later files override earlier ones; `-` is stdin. Defaults to COMPOSE_FILE, or the first standard name found. */
   readonly composeFile?: readonly string[];
   /** Defaults to `.env` next to the first Compose file. */
   readonly envFile?: readonly string[];
@@ -43,26 +43,38 @@ interface LoadContext {
   readonly report: (diagnostic: Diagnostic) => void;
 }
 
-const defaultNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"] as const;
+const defaultNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+/** When no file is selected, Compose also loads the first of these that exists. */
+const overrideNames = ["compose", "docker-compose"].flatMap((name) => [
+  `${name}.override.yml`,
+  `${name}.override.yaml`,
+]);
 
 /**
  * Merges the Compose files into one tree, making paths absolute, resolving `extends` and dropping services in
- * inactive profiles. Throws if a file is unreadable.
+ * inactive profiles. `override` warns about an override file that was not loaded. Throws if a file is unreadable.
  */
 export async function readProject(
   options: ProjectOptions,
   environment: Environment,
   report: LoadContext["report"],
-): Promise<{ readonly root: ComposeNode; readonly variables: Variables }> {
+): Promise<{
+  readonly root: ComposeNode;
+  readonly variables: Variables;
+  readonly override: string | undefined;
+}> {
   const cwd = environment.cwd();
-  const [first = defaultNames.find((name) => existsSync(join(cwd, name))) ?? defaultNames[0], ...others] =
-    options.composeFile ?? [];
+  const envFiles = options.envFile?.map((file) => resolve(cwd, file));
+  // As in Compose, the working directory's .env file can select the files.
+  const outer = options.composeFile ? environment.env : variablesOf(envFiles, cwd, environment.env);
+  const selected =
+    options.composeFile ??
+    outer.COMPOSE_FILE?.split(outer.COMPOSE_PATH_SEPARATOR || delimiter).filter(Boolean) ??
+    [];
+  const [first = defaultNames.find((name) => existsSync(join(cwd, name))) ?? "compose.yaml", ...others] =
+    selected;
   const dir = dirname(resolve(cwd, first)); // base for all relative paths
-  const variables = variablesOf(
-    options.envFile?.map((file) => resolve(cwd, file)),
-    dir,
-    environment.env,
-  );
+  const variables = variablesOf(envFiles, dir, outer);
   let root: ComposeNode = { form: "nothing", place: { file: first, line: 1 } };
   for (const path of [first, ...others]) {
     const text =
@@ -80,12 +92,24 @@ export async function readProject(
     // tags.
     root = merge(root.form === "nothing" ? undefined : withoutReset(root, file), whole) ?? root;
   }
+  // A single -c may only be a habit from docker stack deploy.
+  const isSelectionComplete = selected.length > (options.composeFile ? 1 : 0);
   const profiles = options.profile ?? variables.COMPOSE_PROFILES?.split(",") ?? [];
   const active = withProfiles(withDefaultContexts(root, dir), profiles);
   return {
     root: changeAt(active, ["services", "*", "environment"], (node) => withValues(node, variables)),
     variables,
+    override: isSelectionComplete ? undefined : overrideWarning(cwd, first),
   };
+}
+
+function overrideWarning(cwd: string, file: string): string | undefined {
+  const override = overrideNames
+    .map((name) => join(dirname(file), name))
+    .find((path) => existsSync(resolve(cwd, path)));
+  if (override === undefined || !defaultNames.includes(basename(file))) return undefined;
+  const flag = `-c ${shellQuote(file)}`;
+  return `${override} was not loaded, but docker compose loads it by default. To load it, pass ${flag} -c ${shellQuote(override)}. To deploy without it, pass only ${flag}`;
 }
 
 /** Fills in valueless variables from the environment, so `weft stack config` is self-contained. */
