@@ -362,13 +362,10 @@ export class HostServices implements ServiceOperations {
       if (change === changes.find(({ Kind }) => Kind === "policy") && unenforced.length > 0)
         return { ...change, Warnings: [...(change.Warnings ?? []), ...unenforced] };
       const at = specs.findIndex(({ Name }) => change.Kind === "service" && Name === change.Name);
-      const Warnings = [
-        warnings[at],
-        pinned[at]?.warnings,
-        notices[at],
-        bypasses[at],
-        change.Warnings,
-      ].flatMap((list) => list ?? []);
+      // A service's settings were reported when they were deployed. A failed image lookup may hide an update.
+      const isUnchanged = change.Kind === "service" && change.Action === "unchanged";
+      const settings = isUnchanged ? [] : [warnings[at], notices[at], change.Warnings];
+      const Warnings = [pinned[at]?.warnings, ...settings, bypasses[at]].flatMap((list) => list ?? []);
       const Mounts = substitutes.filter(({ Service }) => at >= 0 && Service === change.Name);
       return { ...change, ...(Warnings.length > 0 && { Warnings }), ...(Mounts.length > 0 && { Mounts }) };
     });

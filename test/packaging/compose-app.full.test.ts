@@ -62,7 +62,7 @@ async function deploysWithOneCommand(laptop: Laptop): Promise<void> {
     "the worker stores the note",
     async () => (await sql(laptop, "select max(body) from notes")) === "hello\n",
   );
-  assert.equal((await run(deploy)).match(/^service \S+ unchanged$/gm)?.length, 4);
+  assert.match(await run(deploy), /^4 services unchanged$/m);
 }
 
 async function updatesWithoutDowntime({ run, start }: Laptop): Promise<void> {
@@ -79,7 +79,7 @@ async function updatesWithoutDowntime({ run, start }: Laptop): Promise<void> {
 
     await run("sed -i s/missing/notes/ app/schema.sql");
     assert.match(await run(`${deploy} --dry-run`), /notes_web would be updated and restarted \(Image\)/);
-    assert.match(await run(deploy), /notes_db unchanged/);
+    assert.match(await run(deploy), /^1 service unchanged$/m);
   } finally {
     await run("touch stop");
     await client.status;

@@ -329,3 +329,18 @@ test("refuses to create a service if the kernel can't load the load balancer", a
   await assert.rejects(services.createService(specOf("web")), { code: "FEATURE_MISSING" });
   assert.deepEqual(await services.services({}), []);
 });
+
+test("warns about an unchanged service only if its image could not be checked", async () => {
+  const fixture = await ServiceFixture.create(1);
+  const { node, policies } = fixture.host(1);
+  const offline = () => Promise.reject(new Error("offline"));
+  const services = new HostServices(node, fixture.manager.clock, offline, policies);
+  const Container = { Command: { Image: "example.org/web" }, LogConfig: { Driver: "syslog" } };
+  const stack = StackSpec.parse({ Services: [{ Name: "app_web", Container }] });
+  const warnings = async () =>
+    (await fixture.cluster.during(services.deployStack("app", stack)))
+      .flatMap(({ Warnings = [] }) => Warnings)
+      .join("\n");
+  assert.match(await warnings(), /cannot pin image.*log driver/s);
+  assert.match(await warnings(), /^cannot pin image.*$/);
+});

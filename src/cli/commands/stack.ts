@@ -61,7 +61,16 @@ function deployCommand(command: Command, context: CliContext): void {
       "Replace Docker socket mounts with weft's read-only Docker API socket (for Traefik and Prometheus)",
     )
     .action(async (name: string, options: DeployOptions) => {
-      const { spec, builds, dependencies, locations } = await translate(context, name, options);
+      const file = await translate(context, name, options);
+      const { spec, builds, dependencies, locations } = file;
+      // The first response tells which warnings matter. If there is none, any of them may explain the failure.
+      let hasWarned = false;
+      const warnAboutFile = async (changes?: readonly StackChange[]) => {
+        if (!hasWarned) await context.printWarnings(changes ? file.warningsAbout(changes) : file.warnings);
+        hasWarned = true;
+      };
+      const warnAndRethrow = (error: unknown) => warnAboutFile().then(() => Promise.reject(error));
+      if (options.dryRun) await warnAboutFile();
       if (options.discoverySocket === true)
         spec.Services = spec.Services.map(
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
@@ -72,7 +81,7 @@ function deployCommand(command: Command, context: CliContext): void {
         dependenciesFirst(spec.Services, dependencies),
         builds,
         options,
-      );
+      ).catch(warnAndRethrow);
       const images = spec.Services.map(({ Container }) => Container?.Command?.Image);
       const request = {
         ...spec,
@@ -84,10 +93,13 @@ function deployCommand(command: Command, context: CliContext): void {
       const printPlan = (plan: readonly StackChange[]) =>
         printChanges(context, plan, locations, describePlanned);
       const send = (body: StackSpecInput) =>
-        context.client.deployStack(name, body).catch(async (error: unknown) => {
-          if (options.dryRun) await printPlan(planIn(error));
-          return failWithLocations(context, locations, error);
-        });
+        context.client
+          .deployStack(name, body)
+          .then((changes) => warnAboutFile(changes).then(() => changes), warnAndRethrow)
+          .catch(async (error: unknown) => {
+            if (options.dryRun) await printPlan(planIn(error));
+            return failWithLocations(context, locations, error);
+          });
       if (options.dryRun) return printPlan(await send({ ...request, DryRun: true }));
       const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
       const warn = (changes: readonly StackChange[]) => printWarnings(context, changes, locations);
@@ -114,9 +126,11 @@ function replacingDockerSocket(path: string): (spec: ServiceSpecInput) => Servic
 function configCommand(command: Command, context: CliContext): void {
   addProjectOptions(command)
     .description("Validate Compose files and print the merged, interpolated result")
-    .action(async (options: ProjectOptions) =>
-      context.print((await translate(context, undefined, options)).text()),
-    );
+    .action(async (options: ProjectOptions) => {
+      const { warnings, text } = await translate(context, undefined, options);
+      await context.printWarnings(warnings);
+      await context.print(text());
+    });
 }
 
 function addProjectOptions(command: Command): Command {
@@ -130,7 +144,7 @@ function addProjectOptions(command: Command): Command {
     .option("--profile <name>", "Enable a Compose profile", collect);
 }
 
-/** Reads Compose files and prints warnings and errors. Throws ExitError(1) if there are errors. */
+/** Reads Compose files. If there are errors, prints them with all warnings and throws ExitError(1). */
 async function translate(
   context: CliContext,
   stack: string | undefined,
@@ -141,10 +155,10 @@ async function translate(
   // As in Compose, -c opts out of the override file. A dry run still mentions it, and it may explain errors.
   if (options.composeFile === undefined || options.dryRun || translation.errors.length > 0)
     await context.printWarnings(translation.override === undefined ? [] : [translation.override]);
+  if (translation.errors.length === 0) return translation;
   await context.printWarnings(translation.warnings);
   for (const error of translation.errors) await context.printError(error);
-  if (translation.errors.length > 0) throw new ExitError(1);
-  return translation;
+  throw new ExitError(1);
 }
 
 const stackListing: Listing<{ readonly Name: string; readonly Services: number }> = {

@@ -23,6 +23,8 @@ export interface PendingChange {
   readonly name: string;
   /** The service's version after the change. */
   readonly version: number;
+  /** If set, only the service's problems are reported, and not its warnings. */
+  readonly isUnchanged?: boolean;
 }
 
 /** The current state of a rollout. If it failed, the logs of `task` may explain why. */
@@ -37,11 +39,11 @@ const logLines = 10;
 export async function waitForServices(
   context: CliContext,
   changes: readonly PendingChange[],
-  { detach = false, quiet = false }: WaitOptions,
+  { detach = false, quiet = false, isBrief = false }: WaitOptions & { readonly isBrief?: boolean },
   printedWarnings: readonly string[] = [],
 ): Promise<void> {
   if (detach || changes.length === 0) return;
-  const showProgress = quiet ? async () => {} : progressOf(context);
+  const showProgress = quiet ? async () => {} : progressOf(context, isBrief);
   for await (const { services, tasks } of follow(
     context,
     changes.map(({ name }) => name),
@@ -50,15 +52,16 @@ export async function waitForServices(
     const failedAt = outcomes.findIndex(({ state }) => state === "failed");
     const at = failedAt >= 0 ? failedAt : outcomes.findIndex(({ state }) => state === "pending");
     const [service, outcome] = [services.at(at), outcomes[at]];
-    if (service !== undefined) await showProgress(service, tasks);
+    if (service !== undefined) await showProgress(service, tasks, outcome?.state ?? "done");
     if (outcome?.state === "pending") continue;
 
     const done = services.filter((_, index) => outcomes[index]?.state === "done");
+    const changed = services.filter((_, index) => !changes[index]?.isUnchanged);
     await context.printWarnings(
       done.flatMap((one) => [
         ...one.Problems,
         ...one.ClosedPorts.map(({ Message }) => Message),
-        ...one.Warnings.filter((text) => !printedWarnings.includes(text)),
+        ...one.Warnings.filter((text) => changed.includes(one) && !printedWarnings.includes(text)),
       ]),
     );
     if (outcome?.state !== "failed") return;
@@ -140,13 +143,20 @@ export function rolloutState(service: Service, version: number): RolloutState {
   return { state: Converged && Stable ? "done" : "pending" };
 }
 
-/** Returns a callback that shows all tasks and a summary line for the service being waited on. */
-export function progressOf(context: CliContext): (service: Service, all: readonly Task[]) => Promise<void> {
+/**
+ * Returns a callback that shows all tasks and a summary line for the service being waited on. If `isBrief`, only a
+ * slow or failed wait leaves any output behind.
+ */
+export function progressOf(context: CliContext, isBrief: boolean) {
   const progress = new Progress(context.environment);
   let endedBefore: ReadonlySet<string> | undefined;
-  return async (service, all) => {
+  return async (service: Service, all: readonly Task[], state: RolloutState["state"]): Promise<void> => {
     endedBefore ??= new Set(all.filter(hasEnded).map(({ Id }) => Id));
     const tasks = all.filter(({ Id }) => endedBefore?.has(Id) !== true);
+    if (isBrief && state !== "pending") await progress.clear();
+    if (isBrief && state === "done") return;
+    if (isBrief && state === "pending" && !progress.isTerminal)
+      return progress.showLater(tasks.filter(isChanging).map(rowOf), summaryOf(service));
     const changingFirst = [...tasks.filter(isChanging), ...tasks.filter((task) => !isChanging(task))];
     await progress.show(
       (tasks.length > progress.maxRows ? changingFirst : tasks).map(rowOf),

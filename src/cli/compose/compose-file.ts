@@ -1,4 +1,4 @@
-import { ServiceSpec, type StackSpecInput } from "../../api/index.ts";
+import { ServiceSpec, type StackChange, type StackSpecInput } from "../../api/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { composeText, type Diagnostic, formatDiagnostics, formatLocation } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
@@ -9,6 +9,7 @@ import { type ProjectOptions, readProject } from "./project.ts";
 import { resolveRelativeMounts } from "./relative-mounts.ts";
 import { serviceOf } from "./service.ts";
 import { type Build, buildsOf, isBuildSecret } from "./service-build.ts";
+import { serviceName } from "./service-name.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
 /** Compose files translated into a deploy request. Warnings and errors start with `FILE:LINE`. */
@@ -24,6 +25,8 @@ export interface ComposeResult {
   readonly override: string | undefined;
   /** Maps a daemon error prefix, such as `service shop_db`, to that resource's `FILE:LINE`. */
   readonly locations: ReadonlyMap<string, string>;
+  /** Returns the warnings about the resources that a deploy changes. */
+  warningsAbout(changes: readonly StackChange[]): readonly string[];
   /** Returns the merged Compose file with variables interpolated. */
   text(): string;
 }
@@ -53,7 +56,25 @@ export async function readComposeFiles(
     formatDiagnostics(diagnostics, "warning"),
     formatDiagnostics(diagnostics, "error"),
   ];
-  return { spec, override, builds, dependencies, warnings, errors, locations, text: () => composeText(root) };
+  const warningsAbout = (changes: readonly StackChange[]) =>
+    formatDiagnostics(
+      diagnostics.filter((one) => changes.some((change) => concerns(one, name, change))),
+      "warning",
+    );
+  const text = () => composeText(root);
+  return { spec, override, builds, dependencies, warnings, warningsAbout, errors, locations, text };
+}
+
+function concerns(
+  { path: [section, key = ""] = [] }: Diagnostic,
+  stack: string,
+  change: StackChange,
+): boolean {
+  if (section === "services" && change.Name !== serviceName(stack, key)) return false;
+  // Names and networks can't be updated.
+  return section === "name" || section === "networks"
+    ? change.Action === "created"
+    : change.Action !== "unchanged";
 }
 
 function stackOf(

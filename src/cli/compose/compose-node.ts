@@ -12,6 +12,8 @@ export interface SourceLocation {
 export interface Diagnostic extends SourceLocation {
   readonly level: "error" | "warning";
   readonly text: string;
+  /** The key path of the value, such as `services`, `web`, `ports`. */
+  readonly path?: readonly string[];
   /** Set on warnings that may repeat across resources. See {@link groupWarnings}. */
   readonly group?: { readonly resource: string; readonly topic: string };
 }

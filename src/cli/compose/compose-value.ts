@@ -161,7 +161,7 @@ export class ComposeValue {
     const text = `${this.path.join(".") || "top level"}: ${reason}`;
     const [section, resource = "", ...key] = this.path;
     const group = { resource, topic: [section, ...key, reason].join() };
-    this.#report({ ...this.place, level, text, ...(level === "warning" && { group }) });
+    this.#report({ ...this.place, level, text, path: this.path, ...(level === "warning" && { group }) });
   }
 
   #mapping(): ReadonlyMap<string, ComposeValue> {

@@ -28,7 +28,7 @@ export function dependenciesOf(
   );
   const accepted: Dependency[] = [];
   // Required dependencies go first, so that a cycle is broken at an optional one.
-  for (const { source, ...dependency } of declared.sort(
+  for (const { source, isShort, ...dependency } of declared.sort(
     (a, b) => Number(b.isRequired) - Number(a.isRequired),
   )) {
     const problem = services.has(dependency.on)
@@ -36,7 +36,7 @@ export function dependenciesOf(
       : `service ${dependency.on} is not defined, or its profile is not enabled`;
     if (problem === undefined) accepted.push(dependency);
     else if (dependency.isRequired) source.reject(problem);
-    else source.warn(`dependency ignored: ${problem}`);
+    else if (isShort) source.warn(`dependency ignored: ${problem}`);
   }
   return accepted.map((one) => ({
     ...one,
@@ -77,6 +77,7 @@ function entriesOf(dependsOn: ComposeValue | undefined) {
       on,
       source,
       condition,
+      isShort: long === undefined,
       isRequired: long !== undefined && (long.get("required")?.flag() ?? true),
     };
   });

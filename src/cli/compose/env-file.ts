@@ -10,11 +10,16 @@ import { parseDotenv } from "./dotenv.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 
 /** Reads a service's environment files. Later files can reference and override earlier ones. */
-export function readEnvFiles(files: ComposeValue | undefined, outer: Variables): Variables {
+export function readEnvFiles(
+  files: ComposeValue | undefined,
+  outer: Variables,
+  mayBeForSwarm: boolean,
+): Variables {
   let found: Variables = {};
   for (const item of files?.items() ?? []) {
-    const read = item.form === "mapping" ? longForm : shortForm;
-    found = { ...found, ...read(item, outer, found) };
+    const read =
+      item.form === "mapping" ? longForm(item, outer, found) : shortForm(item, outer, found, mayBeForSwarm);
+    found = { ...found, ...read };
   }
   return found;
 }
@@ -30,7 +35,12 @@ function longForm(item: ComposeValue, outer: Variables, earlier: Variables): Var
   });
 }
 
-function shortForm(item: ComposeValue, outer: Variables, earlier: Variables): Variables | undefined {
+function shortForm(
+  item: ComposeValue,
+  outer: Variables,
+  earlier: Variables,
+  mayBeForSwarm: boolean,
+): Variables | undefined {
   return item.parse((path) => {
     const text = readUserFile(path).toString();
     const raw = parseRaw(text);
@@ -46,7 +56,7 @@ function shortForm(item: ComposeValue, outer: Variables, earlier: Variables): Va
     const changed = Object.keys(parsed).filter(
       (name) => (variableIn(raw, name) ?? parsed[name]) !== parsed[name],
     );
-    if (isValidInSwarm && changed.length > 0)
+    if (mayBeForSwarm && isValidInSwarm && changed.length > 0)
       item.warn(
         `unlike Swarm, weft interprets quotes, comments and variables, which changes ${changed.join(", ")}. For literal values, use format: raw`,
       );

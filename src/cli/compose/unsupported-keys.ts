@@ -15,6 +15,10 @@ const noOpKeys = [
   "isolation",
 ];
 
+/** Matches a `KEY: VALUE` that asks for what weft does anyway. */
+const noOpSetting =
+  /^(pull_policy: always|ipc: (private|shareable)|userns_mode: host|(oom_score_adj|[\w.]+\.max_failure_ratio): 0|[\w.]+: (null|\[\]))$/;
+
 /** Service keys that are safe to ignore, with the explanation to show in the warning. */
 const ignored = new Map(
   Object.entries({
@@ -67,6 +71,6 @@ export function reportUnsupported(unread: readonly ComposeValue[]): void {
     const hint = hints.get(value.path.at(-1) ?? "") ?? "Check the spelling or remove it";
     if (gpuRequest.test(settingOf(value))) value.reject(noGpus);
     else if (reason === undefined) value.reject(`unsupported key. ${hint}`);
-    else value.warn(`key ignored. ${reason}`);
+    else if (!noOpSetting.test(settingOf(value))) value.warn(`key ignored. ${reason}`);
   }
 }

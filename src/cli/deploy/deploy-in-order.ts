@@ -49,12 +49,18 @@ export async function deployInOrder(
     const response = await send(
       plan ? { ...pinnedAs(plan, stack), Step: { Services: ready, Pending: pending } } : stack,
     );
-    const changes = response.filter((change) => findChange(applied, change) === undefined);
+    const changes = response
+      .filter((change) => findChange(applied, change) === undefined)
+      .map((change) => relativeToPlan(change, plan ?? []));
     applied.push(...changes);
-    await print(changes.map((change) => relativeToPlan(change, plan ?? [])));
+    await print(changes.filter(({ Action }) => Action !== "unchanged"));
+    await warn(changes.filter(({ Action }) => Action === "unchanged"));
   }
+  const unchanged = rolloutsOf(applied).filter(({ isUnchanged }) => isUnchanged).length;
+  if (unchanged > 0)
+    await context.print(`${unchanged} ${unchanged === 1 ? "service" : "services"} unchanged\n`);
   const printed = plan?.flatMap(({ Warnings = [] }) => Warnings);
-  await waitForServices(context, rolloutsOf(applied), options, printed);
+  await waitForServices(context, rolloutsOf(applied), { ...options, isBrief: true }, printed);
 }
 
 /** Decides whether a service that was deployed as `version` meets a condition. */
@@ -83,7 +89,7 @@ async function waitForDependency(
   { quiet }: WaitOptions,
 ): Promise<readonly Dependency[]> {
   const awaited = rollouts.filter(({ name }) => unmet.some(({ on }) => on === name));
-  const showProgress = quiet ? undefined : progressOf(context);
+  const showProgress = quiet ? undefined : progressOf(context, true);
   const remaining = new Set(unmet);
   for await (const { services, tasks } of follow(
     context,
@@ -93,6 +99,7 @@ async function waitForDependency(
       for (const dependency of unmet.filter(({ on }) => on === service.Spec.Name)) {
         const outcome = conditionState(dependency.condition, service, tasks, awaited[at]?.version ?? 0);
         if (outcome.state === "failed" && dependency.isRequired) {
+          await showProgress?.(service, tasks, "failed");
           if (outcome.task !== undefined) await printLastLogLines(context, outcome.task);
           await context.printError(outcome.message);
           const skipped = [...new Set(unmet.map((one) => one.service))].join(", ");
@@ -103,8 +110,9 @@ async function waitForDependency(
         }
         if (outcome.state !== "pending") remaining.delete(dependency);
       }
-    if (remaining.size < unmet.length) break;
-    if (services[0] !== undefined) await showProgress?.(services[0], tasks);
+    const isDone = remaining.size < unmet.length;
+    if (services[0] !== undefined) await showProgress?.(services[0], tasks, isDone ? "done" : "pending");
+    if (isDone) break;
   }
   return [...remaining];
 }
@@ -139,8 +147,8 @@ function findChange(
 }
 
 function rolloutsOf(changes: readonly StackChange[]): readonly PendingChange[] {
-  return changes.flatMap(({ Name, Version }) =>
-    Version === undefined ? [] : { name: Name, version: Version },
+  return changes.flatMap(({ Name, Version, Action }) =>
+    Version === undefined ? [] : { name: Name, version: Version, isUnchanged: Action === "unchanged" },
   );
 }
 

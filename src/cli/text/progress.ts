@@ -12,28 +12,46 @@ export type ProgressRow = readonly [string, ...string[]];
  */
 export class Progress {
   readonly #environment: CliEnvironment;
-  readonly #isTerminal: boolean;
+  readonly isTerminal: boolean;
   /** The lines currently on screen. */
   #drawn: readonly string[] = [];
   /** The last line printed for each row, in non-terminal mode. */
   readonly #printed = new Map<string, string>();
+  #timer: NodeJS.Timeout | undefined;
+  #showLatest = async () => {};
 
   constructor(environment: CliEnvironment) {
     this.#environment = environment;
-    this.#isTerminal = environment.terminals().stderr && environment.env.TERM !== "dumb";
+    this.isTerminal = environment.terminals().stderr && environment.env.TERM !== "dumb";
   }
 
   /** Shows the rows and a summary line, dropping rows that don't fit the terminal's height. */
   async show(rows: readonly ProgressRow[], summary: string): Promise<void> {
-    const text = this.#isTerminal ? this.#redraw(rows, summary) : this.#changes(rows, summary);
+    const text = this.isTerminal ? this.#redraw(rows, summary) : this.#changes(rows, summary);
     // A closed stderr must not fail the command.
     if (text !== "") await write(this.#environment.stderr, text).catch(() => {});
+  }
+
+  /** Shows the latest rows within 10 seconds, so that a short wait prints nothing. */
+  showLater(rows: readonly ProgressRow[], summary: string): void {
+    this.#showLatest = () => this.show(rows, summary);
+    this.#timer ??= setTimeout(() => {
+      this.#timer = undefined;
+      void this.#showLatest();
+    }, 10_000).unref();
+  }
+
+  /** Erases the table from the terminal, and cancels {@link showLater}. */
+  async clear(): Promise<void> {
+    clearTimeout(this.#timer);
+    const erase = this.#replace([]);
+    if (erase !== "") await write(this.#environment.stderr, erase).catch(() => {}); // as in show()
   }
 
   /** Runs `work` while showing `what` and the elapsed seconds. */
   async during<T>(what: string, work: () => Promise<T>): Promise<T> {
     const ended = new AbortController();
-    const step = this.#isTerminal ? 1 : 10;
+    const step = this.isTerminal ? 1 : 10;
     const count = async () => {
       for (let seconds = step; ; seconds += step) {
         await systemClock.sleep(step * 1000, ended.signal);
@@ -50,7 +68,7 @@ export class Progress {
    * is kept free too, because erasing from there makes tmux copy the screen into its scrollback.
    */
   get maxRows(): number {
-    if (!this.#isTerminal) return Number.POSITIVE_INFINITY;
+    if (!this.isTerminal) return Number.POSITIVE_INFINITY;
     return Math.max(0, (this.#environment.terminals().size.rows || 24) - 3);
   }
 
@@ -60,10 +78,14 @@ export class Progress {
     // Truncate lines, since wrapping would throw off the row count.
     const lines = `${table}${printable(summary)}`.split("\n").map((line) => shorten(line, columns - 1));
     if (lines.join("\n") === this.#drawn.join("\n")) return "";
+    return this.#replace(lines);
+  }
+
+  #replace(lines: readonly string[]): string {
     // ECMA-48: CUU moves the cursor up, and ED erases from there to the end.
     const erase = this.#drawn.length === 0 ? "" : `\x1b[${this.#drawn.length}A\x1b[J`;
     this.#drawn = lines;
-    return `${erase}${lines.join("\n")}\n`;
+    return erase + lines.map((line) => `${line}\n`).join("");
   }
 
   #changes(rows: readonly ProgressRow[], summary: string): string {

@@ -22,6 +22,12 @@ const sent = (value: unknown, path: string): unknown =>
 const port = { Published: 8080, Target: 80, Protocol: "tcp", Mode: "ingress" };
 const translations: readonly (readonly [line: string, field: string, value: unknown])[] = [
   ["x-note: mine", "Name", "app_web"],
+  ["pull_policy: always\n    ipc: private\n    oom_score_adj: 0", "Name", "app_web"],
+  [
+    "deploy: { update_config: { max_failure_ratio: 0 }, resources: { reservations: { devices: [] } } }",
+    "Name",
+    "app_web",
+  ],
   ["develop: { watch: [] }\nnetworks: { idle: , default: { driver: bridge } }", "Name", "app_web"],
   ["group_add: [mail, 44]", "Container.Command.GroupAdd", ["mail", "44"]],
   ["networks: []", "Container.Networks", [{ Network: "app_default", Aliases: ["web"] }]],

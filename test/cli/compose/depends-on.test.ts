@@ -21,7 +21,7 @@ const cases: readonly (readonly [a: string, b: string, order: string, report: Re
     /^error .*cycle/,
   ],
   ["{ c: { condition: service_started } }", "[]", "", /^error .*not defined/],
-  ["{ c: { required: false } }", "[]", "", /^warning .*not defined/],
+  ["{ c: { required: false } }", "[]", "", /^$/],
   ["{ b: { condition: healthy } }", "[]", "s_a s_b", /^error .*must be service_started or/],
   ["{ b: service_healthy }", "[]", "s_a s_b", /^error .*must be a mapping/],
   ["{ b: { restart: true } }", "[]", "s_a s_b", /^warning .*never restarts/],

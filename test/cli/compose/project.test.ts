@@ -413,3 +413,10 @@ test("allows hundreds of YAML aliases but rejects a billion laughs attack", asyn
     /aliases expand to more than 1000000 values/,
   );
 });
+
+test("doesn't compare an env_file with Swarm's reading if Swarm would reject the service", async () => {
+  const diagnosticsWith = async (line: string) =>
+    (await read({ "a.yml": web(`env_file: a.env\n    ${line}`), "a.env": 'A="b"' })).diagnostics;
+  assert.match(await diagnosticsWith(""), /unlike Swarm/);
+  assert.equal(await diagnosticsWith("depends_on: { db: { required: false } }"), "");
+});

@@ -59,7 +59,10 @@ const untilMigration = "plan, deploy db, settled db, deploy migrate, settled mig
 test("validates the stack, then deploys each service after its dependencies, even with --detach", async () => {
   const { status, events, stdout, stderr, requests } = await deploy("-d");
   assert.deepEqual([status, events], [0, `${untilMigration}, deploy web, settled web, deploy proxy`]);
-  assert.equal(stdout.match(/^network/gm)?.length, 1);
+  assert.equal(
+    stdout,
+    ["db", "migrate", "web", "proxy"].map((name) => `service s_${name} updated\n`).join(""),
+  );
   assert.equal(stderr.match(/warning: careful/g)?.length, 1);
   assert.deepEqual(
     requests.map(({ Step }) => Step?.Pending.length),

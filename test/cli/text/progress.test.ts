@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Task } from "../../../src/api/index.ts";
+import { Progress } from "../../../src/cli/text/progress.ts";
 import { sampleTask, sampleWebService } from "../../api/fake-service.ts";
 import { type CliTestOptions, weft } from "../cli-fixture.ts";
 
@@ -48,7 +49,6 @@ for (const line of [
   "service update --force web",
   "service scale web=2",
   "service rollback web",
-  "stack deploy -c - app",
 ])
   test(`weft ${line} prints one line per task state change unless -q is set`, async () => {
     assert.equal(await progressOf(line), plain);
@@ -68,4 +68,30 @@ test("redraws the progress table in place on a TTY unless TERM is dumb", async (
 test("shows only in-progress tasks on a small terminal, truncating long lines", async () => {
   const text = await progressOf("service scale web=2", { terminal, size: () => ({ columns: 26, rows: 4 }) });
   assert.equal(text.split("\x1b[2A")[0], "web.2               pend…\nservice web: 1 of 2 task…\n");
+});
+
+test("a stack deploy leaves no progress behind once it succeeds", async () => {
+  assert.equal(await progressOf("stack deploy -c - app"), "");
+  assert.deepEqual(
+    (await progressOf("stack deploy -c - app", { terminal })).split("\x1b[3A\x1b[J").slice(1),
+    [""],
+  );
+});
+
+test("a slow wait prints its latest state every 10 seconds, until it is cleared", async (t) => {
+  const { stderr } = await weft([], {
+    run: async (_, environment = assert.fail()) => {
+      t.mock.timers.enable({ apis: ["setTimeout"] });
+      const progress = new Progress(environment);
+      for (const state of ["pending", "preparing", "starting", "running", "failed"]) {
+        progress.showLater([["db.1", state]], "waiting");
+        t.mock.timers.tick(5000);
+      }
+      await progress.clear();
+      t.mock.timers.tick(10_000);
+      t.mock.timers.reset();
+      return 0;
+    },
+  });
+  assert.equal(stderr, "db.1 preparing\nwaiting\ndb.1 running\n");
 });

@@ -43,7 +43,7 @@ clusterTests()(
 
     assert.match(await deploy("docker", "v1"), /uploaded 3 of 3 layers/);
     await assertRuns("v1");
-    assert.match(await deploy("docker", "v1"), /uploaded 0 of 3 layers.*app_web unchanged/s);
+    assert.match(await deploy("docker", "v1"), /uploaded 0 of 3 layers.*1 service unchanged/s);
     assert.match(await deploy("docker", "v2"), /uploaded 1 of 3 layers.*app_web updated/s);
     await assertRuns("v2");
     await one.ok("service", "rollback", "app_web");
@@ -58,7 +58,7 @@ clusterTests()(
     await buildByHand("podman", "v3");
     await deploy("podman", "v4");
     await assertRuns("v4");
-    assert.match(await deploy("podman", "v4"), /app_web unchanged/);
+    assert.match(await deploy("podman", "v4"), /1 service unchanged/);
 
     await one.ok("service", "update", "--constraint-add", "node.role==worker", "app_web");
     await shell(lab, one, `${stopDocker("TERM")}\n${startDocker("--feature containerd-snapshotter=true")}`);

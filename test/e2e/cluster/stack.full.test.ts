@@ -40,7 +40,7 @@ clusterTest("deploys, updates and removes the voting app stack", async ({ lab, n
   await untilPage(outside, result, "tea");
 
   const first = await tasks();
-  assert.equal((await deploy()).match(/ unchanged$/gm)?.length, 7);
+  assert.match(await deploy(), /^5 services unchanged$/m);
   assert.deepEqual(await tasks(), first);
 
   assert.deepEqual((await deploy("QUESTION=water")).match(/^.* updated$/gm), ["service poll_vote updated"]);
@@ -74,7 +74,12 @@ clusterTest(
     await one.ok("network", "create", "-d", "overlay", "shared");
     assert.match(await deploy("a: { image: box, secrets: [key] }"), /stdin:1: services.a.secrets.*status 1/s);
     assert.match(await deploy(`a: ${service}, b: ${service}`), /app_a created.*app_b created\nstatus 0/s);
-    assert.match(await deploy(`a: ${service}`), /app_b removed.*app_a unchanged\nstatus 0/s);
+    assert.match(await deploy(`a: ${service}`), /app_b removed\n1 service unchanged\nstatus 0/);
+    await one.ok("service", "scale", "-d", "app_a=2");
+    assert.equal(
+      await deploy(`a: ${service}`),
+      "service app_a keeps 2 replicas (scaled manually)\n1 service unchanged\nstatus 0",
+    );
     assert.equal(await one.ok("stack", "rm", "app"), "service app_a removed");
     await until(
       "the external network is unused and can be removed",
