@@ -16,7 +16,7 @@ import type { ContainerRegistry } from "../containers/index.ts";
 import { endpointView, isPodmanNetns } from "../containers/index.ts";
 import { KeyedLock, localSearchDomain, messageOf, WeftError } from "../core/index.ts";
 import { recordOf, Table } from "../core/store/index.ts";
-import { type EngineDirs, searchDomains } from "../network/cnm/index.ts";
+import { type EngineDirs, type Sandbox, searchDomains } from "../network/cnm/index.ts";
 import { DockerEngine, type DockerEngineInit, dockerSocket } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
 import { EngineNames } from "./engine-names.ts";
@@ -63,9 +63,7 @@ export class HostEngines implements EngineOperations {
   constructor(init: HostEnginesInit) {
     this.#init = init;
     this.#root = init.root ?? "/";
-    this.#podmanNames = new EngineNames(init.controller, (sandbox) =>
-      isPodmanNetns(sandbox.info().externalNetns ?? ""),
-    );
+    this.#podmanNames = new EngineNames(init.controller, isInPodman);
   }
 
   /** The Docker Engine, if one is registered. */
@@ -251,7 +249,9 @@ export class HostEngines implements EngineOperations {
    */
   async refreshLabels(): Promise<void> {
     const { controller, registry } = this.#init;
-    const unlabeled = controller.sandboxes().filter((sandbox) => sandbox.info().labels === undefined);
+    const unlabeled = controller
+      .sandboxes()
+      .filter((one) => isInPodman(one) && one.info().labels === undefined);
     const awaiting = unlabeled.flatMap(({ id }) => registry.get(id) ?? []);
     if (awaiting.length === 0) this.#warned.clear();
     for (const { name: Name, config } of awaiting)
@@ -321,4 +321,8 @@ export class HostEngines implements EngineOperations {
   async #put(record: EngineRecord): Promise<void> {
     await this.#init.records.transact((transaction) => engineTable.put(transaction, record.name, record));
   }
+}
+
+function isInPodman(sandbox: Sandbox): boolean {
+  return isPodmanNetns(sandbox.info().externalNetns ?? "");
 }

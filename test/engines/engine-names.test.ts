@@ -68,6 +68,12 @@ for (const [title, others, expected] of [
     assert.deepEqual(db(host), expected);
   });
 
+dockerTest("polling Podman doesn't release the DNS queries of a Docker container", async (docker, host) => {
+  await docker.connect({ key: "shop-web" });
+  await host.engines.refreshLabels();
+  assert.ok(awaitsEngineNames(web(host)));
+});
+
 engineTest("follows a Podman project once the API describes it", async (host) => {
   await host.engines.addEngine({ Name: "podman", Socket: host.socket });
   await host.createNetwork("app");
