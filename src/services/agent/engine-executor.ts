@@ -152,10 +152,12 @@ export class EngineExecutor implements TaskExecutor {
     // Have weft publish the ports. Docker would do so through its own network, and replies to routing mesh
     // clients would then leave via that network.
     const DriverOpts = docker && { [publishOption]: "true", [nameOption]: task.name };
+    // Docker makes a container's hostname resolvable on its own, but Podman doesn't.
+    const Aliases = docker || task.container.Hostname === "" ? undefined : [task.container.Hostname];
     const endpoints = task.container.Networks.map(({ Network, IPv4Address, IPv6Address }) => {
       const IPAMConfig =
         (IPv4Address ?? IPv6Address) === undefined ? undefined : { IPv4Address, IPv6Address };
-      return [Network, compact({ DriverOpts, IPAMConfig })] as const;
+      return [Network, compact({ DriverOpts, IPAMConfig, Aliases })] as const;
     });
     const first = endpoints.slice(0, 1).filter(([, config]) => Object.keys(config).length > 0);
     const config = {
