@@ -7,6 +7,7 @@ export type { DnsStats } from "./dns-host.ts";
 export { querySourceAddress, type UpstreamServer } from "./forward/upstream-server.ts";
 export { nameKey } from "./name.ts";
 export type { NameLookup, NameRules } from "./name-filter.ts";
+export { membersOf, replicasOf } from "./name-table.ts";
 export type { ViewConfig } from "./name-view.ts";
 export {
   localhostQuery,

@@ -19,6 +19,16 @@ export interface Publication {
 /** Reserved stack name under which every service's primary name is indexed. No real stack uses it. */
 export const primaryNames = "";
 
+/** Returns the reserved stack name for the private names that only the tasks of `stack` see. */
+export function membersOf(stack: string): string {
+  return `members:${stack}`;
+}
+
+/** Returns the reserved stack name for the private names that only the tasks of `service` see. */
+export function replicasOf(service: string): string {
+  return `replicas:${service}`;
+}
+
 /** The distinct addresses of one name, 4 or 16 bytes each. */
 export type Addresses = Readonly<Record<Family, readonly Uint8Array[]>>;
 

@@ -1,6 +1,13 @@
 import type { Family, Id, IpAddress } from "../../core/index.ts";
 import { type NameKey, nameKey, stripWeftDomain } from "./name.ts";
-import { type Addresses, addressesByFamily, type NameTable, primaryNames } from "./name-table.ts";
+import {
+  type Addresses,
+  addressesByFamily,
+  membersOf,
+  type NameTable,
+  primaryNames,
+  replicasOf,
+} from "./name-table.ts";
 
 /** A network that a sandbox is attached to. */
 export interface NetworkRef {
@@ -26,6 +33,13 @@ interface AddressLink {
 /** A name that is visible to only one sandbox. */
 export type NameLink = NetworkLink | AddressLink;
 
+/** The service task that runs in a sandbox. */
+interface ViewTask {
+  readonly service: string;
+  readonly stack?: string | undefined;
+  readonly endpoints: readonly { readonly network: Id; readonly addresses: readonly IpAddress[] }[];
+}
+
 /** Determines which names a sandbox can resolve. */
 export interface ViewConfig {
   /** The sandbox's networks, in gateway priority order. */
@@ -33,6 +47,7 @@ export interface ViewConfig {
   readonly links?: readonly NameLink[];
   /** Stacks whose services take precedence in lookups, highest priority first. */
   readonly stacks?: readonly string[];
+  readonly task?: ViewTask;
   /** Names from the container's engine. They shadow all names on `networks`, even without an address. */
   readonly engineNames?: readonly { readonly name: string; readonly addresses: readonly IpAddress[] }[];
   /** Holds queries, because `engineNames` is not known yet. */
@@ -46,6 +61,8 @@ export interface NameView {
    * `family`, and undefined if the name does not exist.
    */
   addresses(name: NameKey, family: Family): readonly Uint8Array[] | undefined;
+  /** Whether an element of an {@link addresses} result is the task's own address, and so must stay first. */
+  isOwn(address: Uint8Array): boolean;
   /** Returns the names of `address`, preferred name first, or an empty list if the address is unknown. */
   pointers(address: IpAddress): readonly string[];
   /** Whether `name` equals a network's name or is a subdomain of it. */
@@ -84,19 +101,27 @@ interface ScopedNetwork {
  * The whole search runs for services before it runs for links and containers, so a container can never shadow
  * a service. Services in `stacks` come first, in order, because stacks on a shared network often reuse short
  * names. After that, a service's primary name beats another service's alias, so an alias can't hijack its
- * clients.
+ * clients. In a task, the names of its own service come before all of those, followed by its stack's.
  */
 export function createView(
   table: NameTable,
-  { networks, links = [], stacks = [], engineNames = [] }: ViewConfig,
+  { networks, links = [], stacks = [], task, engineNames = [] }: ViewConfig,
 ): NameView {
   const ids = networks.map(({ id }) => id);
   const scopes = scopesOf(networks);
   const networkLinks = links.filter((link) => "network" in link);
   const services = inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family));
-  const stackLookups = [...stacks, primaryNames].map((stack) =>
-    inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family, stack)),
+  const own = new Map(
+    task?.endpoints.map(({ network, addresses }) => [network, addressesByFamily([addresses])]),
   );
+  const ownBytes = new Set([...own.values()].flatMap((addresses) => [...addresses[4], ...addresses[6]]));
+  const members = task?.stack === undefined ? [] : [membersOf(task.stack)];
+  const stackLookups = [
+    ...(task === undefined ? [] : [ownServiceOf(table, task, own)]),
+    ...[...members, ...stacks, primaryNames].map((stack) =>
+      inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family, stack)),
+    ),
+  ];
   const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
   const ofEngine = new Map(
@@ -123,6 +148,7 @@ export function createView(
       const fixed = hosts.get(name) ?? ofEngine.get(name);
       return fixed?.[family] ?? searchServices(name, family) ?? search(containers, name, family);
     },
+    isOwn: (address) => ownBytes.has(address),
     pointers(address) {
       for (const { id, name: network } of networks) {
         const name = table.nameOf(id, address);
@@ -155,6 +181,32 @@ type LookUp = (networks: readonly Id[], name: NameKey, family: Family) => readon
 
 function namesOf(table: NameTable): LookUp {
   return inFirstNetwork((id, name, family) => table.addresses(id, name, family));
+}
+
+/**
+ * Resolves the names of a task's own service as Compose does, so that a server can listen on them. The task's
+ * address comes first. The other replicas follow, and so do other services with the same alias, because clustered
+ * software finds its peers that way. The service's VIP is left out, since no task can bind it.
+ */
+function ownServiceOf(
+  table: NameTable,
+  { service, stack }: ViewTask,
+  own: ReadonlyMap<Id, Addresses>,
+): LookUp {
+  const serviceKey = nameKey(service);
+  return inFirstNetwork((id, name, family) => {
+    const replicas = table.serviceAddresses(id, name, family, replicasOf(service));
+    if (replicas === undefined || serviceKey === undefined) return undefined;
+    const inStack = (key: NameKey) =>
+      table.serviceAddresses(id, key, family, stack && membersOf(stack)) ?? [];
+    const first = own.get(id)?.[family] ?? [];
+    return [...first, ...without(replicas, first), ...without(inStack(name), inStack(serviceKey))];
+  });
+}
+
+function without(addresses: readonly Uint8Array[], excluded: readonly Uint8Array[]): readonly Uint8Array[] {
+  const keys = new Set(excluded.map(String));
+  return addresses.filter((address) => !keys.has(String(address)));
 }
 
 function inFirstNetwork(addressesIn: NameTable["addresses"]): LookUp {

@@ -40,8 +40,8 @@ const serverFailure: Answer = { kind: "answer", rcode: rcode.SERVFAIL, authorita
 
 /**
  * Resolves a question against the names visible to a sandbox. A and AAAA answers list all addresses in random
- * order, and PTR answers have one name. Returns NODATA if the name exists but has no record of the queried
- * type. SRV queries under an existing name also get NODATA.
+ * order, after a task's own, and PTR answers have one name. Returns NODATA if the name exists but has no
+ * record of the queried type. SRV queries under an existing name also get NODATA.
  *
  * Names in weft's domain are never forwarded, because the host's name server could leak names from networks
  * that the sandbox isn't attached to.
@@ -64,7 +64,7 @@ export function stripSearchDomain(name: NameKey): NameKey {
 function resolveName(name: NameKey, type: number, view: NameView, random: RandomBelow): Resolution {
   const family = type === recordType.AAAA ? 6 : 4;
   const addresses = view.addresses(name, family);
-  if (addresses !== undefined) return addressAnswer(addresses, type, random);
+  if (addresses !== undefined) return addressAnswer(addresses, type, view, random);
   if (name.endsWith(".arpa")) return resolvePointer(name, type, view);
   if (type === recordType.SRV && isServiceOfKnownName(name, view)) return noData;
   if (name === weftDomain) return noData;
@@ -107,9 +107,18 @@ export function resolveUnknown(name: NameKey, view: NameView): Answer {
   return isLocalName(name, view) || isPrivateReverseName(name) ? noSuchName : serverFailure;
 }
 
-function addressAnswer(addresses: readonly Uint8Array[], type: number, random: RandomBelow): Answer {
+function addressAnswer(
+  addresses: readonly Uint8Array[],
+  type: number,
+  view: NameView,
+  random: RandomBelow,
+): Answer {
   const wanted = type === recordType.A || type === recordType.AAAA;
-  return wanted && addresses.length > 0 ? positive(shuffled(addresses, random)) : noData;
+  const [first] = addresses;
+  if (!wanted || first === undefined) return noData;
+  return positive(
+    view.isOwn(first) ? [first, ...shuffled(addresses.slice(1), random)] : shuffled(addresses, random),
+  );
 }
 
 function resolvePointer(name: NameKey, type: number, view: NameView): Resolution {

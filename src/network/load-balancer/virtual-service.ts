@@ -28,6 +28,8 @@ export const VirtualService = recordOf({
   aliases: arrayOf(z.string()),
   /** Containers in this stack prefer this service over others with the same alias. */
   stack: z.string().optional(),
+  /** Set unless the service runs at most one task outside of updates. */
+  hasReplicas: z.literal(true).optional(),
   /** One per address family. If empty, DNS returns the task IPs directly. */
   vips: arrayOf(AddressText),
   /** `client` enables session affinity by source IP, and `local` prefers tasks on the same host. */
@@ -52,8 +54,8 @@ export const Backend = z
     /** Set if the task's default route is on another network, so this endpoint can't serve the mesh. */
     secondary: z.literal(true).optional(),
     /**
-     * Set until the task is ready. A starting task has weight 0 and gets no traffic, even if the service has
-     * no other tasks.
+     * Set until the task is ready. A starting task has weight 0. It gets traffic only from its own stack, and
+     * only if the service has no other tasks.
      */
     isStarting: z.literal(true).optional(),
     /**

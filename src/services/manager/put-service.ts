@@ -1,4 +1,4 @@
-import { isJob, type ServiceSpec, type TaskContainer } from "../../api/index.ts";
+import { isGlobal, isJob, type ServiceSpec, type TaskContainer } from "../../api/index.ts";
 import {
   type Abort,
   type ClusterNetwork,
@@ -336,6 +336,7 @@ function putVirtuals(
       name: spec.Name,
       aliases: aliasesIn(network),
       ...compact({ stack: spec.Labels[stackLabel] }),
+      ...((isGlobal(spec) || spec.Replicas > 1) && { hasReplicas: true }),
       vips: assignServiceAddresses(transaction, network, { id, spec }, chosenAddresses, abort),
       balance: spec.Balance,
       ports: hasMesh ? meshPortsWithOldTargets(service, previous, tasks) : [],

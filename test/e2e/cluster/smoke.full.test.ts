@@ -103,16 +103,18 @@ async function checkOverlay({ local, remote }: Scenario): Promise<void> {
     }
 }
 
-async function checkDns({ local, remote, vips }: Scenario): Promise<void> {
+async function checkDns({ manager, local, remote, vips }: Scenario): Promise<void> {
+  const client = await manager.run("client", "--network", "app"); // a task resolves its own service to itself
   const tasks = [local, remote].flatMap((task) => families.map((family) => task.address(family, "app")));
   for (const [name, addresses] of Object.entries({ web: vips, "tasks.web": tasks })) {
     let answer = "";
     const resolves = async () => {
-      answer = await local.exec("busybox", "nslookup", `${name}.`, "127.0.0.11").catch(String);
+      answer = await client.exec("busybox", "nslookup", `${name}.`, "127.0.0.11").catch(String);
       return addresses.every((address) => answer.split(/\s/).includes(address));
     };
     await until(`${name} resolves to ${addresses.join(", ")}`, resolves, () => answer);
   }
+  await manager.remove([client]);
 }
 
 async function checkVips({ local, remote, vips }: Scenario): Promise<void> {

@@ -6,7 +6,10 @@ import {
   newId,
   parseAddress,
   parseIpv4,
+  serviceLabel,
+  stackLabel,
   systemRandom,
+  taskLabel,
 } from "../../../src/core/index.ts";
 import { overlayFacts } from "../../network/drivers/overlay/overlay-facts.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
@@ -71,41 +74,74 @@ test("a service alias shared by two stacks resolves to the service in the caller
       const [shop, other] = [serviceOf("my_shop", "10.88.0.100"), serviceOf("my", "10.88.0.101")];
       await controller.setServices([shop, other]);
       const task = await controller.createSandbox("my_shop_db.1.0123456789ab", {
-        hostname: "db",
         endpoints: [{ network, ipv4Address: "10.88.0.9" }],
       });
-      const endpoint = task.endpoints()[0] ?? assert.fail();
-      const answers = async () => {
-        const dig = (name: string) => runProgram(task.key, "dig", ["+short", "@127.0.0.11", name]);
-        const all = await Promise.all(["db", "tasks.db", "peers.db"].map(dig));
-        const rules = await runProgram(task.key, "nft", ["list", "ruleset"]);
-        return [...all.map((answer) => answer.trim()), /: 10\.88\.0\.9\b/.test(rules)];
-      };
-      await endpoint.setBackend({ service: shop.id, weight: 0, isStarting: true });
-      assert.deepEqual(await answers(), ["10.88.0.9", "", "10.88.0.9", false]);
-      const client = await controller.createSandbox("my_shop_web", {
-        endpoints: [{ network, ipv4Address: "10.88.0.10" }],
-      });
-      const answer = await runProgram(client.key, "dig", ["+short", "@127.0.0.11", "my_shop_db"]);
-      assert.equal(answer.trim(), "10.88.0.100", "only the starting task resolves the service to itself");
+      assert.equal(
+        (await runProgram(task.key, "dig", ["+short", "@127.0.0.11", "db"])).trim(),
+        "10.88.0.100",
+      );
+    },
+    { overlay: overlayFacts() },
+  ));
 
-      const peer = client.endpoints()[0] ?? assert.fail();
-      const ownName = async () => (await answers())[0];
-      for (const [vips, expected] of [
-        [[], "10.88.0.10"],
-        [shop.vips, "10.88.0.100"],
+test("a service's names depend on who asks, and on which tasks are ready", () =>
+  withHost(
+    async (host) => {
+      const { controller } = host;
+      const network = await overlayOn(host);
+      const create = (name: string, number: number, service: string, stack: string) =>
+        controller.createSandbox(name, {
+          labels: { given: { [taskLabel]: name, [serviceLabel]: service, [stackLabel]: stack }, ofImage: {} },
+          endpoints: [{ network, ipv4Address: `10.88.0.${number}` }],
+        });
+      const [first, second] = [
+        await create("a", 2, "shop_DB", "shop"),
+        await create("b", 3, "shop_DB", "shop"),
+      ];
+      const [member, outsider] = [
+        await create("c", 4, "shop_web", "shop"),
+        await create("d", 5, "blog_web", "blog"),
+      ];
+      const db = { ...webOn(network), name: "shop_DB", aliases: ["db", "store"], stack: "shop" };
+      const vip = { vips: [parseAddress("10.88.0.100")] };
+      const cache = { ...db, id: newId(systemRandom), name: "shop_cache", aliases: ["store"] };
+      /** Returns the last byte of each address. */
+      const lookUp = async ({ key }: { readonly key: string }, name: string) =>
+        (await runProgram(key, "dig", ["+short", "@127.0.0.11", name])).match(/\d+$/gm) ?? [];
+
+      await controller.setServices([{ ...db, ...vip }]);
+      assert.deepEqual(await lookUp(first, "db"), ["2"], "a task finds itself before it is a backend");
+
+      const [starting, ready] = [{ weight: 0, isStarting: true }, { weight: 1 }] as const;
+      const [dnsrr, replicas] = [{ vips: [] }, { hasReplicas: true }] as const;
+      // The first task is starting. The columns are what it, its stack and others resolve.
+      for (const [settings, other, ...expected] of [
+        [vip, starting, "2", "100", "100"],
+        [{ ...vip, ...replicas }, starting, "2,3", "100", "100"],
+        [{ ...dnsrr, ...replicas }, starting, "2,3", "2,3", ""],
+        [{ ...dnsrr, ...replicas }, ready, "2,3", "3", "3"],
+        [{ ...vip, ...replicas }, ready, "2,3", "100", "100"],
+        [vip, ready, "2", "100", "100"],
+        [dnsrr, ready, "2", "3", "3"],
       ] as const) {
-        await controller.setServices([{ ...shop, vips }, other]);
-        await peer.setBackend({ service: shop.id, weight: 1 });
-        assert.equal(await ownName(), expected, "a starting task finds its healthy peers");
-        await peer.setBackend({ service: shop.id, weight: 0 });
-        assert.equal(await ownName(), "10.88.0.9");
+        await controller.setServices([{ ...db, ...settings }]);
+        await first.endpoints()[0]?.setBackend({ service: db.id, ...starting });
+        await second.endpoints()[0]?.setBackend({ service: db.id, ...other });
+        for (const name of ["db", "SHOP_db.net"]) {
+          const [own, ...others] = await Promise.all(
+            [first, member, outsider].map((from) => lookUp(from, name)),
+          );
+          const found = [own, ...others.map((some) => some.toSorted())].map(String);
+          assert.deepEqual(found, expected, JSON.stringify([name, settings, other]));
+        }
       }
+      assert.deepEqual(await lookUp(first, "tasks.db"), ["3"]);
 
-      await endpoint.setBackend({ service: shop.id, weight: 1 });
-      assert.deepEqual(await answers(), ["10.88.0.100", "10.88.0.9", "10.88.0.9", true]);
-      await endpoint.setBackend({ service: shop.id, weight: 0 });
-      assert.deepEqual(await answers(), ["10.88.0.100", "", "", true]);
+      await controller.setServices([
+        { ...db, ...vip },
+        { ...cache, vips: [parseAddress("10.88.0.101")] },
+      ]);
+      assert.deepEqual(await lookUp(first, "store"), ["2", "101"], "a shared alias lists the other service");
     },
     { overlay: overlayFacts() },
   ));

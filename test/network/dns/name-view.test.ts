@@ -2,8 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { addressFromBytes, type Family, parseAddress } from "../../../src/core/index.ts";
-import { NameTable } from "../../../src/network/dns/name-table.ts";
+import { NameTable, replicasOf } from "../../../src/network/dns/name-table.ts";
 import { createView, type NameView } from "../../../src/network/dns/name-view.ts";
+import { recordType } from "../../../src/network/dns/protocol.ts";
+import { resolve } from "../../../src/network/dns/resolver.ts";
 import { addresses, idOf } from "./samples.ts";
 
 const front = { id: idOf(1), name: "front" };
@@ -294,4 +296,25 @@ test("a service name takes precedence over an alias from another Docker stack", 
     );
   table.withdraw(front.id, idOf(2));
   assert.deepEqual(lookup(createView(table, { networks: [front] }), "db", 4), ["10.1.0.1"]);
+});
+
+test("a task's own address stays first when the other replicas are shuffled", () => {
+  const table = new NameTable();
+  const service = { names: ["db"], isService: true };
+  table.publish(front.id, idOf(11), { ...service, addresses: addresses("10.1.0.100") });
+  table.publish(front.id, idOf(12), {
+    ...service,
+    addresses: addresses("10.1.0.1", "10.1.0.2", "10.1.0.3", "fd01::1", "fd01::2"),
+    stack: replicasOf("db"),
+    isPrivate: true,
+  });
+  const endpoints = [{ network: front.id, addresses: addresses("10.1.0.2", "fd01::2") }];
+  const view = createView(table, { networks: [front], task: { service: "db", endpoints } });
+  for (const [type, expected] of [
+    [recordType.A, ["10.1.0.2", "10.1.0.3", "10.1.0.1"]],
+    [recordType.AAAA, ["fd01::2", "fd01::1"]],
+  ] as const) {
+    const answer = resolve({ name: "db", type, bytes: new Uint8Array() }, view, () => 0);
+    assert.deepEqual(answer.kind === "answer" && answer.records.map(addressFromBytes), expected);
+  }
 });

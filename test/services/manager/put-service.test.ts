@@ -82,6 +82,18 @@ test("keeps VIPs and auto-assigned ports across updates and rollbacks", async ()
   assert.deepEqual(virtualTable.list(world.store), [first]);
 });
 
+test("tells the nodes whether a service's tasks have other replicas to find", async () => {
+  for (const [fields, expected] of [
+    [{ Replicas: 1 }, undefined],
+    [{ Replicas: 2 }, true],
+    [{ Mode: "global" }, true],
+  ] as const) {
+    const world = await worldWithNetworks();
+    await world.put({ ...fields, Container: on("app") });
+    assert.equal(virtualTable.list(world.store)[0]?.hasReplicas, expected);
+  }
+});
+
 test("attaches a service to the ingress network as a fallback", async () => {
   const world = await worldWithNetworks();
   for (const [given, Ports, expected] of [

@@ -11,7 +11,12 @@ import { hasMeshIpv6 } from "../../drivers/index.ts";
 import type { VirtualService } from "../../load-balancer/index.ts";
 import { clientPlans } from "../plans/planner.ts";
 import { withDerivedAddress } from "../plans/services/mesh-ipv6.ts";
-import { backendsOn, type ServingEndpoint, targetsOf } from "../plans/services/service-plans.ts";
+import {
+  backendsOn,
+  type ServingEndpoint,
+  targetsOf,
+  usesStartingTasks,
+} from "../plans/services/service-plans.ts";
 import type { PlanView } from "../plans/view.ts";
 import { isConnected } from "../records/endpoint-state.ts";
 import { awaitsNetns } from "../records/lookups.ts";
@@ -35,10 +40,14 @@ export async function syncBackends(
   const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
   if (ids.size === 0) return;
   const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
-  // A starting task has DNS names but no slots, so it doesn't affect other sandboxes.
-  const changes = changed.filter(({ backend }) => backend !== undefined && !backend.isStarting).length;
   const groups = groupBy(services, ({ network }) => network);
-  for (const [network, group] of groups) await applyBackends(context, network, group, changes);
+  for (const [network, group] of groups) {
+    // Next to a ready task, a starting one has DNS names but no slots, so it doesn't affect other sandboxes.
+    const current = changed.some(({ backend }) => backend?.isStarting) && backendsOn(context, network);
+    const hasSlots = current && group.some((one) => usesStartingTasks(one, current.get(one.id) ?? []));
+    const changes = changed.filter(({ backend }) => backend && (hasSlots || !backend.isStarting)).length;
+    await applyBackends(context, network, group, changes);
+  }
   const backends = new Map([...groups.keys()].flatMap((network) => [...backendsOn(context, network)]));
   for (const service of services) {
     const current = backends.get(service.id) ?? [];

@@ -8,8 +8,8 @@
 
 import type { Id } from "../../../core/index.ts";
 import { connectionLimitObjects, type HostPart, hostParts, type TrafficSource } from "../../drivers/index.ts";
-import { isConnected } from "../records/endpoint-state.ts";
-import { attachmentsOf, isOnHost } from "../records/lookups.ts";
+import { type ConnectedEndpoint, isConnected } from "../records/endpoint-state.ts";
+import { attachmentsOf, isOnHost, taskOf } from "../records/lookups.ts";
 import type { EndpointRecord } from "../records/records.ts";
 import { isLive } from "../records/tables.ts";
 import { endpointPlan } from "./endpoint-plan.ts";
@@ -32,6 +32,7 @@ import {
   clientPlan,
   servicePlan,
   serviceSlots,
+  startingTargets,
   targetsOf,
 } from "./services/service-plans.ts";
 import type { PlanView, ServiceSlots } from "./view.ts";
@@ -139,12 +140,15 @@ export class Planner {
     const targets = targetsOf(this.#backendsOf(service), service.balance);
     const slots = serviceSlots(service, targets, this.vipSlots.get(id) ?? vipSlots.get(id));
     this.vipSlots.set(id, slots);
+    const starting = startingTargets(service, this.#backendsOf(service));
+    const startingSlots = serviceSlots(service, starting, undefined);
+    const planOf = (client: ConnectedEndpoint) =>
+      starting.length > 0 && taskOf(tables.sandboxes.get(client.join.sandbox))?.stack === service.stack
+        ? clientPlan(this.#view, client, service, starting, startingSlots)
+        : clientPlan(this.#view, client, service, targets, slots);
     return endpoints.map((client) => {
       const endpoint = tables.endpoints.get(client);
-      return [
-        serviceOwner(id, client),
-        isConnected(endpoint) ? clientPlan(this.#view, endpoint, service, targets, slots) : [],
-      ];
+      return [serviceOwner(id, client), isConnected(endpoint) ? planOf(endpoint) : []];
     });
   }
 

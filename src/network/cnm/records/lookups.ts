@@ -1,4 +1,4 @@
-import { type Id, WeftError } from "../../../core/index.ts";
+import { type Id, serviceLabel, stackLabel, taskLabel, WeftError } from "../../../core/index.ts";
 import { isConnected, isDeleted } from "./endpoint-state.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records.ts";
 import { isLive, type ReadonlyTables } from "./tables.ts";
@@ -59,4 +59,15 @@ export function attachmentsOf({ tables }: WithTables, sandbox: Id): readonly End
     const network = tables.networks.get(endpoint.network);
     return network === undefined ? [] : [{ endpoint, network }];
   });
+}
+
+/**
+ * Returns the service and stack of the task in a sandbox, or undefined for any other container. Labels are known
+ * before the first DNS response, whereas an endpoint becomes a backend only after its process has started.
+ */
+export function taskOf(
+  sandbox: SandboxRecord | undefined,
+): { readonly service: string; readonly stack: string | undefined } | undefined {
+  const { [taskLabel]: task, [serviceLabel]: service, [stackLabel]: stack } = sandbox?.labels?.given ?? {};
+  return task === undefined || service === undefined ? undefined : { service, stack };
 }

@@ -1,7 +1,17 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import { type Id, KeyedBatches, macFromIpv4, parseAddress, parseIpv4 } from "../../../../src/core/index.ts";
+import {
+  type Id,
+  KeyedBatches,
+  macFromIpv4,
+  parseAddress,
+  parseIpv4,
+  serviceLabel,
+  stackLabel,
+  taskLabel,
+} from "../../../../src/core/index.ts";
 import { KernelError, meshTableName, serviceTableName } from "../../../../src/linux/kernel/index.ts";
+import type { RemoteRecord } from "../../../../src/network/cnm/index.ts";
 import { overlayOption } from "../../../../src/network/drivers/index.ts";
 import { Policy } from "../../../../src/network/policy-rules/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
@@ -154,7 +164,13 @@ test("a node that can't load a network's policies forwards no mesh clients until
   }));
 
 /** Adds a task on another node, with the address 10.7.0.10N. */
-function addRemoteTask({ controller }: World, network: Id, number: number, version = 1): Promise<void> {
+function addRemoteTask(
+  { controller }: World,
+  network: Id,
+  number: number,
+  version = 1,
+  state: Partial<RemoteRecord> = {},
+): Promise<void> {
   const address = parseIpv4(`10.7.0.10${number}`);
   const location = { node: id(2), vtep: parseAddress("192.0.2.2"), macAddress: macFromIpv4(address) };
   const endpoint = {
@@ -164,6 +180,7 @@ function addRemoteTask({ controller }: World, network: Id, number: number, versi
     names: [],
     addresses: [address],
     backend: { ...backend, version },
+    ...state,
   };
   return controller.updateRemotes([{ kind: "endpoint", endpoint }]);
 }
@@ -203,14 +220,63 @@ test("forwards a published port to the target port of each task's version", () =
     );
   }));
 
-test("a task that is still starting causes no update of other sandboxes", (t) =>
+test("a task that starts next to a ready one causes no update of other sandboxes", (t) =>
   withPublishedService(async (world, network) => {
+    await world.controller.setServices([
+      { ...(world.controller.services()[0] ?? assert.fail()), stack: "shop" },
+    ]);
+    await addRemoteTask(world, network, 7);
     const endpoint = await taskOn(world, network);
     const updates = t.mock.method(KeyedBatches.prototype, "add");
     await endpoint.setBackend({ ...backend, weight: 0, isStarting: true });
     assert.equal(updates.mock.callCount(), 0);
     await endpoint.setBackend(backend);
     assert.equal(updates.mock.callCount(), 1);
+  }));
+
+test("a stack's tasks reach its starting ones while no other task can serve, and keep their connections", () =>
+  withPublishedService(async (world, network) => {
+    const { controller, fakeKernel } = world;
+    await controller.setServices([{ ...(controller.services()[0] ?? assert.fail()), stack: "shop" }]);
+    const create = (name: string, given: Record<string, string>) =>
+      controller.createSandbox(name, {
+        labels: { given, ofImage: {} },
+        endpoints: [{ network: { id: network } }],
+      });
+    const taskIn = (stack: string) => ({ [taskLabel]: "1", [serviceLabel]: "x", [stackLabel]: stack });
+    const member = await create("member", taskIn("shop"));
+    await create("other-stack", taskIn("blog"));
+    await create("standalone", { [stackLabel]: "shop" });
+    const targets = (isMember: boolean) =>
+      fakeKernel
+        .all()
+        .flatMap(({ object }) =>
+          object.kind === "nft-slots" && (object.netns === member.key) === isMember
+            ? object.list.elements
+            : [],
+        )
+        .map(({ data }) => String(data).replace(/,.*/, "").slice(-1));
+    const starting = { backend: { ...backend, weight: 0, isStarting: true } } as const;
+
+    // Outside the stack, two sandboxes and the published port have a slot for each target.
+    for (const [number, state, inside, outside] of [
+      [5, starting, "5", ""],
+      [6, starting, "56", ""],
+      [5, {}, "5", "555"],
+      [5, { backend: { ...backend, weight: 0 } }, "5", "555"],
+      [5, { silent: true }, "6", "555"],
+      [6, { ...starting, silent: true }, "5", "555"],
+    ] as const) {
+      await addRemoteTask(world, network, number, 1, state);
+      await world.settle();
+      assert.deepEqual(
+        [targets(true).join(""), targets(false).join("")],
+        [inside, outside],
+        JSON.stringify(state),
+      );
+      if (!("silent" in state))
+        assert.ok(!fakeKernel.effects.some(({ effect }) => effect === "delete-flows"));
+    }
   }));
 
 test("local balancing uses other nodes only while no local task is ready, and cuts no connections", () =>

@@ -27,7 +27,7 @@ import {
   type UpstreamServer,
   type ViewConfig,
 } from "../../../dns/index.ts";
-import type { EndpointAttachment } from "../../records/lookups.ts";
+import { type EndpointAttachment, taskOf } from "../../records/lookups.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../records/records.ts";
 import { activeAddresses } from "../disabled-ipv6.ts";
 import { natSysctls } from "../nat-sysctls.ts";
@@ -64,8 +64,11 @@ export interface ForwardingSpec {
 
 /** The DNS names of an endpoint or service on one network. */
 export interface NameSpec {
-  /** What the names refer to: a remote endpoint, a service or its tasks. Unset for a local endpoint. */
-  readonly of?: "remote" | "service" | "tasks" | "peers" | "self";
+  /**
+   * What the names refer to: a remote endpoint, a service or its tasks. `replicas` and `members` are the service as
+   * its own tasks and those of its stack see it. Unset for a local endpoint.
+   */
+  readonly of?: "remote" | "service" | "tasks" | "peers" | "replicas" | "members";
   readonly stack?: string | undefined;
   readonly network: Id;
   readonly endpoint: Id;
@@ -86,9 +89,13 @@ export function resolverPlan(
 ): readonly (KernelObject | ResourceObject)[] {
   const { id, dnsPort: port } = sandbox;
   const listener: ListenerSpec = { sandbox: id, netns, address: parseIpv4(resolverAddress), port };
+  const task = taskOf(sandbox);
   const view: ViewSpec = {
     sandbox: id,
     networks: named.map(({ network }) => ({ id: network.id, name: network.name })),
+    ...(task && {
+      task: { ...task, endpoints: named.map(({ endpoint, network }) => namesOf(network, endpoint, sandbox)) },
+    }),
     links: [
       ...named.flatMap(({ endpoint, network }) =>
         (endpoint.join?.links ?? []).map((link) => ({ ...link, network: network.id })),
@@ -244,8 +251,7 @@ export function nameHandlers(
   // The resolver replaces views and names atomically, so `change` is the same as `acquire`.
   const setView = async ({ spec }: ResourceObject) => {
     const { sandbox, ...config } = spec as ViewSpec; // always built by resolverPlan
-    const stacks = [sandbox, ...(config.stacks ?? [])]; // "self" names use the sandbox ID as their stack
-    dns.view(sandbox, { ...config, stacks }); // messages are applied in order, so the view takes effect before any later names
+    dns.view(sandbox, config); // messages are applied in order, so the view takes effect before any later names
   };
   const restrict = async ({ spec }: ResourceObject) => {
     const { sandbox, ...rules } = spec as NameRulesSpec; // always built by restricted()
@@ -261,7 +267,7 @@ export function nameHandlers(
       addresses,
       isService,
       stack,
-      ...(of === "self" && { isPrivate: true }),
+      ...((of === "replicas" || of === "members") && { isPrivate: true }),
     });
     await dns.flush();
   };

@@ -1,6 +1,7 @@
 import { addressPart, type Family, familyOf, type Id, type IpAddress } from "../../../../core/index.ts";
 import type { KernelObject } from "../../../../linux/kernel/index.ts";
 import type { Wanted } from "../../../../linux/reconciler/index.ts";
+import { membersOf, replicasOf } from "../../../dns/index.ts";
 import { hasMeshIpv6 } from "../../../drivers/index.ts";
 import {
   assignSlots,
@@ -57,7 +58,7 @@ export function servicePlan(
   const mesh = meshPlan(view, service, meshTargets(view, parts, backendsOf, service.balance));
   const own = backendsOf(service);
   const balancing = withRetries(view, [...exposedVips(view, service, own), ...mesh]);
-  return [...namesPlan(service, own), ...selfPlan(service, own), ...balancing];
+  return [...namesPlan(service, own), ...balancing];
 }
 
 /** Makes a plan's load balancers retry unanswered SYNs on another task, if the kernel can. */
@@ -193,11 +194,28 @@ export function targetsOf(
 }
 
 /**
+ * Whether the tasks of a service's stack use its starting tasks, because it has no ready or draining one. The
+ * members of a cluster need each other to become healthy, so readiness must not depend on readiness.
+ */
+export function usesStartingTasks({ stack }: VirtualService, backends: readonly ServingEndpoint[]): boolean {
+  return stack !== undefined && backends.every(({ backend, silent }) => backend?.isStarting || silent);
+}
+
+/** Returns the backends that replace {@link targetsOf} for clients in the service's stack, if there are any. */
+export function startingTargets(
+  service: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly BalancerTarget[] {
+  const starting = usesStartingTasks(service, backends) ? backends.filter(isPeer) : [];
+  return starting.flatMap(({ addresses }) => addresses.map((address) => ({ address, weight: 1 })));
+}
+
+/**
  * Returns a service's DNS names. They are registered even if the service has no addresses, so that nothing
  * else can answer queries for them.
  */
 function namesPlan(
-  { id, network, name, aliases, stack, vips }: VirtualService,
+  { id, network, name, aliases, stack, vips, hasReplicas }: VirtualService,
   backends: readonly ServingEndpoint[],
 ): readonly Wanted[] {
   const names = [name, ...aliases];
@@ -205,30 +223,20 @@ function namesPlan(
   const [tasks, peers] = [addressesOf(backends.filter(isReady)), addressesOf(backends.filter(isPeer))];
   // If the tasks have disabled IPv6, the IPv6 VIP has no backends.
   const served = vips.filter((vip) => tasks.length === 0 || hasFamily(tasks, familyOf(vip)));
+  const forAll = vips.length === 0 ? tasks : served;
+  // Clients such as nginx cache addresses, so starting tasks stay behind the VIP if there is one.
+  const forStack = forAll.length === 0 ? peers : forAll;
   const specs = [
     { of: "tasks", names: names.map((one) => `tasks.${one}`), addresses: tasks },
     { of: "peers", names: names.map((one) => `peers.${one}`), addresses: peers },
-    { of: "service", names, addresses: vips.length === 0 ? tasks : served },
+    { of: "service", names, addresses: forAll },
+    // A single replica doesn't see the task that it replaces, because some servers bind every address of a name.
+    { of: "replicas", names, addresses: hasReplicas ? peers : [], stack: replicasOf(name) },
+    ...(stack === undefined
+      ? []
+      : [{ of: "members", names, addresses: forStack, stack: membersOf(stack) } as const]),
   ] as const;
   return specs.map((spec) => ({ object: published({ network, endpoint: id, stack, ...spec }) }));
-}
-
-/**
- * While a service has no ready task, each starting task resolves the service's names to itself. A health check
- * that calls the service by name would otherwise never pass. Ready tasks take precedence, as in Swarm, because
- * clustered software joins them through that name.
- */
-function selfPlan(
-  { network, name, aliases }: VirtualService,
-  backends: readonly ServingEndpoint[],
-): readonly Wanted[] {
-  if (backends.some(isReady)) return [];
-  const names = [name, ...aliases];
-  return backends.flatMap(({ backend, sandbox, addresses }) =>
-    backend?.isStarting && sandbox !== undefined
-      ? { object: published({ of: "self", stack: sandbox, network, endpoint: sandbox, names, addresses }) }
-      : [],
-  );
 }
 
 /** Plans a service's load-balancing rules in the sandbox of an endpoint on its network. */
