@@ -10,6 +10,7 @@ import { until } from "../until.ts";
 import { checkExec, checkForward, checkRun, echoTask } from "./channel-steps.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { withExample } from "./example-stacks.ts";
+import { checkStackNames } from "./stack-names.ts";
 import { type ClusterFixture, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
 import { checkFailureReasons } from "./test-services.ts";
 
@@ -62,6 +63,8 @@ export function imageServiceTests(engine: TestEngine): void {
     "a task is running only while its health check passes": healthChecks,
     "applies service options to tasks": options,
     "supports IPv6 host ports, a hostname equal to the service name, and --host entries": hostPortAndNames,
+    "names in a stack work however the file spells them": (fixture: ClusterFixture) =>
+      checkStackNames(fixture),
     "a container that disables IPv6 is reached over IPv4": disabledIpv6,
     "runs a digest-pinned private image with a secret and a volume": privateImage,
     "runs a locally built image that is not in any registry": engineOnlyImage,

@@ -79,6 +79,8 @@ export const redisImage = () =>
     Volumes: { "/data": {} },
   });
 
+export const etcdImage = () => debianImage(["etcd-server", "etcd-client"], [], { Cmd: ["etcd"] });
+
 const startPostgres = `#!/bin/sh -e
 [ "$1" = postgres ] || exec "$@"
 if [ ! -e "$PGDATA/PG_VERSION" ]; then

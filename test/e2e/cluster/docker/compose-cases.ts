@@ -106,6 +106,11 @@ export const composeCases: Readonly<Record<string, ComposeCase>> = {
     probe: `for name in db sql main-db; do ${retry("wget -qO- http://$name/hostname")}; done`,
     expected: "store store store",
   },
+  "hostname-from-others": {
+    services: { db: running(serve, { hostname: "Store", domainname: "example.test" }) },
+    probe: retry("wget -qO- http://store/hostname"),
+    expected: "Store",
+  },
   "health-check-by-name": {
     app: { hostname: "myself", ...check("wget -qO /seen http://app/hostname") },
     probe: `httpd -h /etc; ${retry("grep . /seen")}`,

@@ -6,8 +6,11 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { TestLab } from "../../../cli/lab/test-lab.ts";
+import { archiveOf, type CraftedImage } from "../../../containers/images/crafted-image.ts";
 import { makeBusyboxRoot } from "../../../containers/runtime/busybox-root.ts";
+import { etcdGuideFiles } from "../../../docs/clustered-software.ts";
 import { dockerCompose } from "../../../support/peers/conda.ts";
+import { etcdImage, redisImage } from "../../../support/peers/debian-images.ts";
 import { until } from "../../until.ts";
 import { addDocker, shell } from "../engines.ts";
 import { TestNode } from "../test-cluster.ts";
@@ -78,4 +81,54 @@ describe("weft stack deploy matches docker compose up", { concurrency: 3 }, () =
       await check(`docker-${name}`, up, example);
       await check(`weft-${name}`, deploy, example);
     });
+
+  /** Loads an image into Docker as `name`. */
+  async function load(name: string, image: CraftedImage): Promise<void> {
+    writeFileSync(`/proc/${node.pid}/root/var/lib/${name}.tar`, archiveOf(image));
+    await shell(
+      lab,
+      node,
+      `skopeo copy -q oci-archive:/var/lib/${name}.tar docker-archive:/var/lib/${name}.docker:${name}:latest
+docker load -i /var/lib/${name}.docker`,
+    );
+  }
+
+  /** Starts or updates a project with both tools. Returns what `command` prints in `service` under each. */
+  async function startBoth(name: string, file: string, service: string, command: string): Promise<string[]> {
+    writeFileSync(`/proc/${node.pid}/root/var/lib/${name}.yaml`, file);
+    const compose = `'${dockerCompose()}' -f /var/lib/${name}.yaml -p docker-${name}`;
+    await shell(lab, node, `timeout 120 ${compose} up --wait`);
+    await shell(
+      lab,
+      node,
+      `timeout 120 weft stack deploy --resolve-image never -c /var/lib/${name}.yaml weft-${name}`,
+    );
+    return [
+      await shell(lab, node, `${compose} exec -T ${service} ${command}`),
+      await shell(lab, node, `weft service exec weft-${name}_${service} ${command}`),
+    ];
+  }
+
+  test("etcd members whose health checks need a quorum", async () => {
+    await load("etcd", etcdImage());
+    const file = etcdGuideFiles("etcd").compose;
+    assert.deepEqual(await startBoth("etcd", file, "etcd1", "etcdctl --endpoints etcd2:2379 put a b"), [
+      "OK",
+      "OK",
+    ]);
+  });
+
+  test("Redis listens on its service name, also after an update", async () => {
+    await load("redis", redisImage());
+    for (const databases of ["4", "8"]) {
+      const cache = {
+        image: "redis",
+        command: `redis-server --bind cache --protected-mode no --databases ${databases}`,
+        deploy: { update_config: { order: "start-first" } },
+      };
+      const file = JSON.stringify({ services: { cache, client: running("sleep 1d", { image: "redis" }) } });
+      const outputs = await startBoth("redis", file, "client", "redis-cli -h cache config get databases");
+      assert.deepEqual(outputs, [`databases\n${databases}`, `databases\n${databases}`]);
+    }
+  });
 });
