@@ -32,7 +32,9 @@ import { HostChannels } from "../services/exec/index.ts";
 import {
   BlobStore,
   bypassRpc,
+  clashRpc,
   EngineExecutor,
+  findClashes,
   HostServices,
   HostVolumeData,
   LocalVolumes,
@@ -122,6 +124,7 @@ export async function openOperations(
   });
   undo.push(() => agent.close());
   node.nodeRpc.handle(bypassRpc, (ports) => controller.findBypasses(ports));
+  node.nodeRpc.handle(clashRpc, (request) => findClashes({ controller, registry, engines }, request));
   undo.push(() => (isShuttingDown() ? agent.stopWriters() : undefined));
   const channels = new HostChannels({ node, executors, agent, registry, manager, launcher, host, clock });
   undo.push(() => channels.close());

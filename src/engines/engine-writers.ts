@@ -6,6 +6,7 @@ import { programOf, type Writer, type WriterSource, writtenBy } from "../contain
 import { imageLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
+/** Labels or options, which the engines send as null if there are none. */
 export const OptionalMap = z
   .record(z.string(), z.string())
   .nullish()

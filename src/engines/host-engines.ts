@@ -76,6 +76,11 @@ export class HostEngines implements EngineOperations {
     return this.#records().length > 0;
   }
 
+  /** Whether an engine is registered, in which case it gets weft's networks. */
+  isAdded(engine: EngineApi["name"]): boolean {
+    return this.#record(engine === "Docker" ? "docker" : "podman") !== undefined;
+  }
+
   /** Path of the Docker API socket, which may not exist. */
   get dockerSocket(): string {
     return this.#record("docker")?.socket ?? dockerSocket;

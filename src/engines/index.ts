@@ -10,6 +10,7 @@ export { EngineApi } from "./engine-api.ts";
 export { digestViaDocker } from "./engine-images.ts";
 export { engineMounts } from "./engine-mounts.ts";
 export { EngineTaskImages } from "./engine-task-images.ts";
+export { enginePublishers, nativeNetworks, type Publisher } from "./engine-usage.ts";
 export { EngineArgs, EngineVolume, EngineVolumes, engineWriters } from "./engine-writers.ts";
 export { HostEngines } from "./host-engines.ts";
 export { disconnectUsers, networkLossWarnings } from "./network-users.ts";

@@ -17,6 +17,7 @@ import { type Executors, type StoredVolume, volumesOfTasks } from "./agent/execu
 import { kindOfVolume } from "./agent/task-storage.ts";
 import { boundVolumes } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
+import type { StackProblems } from "./manager/stack-problems.ts";
 import { assertNodesChecked, checkVolumePlacement } from "./manager/volume-checks.ts";
 import { type NodeVolume, surveyRpc, volumesRpc } from "./model/protocol.ts";
 import {
@@ -53,12 +54,14 @@ const noId = "0".repeat(64) as Id; // 64 hexadecimal digits
 
 /**
  * Asks all nodes what the storage rules need to know before `specs` are applied. Also looks up `images`. Asks
- * nothing about services that have never had storage.
+ * nothing about services that have never had storage. See {@link assertNoDataInDocker} for what it throws, or
+ * adds to `problems`.
  */
 export async function surveyStorage(
   node: ClusterNode,
   specs: readonly ServiceSpec[],
   images: readonly (string | undefined)[] = [],
+  problems?: StackProblems,
 ): Promise<Survey> {
   const { store } = node.manager;
   const isChanged = (name: string) => specs.some(({ Name }) => Name === name);
@@ -86,7 +89,7 @@ export async function surveyStorage(
   };
   const isNeeded = request.sources.length + request.images.length > 0;
   const [claims, responses] = await Promise.all([
-    surveyVolumes(node, specs),
+    surveyVolumes(node, specs, problems),
     isNeeded ? node.nodeRpc.collect(surveyRpc, request, allNodes) : [],
   ]);
   return { claims, responses };
@@ -96,7 +99,11 @@ export async function surveyStorage(
  * Asks all nodes for existing copies of the services' volumes. Skips the bound volumes of existing services.
  * A recreated service may have run elsewhere since it was bound, for example in Swarm.
  */
-function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promise<VolumeClaims> {
+function surveyVolumes(
+  node: ClusterNode,
+  specs: readonly ServiceSpec[],
+  problems?: StackProblems,
+): Promise<VolumeClaims> {
   const { store } = node.manager;
   const users = new Map<string, ServiceSpec>();
   for (const spec of specs) {
@@ -106,7 +113,7 @@ function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promis
         if (isNew || !volumeBindingTable.has(store, volumeBindingKey(spec.Name, slot, name)))
           users.set(name, spec);
   }
-  return survey(node, users);
+  return survey(node, users, problems);
 }
 
 /**
@@ -116,6 +123,7 @@ function surveyVolumes(node: ClusterNode, specs: readonly ServiceSpec[]): Promis
 async function survey(
   { manager, nodeRpc }: ClusterNode,
   users: ReadonlyMap<string, ServiceSpec | undefined>,
+  problems?: StackProblems,
 ): Promise<VolumeClaims> {
   const names = [...users.keys()];
   const responses = names.length === 0 ? [] : await nodeRpc.collect(volumesRpc, { names }, allNodes);
@@ -132,12 +140,11 @@ async function survey(
       if (failure !== undefined) return [known ?? { node, content: "unknown" }];
       const volume = items.find((item) => item.Name === name && isUsable(item));
       if (volume === undefined) {
-        assertNoDataInDocker(
-          manager.store,
-          node,
-          users.get(name),
-          items.filter(({ Name }) => Name === name),
-        );
+        const spec = users.get(name);
+        const copies = items.filter(({ Name }) => Name === name);
+        const check = () => assertNoDataInDocker(manager.store, node, spec, copies);
+        if (problems === undefined || spec === undefined) check();
+        else problems.check("service", spec.Name, check);
         return [];
       }
       const created = volume.Created;

@@ -40,6 +40,8 @@ import { containerRequest } from "./agent/runtime-executor.ts";
 import { listVolumes, releaseVolume, surveyStorage } from "./cluster-volumes.ts";
 import { firewallWarnings, type OpenedPorts, watchPorts } from "./firewall-warnings.ts";
 import { checkServiceName } from "./manager/check-spec.ts";
+import { surveyClashes } from "./manager/clash-checks.ts";
+import { newPlacement } from "./manager/describe-placement.ts";
 import { DrainProgress } from "./manager/drain-progress.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { resolveMounts, surveyMounts } from "./manager/relative-mounts.ts";
@@ -89,11 +91,10 @@ export class HostServices implements ServiceOperations {
     const volumes = await this.#surveyStorage([pinned.spec], AbandonData);
     const openedPorts = watchPorts(this.#node.manager.store, desired.Name);
     const service = await services.create(pinned.spec, sharedLogins(Registries), volumes.storage);
-    return this.#withWarnings(service, [
+    return this.#changeOf(service, undefined, openedPorts(), [
       ...warnings,
       ...pinned.warnings,
       ...volumes.warningsFor(desired.Name),
-      ...(await firewallWarnings(this.#node, openedPorts())),
     ]);
   }
 
@@ -219,11 +220,10 @@ export class HostServices implements ServiceOperations {
       sharedLogins(Registries),
       volumes.storage,
     );
-    return this.#withWarnings(updated, [
+    return this.#changeOf(updated, service, openedPorts(), [
       ...warnings,
       ...pinned.warnings,
       ...volumes.warningsFor(desired.Name),
-      ...(await firewallWarnings(this.#node, openedPorts())),
     ]);
   }
 
@@ -231,7 +231,12 @@ export class HostServices implements ServiceOperations {
    * Asks the nodes about the services' storage. Call `warningsFor` after applying the change. For a dry run, it
    * includes a warning that would otherwise come from the running task.
    */
-  async #surveyStorage(specs: readonly ServiceSpec[], abandonsData: boolean | undefined, isDryRun = false) {
+  async #surveyStorage(
+    specs: readonly ServiceSpec[],
+    abandonsData: boolean | undefined,
+    isDryRun = false,
+    problems?: StackProblems,
+  ) {
     const { store } = this.#node.manager;
     const noticesOf = (name: string, reader: StoreReader) =>
       serviceTable
@@ -243,6 +248,7 @@ export class HostServices implements ServiceOperations {
       this.#node,
       specs,
       planned.map(({ Container }) => Container.Command.Image),
+      problems,
     );
     const warningsFor = (name: string, reader: StoreReader = store) => [
       ...noticesOf(name, reader).filter((notice) => !known.has(notice)),
@@ -329,18 +335,23 @@ export class HostServices implements ServiceOperations {
     const networks = networksOf(clusterPolicies(store), change);
     const survey = await this.#policies.survey({ scope: "global", networks, change, findsCuts: false });
     const pinnedSpecs = pinned.map(({ spec }) => spec);
-    const volumes = await this.#surveyStorage(pinnedSpecs, stack.AbandonData, stack.DryRun);
+    const ownNetworks = Networks.map(clusterRequest);
+    const [volumes, clashes] = await Promise.all([
+      this.#surveyStorage(pinnedSpecs, stack.AbandonData, stack.DryRun, problems),
+      surveyClashes(this.#node, { name, networks: ownNetworks, services: specs }, problems),
+    ]);
     const request = {
       policies: { put, survey },
       name,
       origin: this.#node.records.own,
-      networks: Networks.map(clusterRequest),
+      networks: ownNetworks,
       secrets: Secrets,
       configs: Configs,
       services: pinnedSpecs,
       logins: sharedLogins(Registries),
       prune: Prune,
       step: stack.Step,
+      clashes,
       problems,
     };
     const watches = specs.map(({ Name }) => watchPorts(store, Name));
@@ -394,11 +405,21 @@ export class HostServices implements ServiceOperations {
     return Services.of(this.#node.manager);
   }
 
-  #withWarnings(service: ServiceRecord, warnings: readonly string[]): ServiceChange {
+  async #changeOf(
+    service: ServiceRecord,
+    previous: ServiceRecord | undefined,
+    opened: OpenedPorts,
+    warnings: readonly string[],
+  ): Promise<ServiceChange> {
+    const { store } = this.#node.manager;
+    // Before waiting for anything, since a volume counts as existing once a task has it.
+    const Placement = newPlacement(store, service, previous);
+    const bypasses = await firewallWarnings(this.#node, opened);
     return {
       Id: service.id,
       Version: service.version,
-      Warnings: [...warnings, ...serviceWarnings(this.#node.manager.store, service)],
+      Warnings: [...warnings, ...bypasses, ...serviceWarnings(store, service)],
+      ...compact({ Placement }),
     };
   }
 

@@ -4,6 +4,7 @@
 // containers/runtime, containers/volumes, policy, cluster, api, network/cnm, network/dns, network/drivers,
 // network/ipam, network/load-balancer, network/policy-rules, network/ports, core, core/store.
 
+export { findClashes } from "./agent/clash-survey.ts";
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { type Executors, executorFor } from "./agent/executor.ts";
 export { localTask } from "./agent/local-tasks.ts";
@@ -16,6 +17,7 @@ export { HostServices } from "./host-services.ts";
 export { boundVolumes } from "./manager/routes.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";
+export { clashRpc } from "./model/clashes.ts";
 export type { FilledTask } from "./model/placeholders.ts";
 export {
   hasEnded,

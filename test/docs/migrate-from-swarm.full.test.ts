@@ -112,7 +112,10 @@ clusterTests({ joined: false })(
     await follow("docker stack rm");
     await untilGone("shop");
     await follow("docker network rm");
-    assert.match(await follow("weft stack deploy -c"), /uses the existing volume shop_data on node1/);
+    assert.match(
+      await follow("weft stack deploy -c"),
+      /shop_db created on node1, pinned by volume shop_data \(existing\)/,
+    );
     await untilStackIsUp();
     await untilServes("/data/rows", "swarm");
     await addRow("weft");

@@ -53,8 +53,8 @@ async function threeHosts() {
 test("schedules a service on the node that already has the service's volume", async () => {
   const { fixture, services, run, addVolume, update, list } = await threeHosts();
   addVolume(3);
-  const { Warnings } = await run(services.createService(specWith("db", [volume()])));
-  assert.match(Warnings.join("\n"), /^.*existing volume data on host3\n.*will not fail over.*$/);
+  const { Warnings, Placement } = await run(services.createService(specWith("db", [volume()])));
+  assert.deepEqual([Warnings, Placement], [[], "on host3, pinned by volume data (existing)"]);
   assert.deepEqual([fixture.counts(), await list()], [[0, 0, 1], ["host3 present db.1"]]);
   assert.deepEqual((await services.service("db")).BoundNodes, { [fixture.idOf(3)]: ["data"] });
   for (const change of [{ ForceUpdate: 1 }, { Replicas: 0 }, { Replicas: 1 }])

@@ -259,9 +259,13 @@ export const Service = z
   .meta({ id: "Service" });
 export type Service = z.infer<typeof Service>;
 
+export const Placement = z.string().optional().meta({
+  description: "Where a stateful service runs and what pins it there, if the request changed that.",
+});
+
 /** Response to a service change. Match `Version` against `UpdateStatus` to track its rollout. */
 export const ServiceChange = z
-  .strictObject({ Id: z.string(), Version: z.number().int(), Warnings: z.array(z.string()) })
+  .strictObject({ Id: z.string(), Version: z.number().int(), Warnings: z.array(z.string()), Placement })
   .meta({ id: "ServiceChange" });
 export type ServiceChange = z.infer<typeof ServiceChange>;
 

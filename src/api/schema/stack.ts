@@ -4,7 +4,7 @@ import { RegistryAccess } from "./image.ts";
 import { NetworkCreate } from "./network.ts";
 import { PolicyWarning } from "./policy.ts";
 import { SecretCreate } from "./secret.ts";
-import { AbandonData, ServiceSpec } from "./service.ts";
+import { AbandonData, Placement, ServiceSpec } from "./service.ts";
 
 /** A bind mount whose source is relative to the Compose file. Its service has the client's substitute at `Target`. */
 export const RelativeMount = z
@@ -103,6 +103,7 @@ export const StackChange = z
       .optional()
       .meta({ description: "Why replacing the tasks of a server interrupts it, if it does." }),
     Mounts: z.array(MountSubstitute).optional(),
+    Placement,
     FieldWarnings: z.array(PolicyWarning).optional(),
     Warnings: z.array(z.string()).optional(),
   })

@@ -94,7 +94,7 @@ function createCommand(command: Command, context: CliContext): void {
       try {
         const shipped = Image === undefined ? spec : await shipImage(context, spec, given);
         const Registries = await registryAccess(context, [Image], given);
-        const { Id, Version, Warnings } = await context.client.createService({
+        const { Id, Version, Warnings, Placement } = await context.client.createService({
           ...shipped,
           Registries,
           AbandonData: given.abandonData,
@@ -108,6 +108,7 @@ function createCommand(command: Command, context: CliContext): void {
           hostExecutable(Image ?? "", environment)
         )
           Warnings.push(explain(`image ${Image} was not found`));
+        await printPlacement(context, Name, Placement);
         await context.printCreated({ Id, Warnings });
         await waitForServices(context, [{ name: Name, version: Version }], given);
       } catch (cause) {
@@ -197,6 +198,15 @@ function tasksCommand(command: Command, context: CliContext): void {
     });
 }
 
+/** Uses stderr, because scripts read the service's ID or name from stdout. */
+async function printPlacement(
+  context: CliContext,
+  name: string,
+  placement: string | undefined,
+): Promise<void> {
+  if (placement !== undefined) await context.printError(`service ${name} will run ${placement}`);
+}
+
 type ScaleOptions = WaitOptions & DataOptions & { readonly allowMultipleWriters?: boolean };
 
 function scaleCommand(command: Command, context: CliContext): void {
@@ -270,11 +280,16 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
         isTrusted ? [spec.Container?.Command?.Image] : [],
         given,
       );
-      const { Warnings, Version: version } = await context.client.updateService(
+      const {
+        Warnings,
+        Placement,
+        Version: version,
+      } = await context.client.updateService(
         name,
         { ...spec, Registries, AbandonData: abandonData },
         { version: Version },
       );
+      await printPlacement(context, name, Placement);
       await context.printWarnings(Warnings);
       const isSameImage =
         given.Image !== undefined && given.Image === Image && spec.Container?.Command?.Image === Image;

@@ -270,6 +270,10 @@ function describePlanned({ Action, Fields = [], Restarts, Downtime }: StackChang
   return `would be updated ${Restarts ? "and restarted" : "in place"} (${Fields.join(", ")})${downtime}`;
 }
 
+function placementOf({ Action, Placement }: StackChange): string {
+  return Placement === undefined ? "" : `${Action === "created" ? "" : ", to run"} ${Placement}`;
+}
+
 async function printChanges(
   context: CliContext,
   changes: readonly StackChange[],
@@ -277,7 +281,9 @@ async function printChanges(
   describe = ({ Action }: StackChange): string => Action,
 ): Promise<void> {
   await context.print(
-    changes.map((change) => `${change.Kind} ${change.Name} ${describe(change)}\n`).join(""),
+    changes
+      .map((change) => `${change.Kind} ${change.Name} ${describe(change)}${placementOf(change)}\n`)
+      .join(""),
   );
   await printWarnings(context, changes, locations);
 }

@@ -253,7 +253,7 @@ function checkNodeOverlap({ subnet }: Pick<PoolConfig, "subnet">, nodes: readonl
     if (own !== undefined)
       throw new WeftError(
         "POOL_OVERLAP",
-        `subnet ${subnet} overlaps host subnet ${own} on node ${hostname}. Choose a different subnet`,
+        `subnet ${subnet} overlaps host subnet ${own} on node ${hostname}. Choose a different subnet, or if a Compose project has it, run docker compose down there`,
       );
   }
 }

@@ -13,6 +13,7 @@ import type { HostPart } from "../drivers/index.ts";
 import { FastPath, type FastPathStatus } from "../fast-path/index.ts";
 import { BuiltinAllocator } from "../ipam/index.ts";
 import type { MeshPort, VirtualService } from "../load-balancer/index.ts";
+import type { HostPort } from "../ports/index.ts";
 import type { MeshProblem } from "./balancing/mesh.ts";
 import { setServices } from "./balancing/set-services.ts";
 import { ConnectionLimit } from "./conntrack/connection-limit.ts";
@@ -39,6 +40,7 @@ import { recordLookup } from "./policies/lookups.ts";
 import { Policies } from "./policies/policies.ts";
 import { maintainVerdictCache } from "./policies/verdict-cache.ts";
 import { findBypasses, listBypasses, publicPortsOf } from "./published-ports/firewall-bypass.ts";
+import { processOnPort } from "./published-ports/probe-ports.ts";
 import { AppRecords } from "./records/app-records.ts";
 import { networkOf } from "./records/lookups.ts";
 import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/records.ts";
@@ -237,6 +239,11 @@ export class Controller {
   /** Returns which of the ports a host firewall would block. Throws KernelError. @internal */
   findBypasses(ports: readonly MeshPort[]) {
     return findBypasses(this.#context.facts, ports);
+  }
+
+  /** Describes the process that is using a port on any of the given addresses. Throws KernelError. @internal */
+  processOnPort(wanted: readonly HostPort[]): string | undefined {
+    return processOnPort(this.#context, wanted);
   }
 
   /** Lists the published ports that a host firewall would block. Throws KernelError. @internal */

@@ -2,6 +2,7 @@
 
 import { allowsWriters, locationOf, type WriterGuard } from "../../containers/index.ts";
 import { taskLabel } from "../../core/index.ts";
+import { composeProjectIn } from "../model/clashes.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { maxWriters, type SurveyItem, type SurveyRequest } from "../model/protocol.ts";
 import type { Executors } from "./executor.ts";
@@ -48,7 +49,7 @@ export async function surveyNode(
   for (const { location = "", ...storage } of found) {
     const Writers = writers
       .filter(({ locations }) => locations.includes(location))
-      .map(({ name, program }) => ({ name, program }));
+      .map(({ name, program, labels }) => ({ name, program, project: composeProjectIn(labels) }));
     items.push({ Kind: "storage", ...storage, Writers: Writers.slice(0, maxWriters) });
   }
   return items;

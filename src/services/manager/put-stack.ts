@@ -9,6 +9,8 @@ import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import type { VolumeBinding } from "../model/storage.ts";
 import { putSecret } from "../secrets/index.ts";
+import { checkPortClashes, type PortClash } from "./clash-checks.ts";
+import { newPlacement } from "./describe-placement.ts";
 import { whyDowntime } from "./downtime.ts";
 import { bindProject, pruneBundles } from "./project-files.ts";
 import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
@@ -39,6 +41,8 @@ export interface StackRequest {
   readonly prune: boolean;
   /** If omitted, all services are deployed together. */
   readonly step?: StackSpec["Step"];
+  /** The new ports that nodes are already using. */
+  readonly clashes?: readonly PortClash[];
   /** What was found wrong with the stack before the transaction. */
   readonly problems?: StackProblems;
 }
@@ -142,6 +146,8 @@ export function putStack(
   );
   reservePendingAddresses(transaction, deps, stack.name, obsolete, problems);
   checkStorage(transaction, changes, problems);
+  // After the storage rules, which decide where a service with host-mode ports can run.
+  for (const { service } of changes) checkPortClashes(transaction, service, stack.clashes ?? [], problems);
   return [
     ...removed.flatMap(({ spec }) => apply("service", spec.Name, () => "removed")),
     ...networks,
@@ -172,6 +178,7 @@ function withDetails(
     ...change,
     Version: service.version,
     ...compact({ Image: service.spec.Container.Command.Image }),
+    ...compact({ Placement: newPlacement(reader, service, previous) }),
     ...diff,
     ...(diff?.Restarts && compact({ Downtime: whyDowntime(service, index) })),
     ...(Warnings.length > 0 && { Warnings }),

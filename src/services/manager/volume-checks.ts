@@ -6,14 +6,7 @@ import { WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
-import {
-  claimants,
-  disposableLabel,
-  localVolumes,
-  projectOf,
-  statefulSlots,
-  volumeBindingTable,
-} from "../model/storage.ts";
+import { claimants, localVolumes, projectOf, statefulSlots, volumeBindingTable } from "../model/storage.ts";
 import { matches, mayRunOn } from "../scheduler/constraints.ts";
 import {
   isOn,
@@ -134,30 +127,18 @@ export function assertNodesChecked(reader: StoreReader, service: ServiceRecord, 
     );
 }
 
-/** Returns user-facing notices about how volumes affect a service's placement. */
+/** Returns warnings about copies of a service's volumes that it won't use, or that will diverge. */
 export function volumeNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
-  const { Name, Constraints } = service.spec;
+  const { Name } = service.spec;
   if (isGlobal(service.spec) || localVolumes(service, 1).length === 0) return [];
   const slots = new Set([1, ...statefulSlots(service)]); // keeps notices stable when scaled to zero
   const locations = [...slots].flatMap((slot) => locateVolumes(reader, service, slot));
-  const notices = locations
-    .filter(({ evidence }) => evidence !== "bound" && evidence !== "shared")
-    .map(
-      (location) =>
-        `service ${Name} uses the existing volume ${location.name} on ${nodeNames(reader, location)}`,
-    );
+  const notices: string[] = [];
   for (const location of locations)
     for (const { hostname } of ignoredCopies(reader, service, location))
       notices.push(
         `service ${Name} uses volume ${location.name} on ${nodeNames(reader, location)}, but ${hostname} has a copy that may differ. To use that copy, scale the service to 0 and run weft volume release --to ${hostname} ${location.name}`,
       );
-
-  const project = projectOf(service.spec);
-  const home = locations.find(({ name }) => name === project?.Volume);
-  if (project !== undefined && home !== undefined)
-    notices.push(
-      `service ${Name} stays on ${nodeNames(reader, home)} and will not fail over, because it mounts paths relative to ${project.Dir}`,
-    );
 
   const volumes = localVolumes(service, 1).filter(
     ({ name }) => !locations.some((one) => one.name === name && one.evidence === "network"),
@@ -171,14 +152,6 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
         `service ${Name} starts with an empty volume ${name} unless it is constrained to ${unused.map(({ hostname }) => hostname).join(" or ")}, where an older copy exists`,
       );
   }
-  const written = volumes.filter(({ isWritable }) => isWritable).map(({ name }) => name);
-  const isPinned =
-    Constraints.some((constraint) => /^\s*node\.(id|hostname|labels\.\S+?)\s*==/i.test(constraint)) &&
-    nodeTable.list(reader).filter((node) => matches(node, Constraints)).length <= 1;
-  if (written.length > 0 && !isPinned && project === undefined)
-    notices.push(
-      `service ${Name} stays on the node that has volume ${written.join(", ")} and will not fail over. If the data is disposable, use a named volume with the label ${disposableLabel}=true`,
-    );
   for (const { name, isPerNode } of volumes)
     if (isPerNode)
       notices.push(

@@ -7,6 +7,7 @@ import { type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { type Program, programOf } from "../../containers/index.ts";
 import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { composeDown } from "../model/clashes.ts";
 import { hasEnded, type ServiceRecord, serviceTable } from "../model/records.ts";
 import {
   claimants,
@@ -38,6 +39,8 @@ interface OtherWriter {
    * the Compose file.
    */
   readonly relation: "same-stack" | "leftover" | "one-off" | "outside";
+  /** How to stop it, if there is a command for that. */
+  readonly advice?: string | undefined;
 }
 
 const optIn =
@@ -92,7 +95,7 @@ export function checkWriters(transaction: Transaction, change: StorageChange, re
 function conflictWith(
   { service }: StorageChange,
   own: { readonly storage: WrittenStorage; readonly program: Program; readonly isAdopted: boolean },
-  { description, program, relation }: OtherWriter,
+  { description, program, relation, advice }: OtherWriter,
 ): WeftError | undefined {
   const { Type, Volume, Project } = own.storage.mount;
   const isStranger = relation === "outside" || (relation === "leftover" && own.isAdopted);
@@ -106,7 +109,7 @@ function conflictWith(
   const conflict = isCopy
     ? `${description} is writing to ${own.storage.name} with the same image and command, and a second copy could corrupt the data`
     : `${description} is writing to ${own.storage.name}, and a second writer could corrupt the data`;
-  let remedy = "Stop it first";
+  let remedy = advice ?? "Stop it first";
   if (relation === "leftover")
     remedy = "It is no longer in the Compose file, so deploy with --prune to replace it";
   else if (isCopy && service.oneOff !== undefined) remedy = "Run a different command";
@@ -173,7 +176,11 @@ function otherWriters(
   const containers = copiesOf(change, storage.source)
     .filter(({ node }) => nodes.some(({ id }) => id === node))
     .flatMap(({ hostname, Writers }) =>
-      Writers.map(({ name, program }) => ({ description: `container ${name} on ${hostname}`, program })),
+      Writers.map(({ name, program, project }) => ({
+        description: `container ${name} on ${hostname}`,
+        program,
+        advice: project && composeDown(project, hostname),
+      })),
     )
     .map((container): OtherWriter => ({ ...container, relation: "outside" }));
 

@@ -4,6 +4,7 @@ import { z } from "zod";
 import { AuthConfig, TaskContainer, TaskOutput, TaskState } from "../../api/index.ts";
 import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
+import { ComposeProject } from "./clashes.ts";
 
 /** Maximum length of each list of ports in a task report. */
 export const maxListedPorts = 32;
@@ -182,7 +183,11 @@ const SurveyItem = z.discriminatedUnion("Kind", [
     IsFromSwarm: z.boolean(),
     /** The running containers that have it mounted writable, other than tasks. */
     Writers: listOf(
-      z.object({ name: StatusMessage, program: z.object({ repository: z.string(), command: z.string() }) }),
+      z.object({
+        name: StatusMessage,
+        program: z.object({ repository: z.string(), command: z.string() }),
+        project: ComposeProject.optional(),
+      }),
       maxWriters,
     ),
   }),

@@ -23,7 +23,7 @@ import type { ImageConfig, StorageKind } from "./protocol.ts";
 import type { ServiceRecord } from "./records.ts";
 
 /** A volume with this label set to `true` does not pin tasks to its node. */
-export const disposableLabel = "weft.disposable";
+const disposableLabel = "weft.disposable";
 
 /** The hostname is kept for messages after the node is removed. */
 const Holder = recordOf({ id: IdText, hostname: z.string() });

@@ -1,7 +1,7 @@
 // Places tasks on the nodes that have their volumes. See ../model/storage.ts for the data model.
 
 import { isGlobal } from "../../api/index.ts";
-import { findNode, nodeTable, uniqueNameOf } from "../../cluster/index.ts";
+import { findNode, type NodeRecord, nodeTable, uniqueNameOf } from "../../cluster/index.ts";
 import { type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { isOneOff } from "../model/jobs.ts";
@@ -93,6 +93,20 @@ export function nodeNames(reader: StoreReader, { nodes }: VolumeLocation): strin
     })
     .sort()
     .join(", ");
+}
+
+/** Returns the nodes that the scheduler has to choose from for a slot, given its constraints and its data. */
+export function possibleNodes(
+  reader: StoreReader,
+  service: ServiceRecord,
+  slot: number,
+): readonly NodeRecord[] {
+  const required = isGlobal(service.spec) ? [] : locateVolumes(reader, service, slot).filter(isRequired);
+  const nodes = nodeTable
+    .list(reader)
+    .filter((node) => matches(node, service.spec.Constraints) && required.every((one) => isOn(one, node.id)));
+  const active = nodes.filter(({ availability }) => availability === "active");
+  return active.length > 0 ? active : nodes; // the task waits for them
 }
 
 /** Returns the volumes that pin a service's tasks to a single node, by node ID. */

@@ -164,7 +164,7 @@ test("rejects and releases a plugin subnet that overlaps one in use", async () =
     ],
     [
       "192.0.2.0/24",
-      "subnet 192.0.2.0/24 overlaps host subnet 192.0.2.0/24 on node host1. Choose a different subnet",
+      "subnet 192.0.2.0/24 overlaps host subnet 192.0.2.0/24 on node host1. Choose a different subnet, or if a Compose project has it, run docker compose down there",
     ],
   ] as const;
   for (const [subnet, message] of cases)

@@ -7,14 +7,13 @@ import { nfs, nodeAt, specWith, volume } from "./stateful-world.ts";
 
 const on = (number: number) => ({ Constraints: [`node.hostname==host${number}`] });
 const db = (fields = {}, mount: object = volume()) => specWith("db", [mount], fields);
-const noFailover = /will not fail over/;
 const olderCopy = /starts with an empty volume data unless it is constrained to host2/;
 
 /** Each case is [services, state of the volume on host2, expected notices for `db`]. */
 const cases: Readonly<
   Record<string, readonly [ReturnType<typeof specWith>[], Claim["content"] | undefined, readonly RegExp[]]>
 > = {
-  "a new volume": [[db()], undefined, [noFailover]],
+  "a new volume": [[db()], undefined, []],
   "a service that is already pinned": [[db(on(1))], undefined, []],
   "a global service": [[db({ Mode: "global" })], undefined, []],
   "a read-only mount": [[db({}, volume("data", { ReadOnly: true }))], undefined, []],
@@ -24,14 +23,10 @@ const cases: Readonly<
     [],
   ],
   "a network volume": [[db({}, nfs)], undefined, []],
-  "existing data": [[db()], "data", [/uses the existing volume data on host2/, noFailover]],
+  "existing data": [[db()], "data", []],
   "data on an excluded node": [[db(on(1))], "data", [olderCopy]],
-  "a released copy": [[db()], "released", [olderCopy, noFailover]],
-  "several writing replicas": [
-    [db({ Replicas: 2 })],
-    undefined,
-    [noFailover, /replicas on the same node write/],
-  ],
+  "a released copy": [[db()], "released", [olderCopy]],
+  "several writing replicas": [[db({ Replicas: 2 })], undefined, [/replicas on the same node write/]],
   "a volume shared on one node": [[db(on(1)), specWith("backup", [volume()], on(1))], undefined, []],
   "a volume shared by services on different nodes": [
     [db(on(1)), specWith("backup", [volume()], on(2))],

@@ -128,7 +128,7 @@ export function runDatabaseScenario(
 
     // Start the database on a worker, so that an incorrect reschedule would move it to the idle manager.
     await setAvailability(manager, "pause");
-    assert.match(await deploy(), sharedDirectory ? /created\n$/ : /will not fail over/);
+    assert.match(await deploy(), sharedDirectory ? /created\n$/ : /pinned by volume/);
     if (!sharedDirectory) await setAvailability(manager, "active");
     const client = new DatabaseClient(fixture);
     await until(
