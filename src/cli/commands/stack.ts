@@ -75,20 +75,12 @@ function deployCommand(command: Command, context: CliContext): void {
         spec.Services = spec.Services.map(
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
         );
-      const { shipImages } = await import("../ship/ship-images.ts");
-      spec.Services = await shipImages(
-        context,
-        dependenciesFirst(spec.Services, dependencies),
-        builds,
-        options,
-      ).catch(warnAndRethrow);
-      const images = spec.Services.map(({ Container }) => Container?.Command?.Image);
-      const request = {
-        ...spec,
-        Services: await withReplicaCounts(context, name, spec.Services),
-        Registries: await registryAccess(context, images, options),
-        Prune: options.prune,
-        AbandonData: options.abandonData,
+      let Registries: StackSpecInput["Registries"];
+      const requestFor = async (services: readonly ServiceSpecInput[]) => {
+        const images = services.map(({ Container }) => Container?.Command?.Image);
+        Registries ??= await registryAccess(context, images, options);
+        const Services = await withReplicaCounts(context, name, services);
+        return { ...spec, Services, Registries, Prune: options.prune, AbandonData: options.abandonData };
       };
       const printPlan = (plan: readonly StackChange[]) =>
         printChanges(context, plan, locations, describePlanned);
@@ -100,6 +92,14 @@ function deployCommand(command: Command, context: CliContext): void {
             if (options.dryRun) await printPlan(planIn(error));
             return failWithLocations(context, locations, error);
           });
+      // Uploads can take minutes, so find any problems first.
+      const beforeUpload = async (services: ServiceSpecInput[]) =>
+        send({ ...(await requestFor(services)), DryRun: true });
+      const { shipImages } = await import("../ship/ship-images.ts");
+      const ordered = dependenciesFirst(spec.Services, dependencies);
+      const request = await requestFor(
+        await shipImages(context, ordered, builds, { ...options, beforeUpload }).catch(warnAndRethrow),
+      );
       if (options.dryRun) return printPlan(await send({ ...request, DryRun: true }));
       const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
       const warn = (changes: readonly StackChange[]) => printWarnings(context, changes, locations);

@@ -23,6 +23,8 @@ export interface ShipOptions extends RegistryOptions {
   readonly build?: boolean;
   /** Builds and pins images, but uploads nothing and moves no tags. */
   readonly dryRun?: boolean;
+  /** Receives the pinned services before the first upload, which it can prevent by throwing. */
+  readonly beforeUpload?: (services: ServiceSpecInput[]) => Promise<unknown>;
 }
 
 /** Where a service's image comes from. Without `build`, the builder already has it. */
@@ -60,7 +62,9 @@ export async function shipImages(
       byTag.set(tag, saved);
       shipped.set(spec.Name, pinned(spec, image, saved));
     }
-    if (options.dryRun !== true) for (const [tag, saved] of byTag) await uploadImage(context, tag, saved);
+    if (options.dryRun) return [...shipped.values()];
+    await options.beforeUpload?.([...shipped.values()]);
+    for (const [tag, saved] of byTag) await uploadImage(context, tag, saved);
     return [...shipped.values()];
   });
 }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Service, StackSpec } from "../../../src/api/index.ts";
 import { conditionState } from "../../../src/cli/deploy/deploy-in-order.ts";
+import { WeftError } from "../../../src/core/index.ts";
 import { sampleTask, sampleWebService } from "../../api/fake-service.ts";
 import { weft } from "../cli-fixture.ts";
 
@@ -93,6 +94,19 @@ test("--dry-run only prints the plan", async () => {
   assert.match(stdout, /s_db.*s_migrate.*s_web.*s_proxy/s);
   assert.match(stdout, /^service s_web would be updated and restarted \(Labels\)$/m);
   assert.match(stdout, /^service s_db would be updated in place \(Labels\)$/m);
+});
+
+test("a rejected dry run prints its plan, then every problem", async () => {
+  const plan = [{ Kind: "service", Name: "s_db", Action: "created", Placement: "on a" }];
+  const details = { plan, problems: ["one", "two"], parts: ["service s_db", ""] };
+  const service = {
+    deployStack: () => Promise.reject(new WeftError("PORT_IN_USE", "one\ntwo", { details })),
+  };
+  const dry = await weft("stack deploy --dry-run -c - s".split(" "), { input, service });
+  assert.deepEqual([dry.status, dry.stdout], [1, "service s_db would be created on a\n"]);
+  assert.match(dry.stderr, /^weft: .*:5: one\nweft: two\n$/);
+  const real = await weft("stack deploy -c - s".split(" "), { input, service });
+  assert.deepEqual([real.status, real.stdout, real.stderr], [1, "", dry.stderr]);
 });
 
 test("service_started needs a started task, and service_healthy a converged service", () => {

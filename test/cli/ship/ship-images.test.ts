@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { create } from "tar";
 import { receiveImage, type ServiceSpec } from "../../../src/api/index.ts";
+import { WeftError } from "../../../src/core/index.ts";
 import { BlobStore } from "../../../src/services/index.ts";
 import { type AllOperations, fakeService, sampleNode } from "../../api/fake-service.ts";
 import { sampleImage, scratchDir } from "../../services/shipping/sample-image.ts";
@@ -177,6 +178,12 @@ test("a dry run pins images without moving tags or uploading", async (t) => {
     `--tag=${scratch}_web --build-context=lib=docker-image://${scratch}_base .`,
   ]);
   assert.deepEqual([images, isUploaded], [[pinned("shop-web"), pinned("shop-base")], false]);
+});
+
+test("uploads nothing for a stack that the cluster rejects", async (t) => {
+  const deployStack = () => Promise.reject(new WeftError("PORT_IN_USE", "port 80/tcp is in use"));
+  const { status, isUploaded } = await deploy(t, withBase, { service: { deployStack } });
+  assert.deepEqual([status, isUploaded], [1, false]);
 });
 
 test("ships an existing image instead of building if pull_policy allows", async (t) => {
