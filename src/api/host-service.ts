@@ -33,9 +33,11 @@ import type {
   ImageLoad,
   ImagePull,
   ImageRemoval,
+  ImageSource,
   Info,
   JoinToken,
   JoinTokenOptions,
+  LocalImage,
   MoveProgress,
   Network,
   NetworkConnect,
@@ -332,6 +334,8 @@ export interface UpgradeHandler {
 
 /** Distributes images without a registry. */
 export interface ShippingOperations {
+  /** Looks up a local image's tag in its registry, and decides which of the two to deploy. Throws INVALID_NAME. */
+  imageSource(image: LocalImage): Promise<ImageSource>;
   /** Receives one image; see image-transfer.ts. Throws NOT_IN_CLUSTER or NOT_A_MANAGER. */
   uploadImage(): UpgradeHandler;
 }

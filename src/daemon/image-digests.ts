@@ -1,24 +1,26 @@
+import type { AuthConfig, ShippingOperations } from "../api/index.ts";
 import { type Images, type NodeHelpers, parseImageName, withNodeLogin } from "../containers/images/index.ts";
-import { WeftError } from "../core/index.ts";
+import { isWeftError, messageOf, WeftError } from "../core/index.ts";
 import { digestViaDocker, type HostEngines } from "../engines/index.ts";
-import type { DigestOf } from "../services/index.ts";
+import { chooseSource, type DigestOf, type RegistryTag, type ShippedImages } from "../services/index.ts";
 
 /** How long a deployment waits for a registry to respond. */
 const registryTimeoutMs = 10_000;
 
-/** Returns a function that resolves image digests, through Docker if it is enabled as an engine. */
+/** Returns the functions that resolve image names. They reach registries through Docker if it is an engine. */
 export function imageDigests(
-  images: Pick<Images, "isLocalOnly" | "digestOf">,
+  images: Pick<Images, "isOnlyInDocker" | "localImage" | "digestOf">,
   engines: Pick<HostEngines, "docker">,
+  shipped: Pick<ShippedImages, "add">,
   helpers: NodeHelpers = {},
-): DigestOf {
-  const askRegistry: DigestOf = async (image, credentials) => {
+): { readonly digestOf: DigestOf } & Pick<ShippingOperations, "imageSource"> {
+  async function askRegistry(image: string, login: AuthConfig | undefined): Promise<string> {
     const signal = AbortSignal.timeout(registryTimeoutMs);
     const { docker } = engines;
     try {
       return await (docker === undefined
-        ? images.digestOf(parseImageName(image), credentials, signal)
-        : digestViaDocker(docker.api, image, credentials, signal));
+        ? images.digestOf(parseImageName(image), login, signal)
+        : digestViaDocker(docker.api, image, login, signal));
     } catch (cause) {
       if (!signal.aborted) throw cause;
       throw new WeftError(
@@ -27,16 +29,38 @@ export function imageDigests(
         { cause },
       );
     }
-  };
-  return async (image, given) => {
-    if (await images.isLocalOnly(image))
+  }
+
+  async function lookUp(image: string, given: AuthConfig | undefined): Promise<RegistryTag> {
+    const { registry } = parseImageName(image);
+    try {
+      // The registry's timeout starts after the helper has run, so a slow helper can't use it up.
+      const digest = await withNodeLogin(helpers, registry, given, (login) => askRegistry(image, login));
+      return { kind: "found", digest };
+    } catch (error) {
+      const isMissing = isWeftError(error) && error.details.isMissing === true;
+      return { kind: isMissing ? "missing" : "failed", reason: messageOf(error) };
+    }
+  }
+
+  const sourceOf: ShippingOperations["imageSource"] = async (local) =>
+    parseImageName(local.Name).registry === "localhost" // the convention for images that are in no registry
+      ? { Ship: true, InRegistry: false, Warnings: [] }
+      : chooseSource(local, await lookUp(local.Name, local.AuthConfig));
+
+  const digestOf: DigestOf = async (Name, AuthConfig, isDryRun) => {
+    const local = images.localImage(Name);
+    const source = local && (await sourceOf({ Name, AuthConfig, Id: local.id, Origin: "local" }));
+    if (local !== undefined && source?.Ship === true)
+      return { ...local, warnings: [...source.Warnings, ...(isDryRun ? [] : await shipped.add(local))] };
+    if (await images.isOnlyInDocker(Name))
       throw new WeftError(
         "IMAGE_UNAVAILABLE",
-        "the image on this node was not pulled from a registry. To ship it to all nodes, load it into Docker or Podman on the machine you deploy from. Otherwise, run weft image load on each node",
+        `only this node's Docker has the image. To ship it to all nodes, run docker save ${Name} | weft image load on this node, and deploy again`,
       );
-    // The registry's timeout starts after the helper has run, so a slow helper can't use it up.
-    return withNodeLogin(helpers, parseImageName(image).registry, given, (login) =>
-      askRegistry(image, login),
-    );
+    const tag = await lookUp(Name, AuthConfig);
+    if (tag.kind === "found") return tag.digest;
+    throw new WeftError("IMAGE_UNAVAILABLE", tag.reason);
   };
+  return { digestOf, imageSource: sourceOf };
 }

@@ -106,6 +106,7 @@ export async function openOperations(
     new BlobStore(join(root, "shipped")),
     jobs.group(closing, "services"),
   );
+  const { digestOf, imageSource } = imageDigests(images, engines, shipped, helpers);
   const agent = new TaskAgent({
     shipped,
     node,
@@ -171,12 +172,12 @@ export async function openOperations(
     containers: manager,
     images,
     volumes,
-    shipping: shipped,
+    shipping: { imageSource, uploadImage: () => shipped.uploadImage() },
     volumeData: new HostVolumeData(node),
     cluster: new HostCluster(node, prober),
     secrets: new HostSecrets("secret", node, servicesWith),
     configs: new HostSecrets("config", node, servicesWith),
-    services: new HostServices(node, clock, imageDigests(images, engines, helpers), policies),
+    services: new HostServices(node, clock, digestOf, policies),
     channels,
     engines,
     explain,

@@ -2,7 +2,13 @@
 
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";
-import { findLogin, parseImageName, serverAddress, tokenUsername } from "../containers/images/index.ts";
+import {
+  findLogin,
+  isMissingTag,
+  parseImageName,
+  serverAddress,
+  tokenUsername,
+} from "../containers/images/index.ts";
 import { isWeftError, WeftError } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
@@ -57,8 +63,15 @@ export async function digestViaDocker(
   login: AuthConfig | undefined,
   signal: AbortSignal,
 ): Promise<string> {
-  const found = await withAuth(api, image, login).find(`/distribution/${image}/json`, Distribution, signal);
-  if (found === undefined) throw new WeftError("ENGINE", "image not found in the registry");
+  const missing = (reason: string) => new WeftError("ENGINE", reason, { details: { isMissing: true } });
+  const found = await withAuth(api, image, login)
+    .find(`/distribution/${image}/json`, Distribution, signal)
+    .catch((error: unknown) => {
+      throw isWeftError(error) && isMissingTag(parseImageName(image), error.message)
+        ? missing(error.message)
+        : error;
+    });
+  if (found === undefined) throw missing("image not found in the registry");
   return found.Descriptor.digest;
 }
 

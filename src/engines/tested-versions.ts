@@ -24,13 +24,13 @@ const finding = defineFindings({
       : ["ok", `version ${a.version}`],
 });
 
-/** Engine major versions covered by the test suite. A test checks that this list stays up to date. */
+/** Engine major versions that the test suite covers, and Docker 29 and Podman 6, which were checked by hand. */
 const testedVersions: Readonly<Record<EngineName, readonly number[]>> = {
-  docker: [20, 26, 28],
-  podman: [4, 5],
+  docker: [20, 26, 28, 29],
+  podman: [4, 5, 6],
 };
 
-/** Whether the test suite covers the major version of `version`, such as `28.5.2`. */
+/** Whether weft was tested with the major version of `version`, such as `28.5.2`. */
 export function isTested(engine: EngineName, version: string): boolean {
   return testedVersions[engine].includes(Number.parseInt(version, 10));
 }

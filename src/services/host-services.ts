@@ -318,9 +318,9 @@ export class HostServices implements ServiceOperations {
     const { Services: specs, Configs, substitutes } = resolveMounts(mounts, stack, problems);
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Resolve each image once, so that services sharing it get the same digest even during a push.
-    const digests = new Map<string, Promise<string>>();
+    const digests = new Map<string, ReturnType<DigestOf>>();
     const digestOf: DigestOf = (image, login) => {
-      const digest = digests.get(image) ?? this.#digestOf(image, login);
+      const digest = digests.get(image) ?? this.#digestOf(image, login, stack.DryRun);
       digests.set(image, digest);
       return digest;
     };

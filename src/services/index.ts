@@ -35,6 +35,7 @@ export { runningTask } from "./running-task.ts";
 export { assertNoWriters } from "./scheduler/cutover.ts";
 export { serviceFeature } from "./service-feature.ts";
 export { BlobStore } from "./shipping/blob-store.ts";
+export { chooseSource, type RegistryTag } from "./shipping/choose-source.ts";
 export { ShippedImages } from "./shipping/shipped-images.ts";
 export { shippingFeature } from "./shipping/shipping-feature.ts";
 export { matchTasks, whereTasksRun } from "./task-names.ts";

@@ -1,10 +1,17 @@
-import type { AuthConfig, RegistryAccess, ServiceSpec } from "../api/index.ts";
-import { parseImageName } from "../containers/images/index.ts";
+import type { AuthConfig, RegistryAccess, ServiceSpec, ShippedImage } from "../api/index.ts";
+import { architectureConstraint, parseImageName, shippedReference } from "../containers/images/index.ts";
 import { messageOf } from "../core/index.ts";
 import { loginFor } from "./manager/service-secrets.ts";
 
-/** Resolves an image's digest from its registry. Throws on failure. */
-export type DigestOf = (image: string, login: AuthConfig | undefined) => Promise<string>;
+/**
+ * Resolves an image's digest from its registry, or ships the image if it was loaded into this manager's store.
+ * Throws on failure.
+ */
+export type DigestOf = (
+  image: string,
+  login: AuthConfig | undefined,
+  isDryRun?: boolean,
+) => Promise<string | (ShippedImage & { readonly warnings: readonly string[] })>;
 
 export interface PinnedSpec {
   readonly spec: ServiceSpec;
@@ -34,9 +41,12 @@ export async function pinImage(
   });
   if (isSame && Resolve === "changed") return { spec: withImage(prior), warnings: [] };
   try {
+    const found = await digestOf(Image, loginFor(spec.Container, AuthConfigs));
+    if (typeof found === "string") return { spec: withImage(`${tagged}@${found}`), warnings: [] };
+    const Constraints = [...new Set(spec.Constraints).add(architectureConstraint + found.architecture)];
     return {
-      spec: withImage(`${tagged}@${await digestOf(Image, loginFor(spec.Container, AuthConfigs))}`),
-      warnings: [],
+      spec: { ...withImage(shippedReference(Image, found.id)), Constraints },
+      warnings: found.warnings,
     };
   } catch (error) {
     const keepsDigest = isSame && prior !== Image;

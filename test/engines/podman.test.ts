@@ -96,9 +96,9 @@ engineTest("doctor reports Podman version and config changes since setup", async
   fixture.engine.version = "4.3.1";
   await add(fixture);
   assert.deepEqual(await found(), ["ok: version 4.3.1 (tested with weft)"]);
-  fixture.engine.version = "6.1.1";
+  fixture.engine.version = "7.0.0";
   assert.deepEqual(await found(), [
-    "ok: version 6.1.1",
+    "ok: version 7.0.0",
     "problem: weft was set up for a different major version of Podman. Run weft engine add podman again",
   ]);
   assert.deepEqual((await add(fixture)).Warnings, []);

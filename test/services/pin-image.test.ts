@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RegistryAccess, ServiceSpec } from "../../src/api/index.ts";
 import { pinImage } from "../../src/services/pin-image.ts";
+import { sampleImage } from "./shipping/sample-image.ts";
 
 const [old, now] = ["a", "b"].map((digit) => `@sha256:${digit.repeat(64)}`) as [string, string]; // one per digit
 const specOf = (Image: string) => ServiceSpec.parse({ Name: "web", Container: { Command: { Image } } });
@@ -61,4 +62,18 @@ test("sends each registry only its own credentials", async () => {
       String(users.push(login?.Username)),
     );
   assert.deepEqual(users, ["example.org", "docker.io", undefined]);
+});
+
+test("pins an image that the manager shipped, and keeps it on nodes that can run it", async () => {
+  const image = { ...sampleImage(["base"]), warnings: ["careful"] };
+  const { spec, warnings } = await pinImage(
+    specOf("app"),
+    undefined,
+    RegistryAccess.parse({}),
+    async () => image,
+  );
+  assert.deepEqual(
+    [spec.Container.Command.Image, spec.Constraints, warnings],
+    [`weft.local/app:latest@${image.id}`, ["node.platform.arch == amd64"], ["careful"]],
+  );
 });

@@ -267,6 +267,9 @@ export class WeftClient extends BaseClient {
     this.json("POST", "/v1/auth", { body });
   /** Opens a stream that uploads an image to the managers, so that services can use it without a registry. */
   readonly uploadImage = (): Promise<Duplex> => this.duplex("POST", "/v1/cluster/images");
+  /** Decides whether services should use a client's local image or the registry's. Changes nothing. */
+  readonly imageSource = (body: z.input<typeof api.LocalImage>): Promise<api.ImageSource> =>
+    this.json("POST", "/v1/cluster/images/source", { body });
   /** Creates a volume, unless it already exists with the same options. */
   readonly createVolume = (body: z.input<typeof api.VolumeCreate>): Promise<api.Volume> =>
     this.json("POST", "/v1/volumes", { body });

@@ -32,6 +32,25 @@ export const RegistryAccess = z
   .meta({ id: "RegistryAccess" });
 export type RegistryAccess = z.infer<typeof RegistryAccess>;
 
+/** The body of POST /v1/cluster/images/source. */
+export const LocalImage = z
+  .strictObject({
+    Name: z.string(),
+    Id: z.string(),
+    Origin: z.enum(["local", "unknown"]).meta({
+      description: "local: the image was built, loaded or retagged. unknown: it may have been pulled.",
+    }),
+    AuthConfig: AuthConfig.optional(),
+  })
+  .meta({ id: "LocalImage" });
+export type LocalImage = z.infer<typeof LocalImage>;
+
+/** Whether to upload a {@link LocalImage}, and whether a registry has its tag. */
+export const ImageSource = z
+  .object({ Ship: z.boolean(), InRegistry: z.boolean(), Warnings: z.array(z.string()) })
+  .meta({ id: "ImageSource" });
+export type ImageSource = z.infer<typeof ImageSource>;
+
 /** The body of POST /v1/images/pull. */
 export const ImagePull = z
   .strictObject({

@@ -1,6 +1,7 @@
 // Deploys each service once its dependencies are ready. The managers don't store dependencies, so they never
 // affect restarts or rescheduling. If the command is interrupted, running it again finishes the deploy.
 import type { Service, ServiceSpecInput, StackChange, StackSpecInput, Task } from "../../api/index.ts";
+import { shippedIdOf } from "../../containers/images/registry/index.ts";
 import {
   follow,
   type PendingChange,
@@ -119,11 +120,17 @@ async function waitForDependency(
 
 /** Reuses the plan's image digests, so that a migration and its app match even if their tag moves in between. */
 function pinnedAs(plan: readonly StackChange[], stack: StackSpecInput): StackSpecInput {
+  let Registries: StackSpecInput["Registries"] = { ...stack.Registries, Resolve: "never" };
   const Services = stack.Services.map((spec) => {
     const { Image } = findChange(plan, { Kind: "service", Name: spec.Name }) ?? {};
+    // The manager ships an image from its own store when it resolves the name, and the plan shipped nothing.
+    if (Image !== spec.Container?.Command?.Image && shippedIdOf(Image) !== undefined) {
+      Registries = stack.Registries;
+      return spec;
+    }
     return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container?.Command, Image } } };
   });
-  return { ...stack, Services, Registries: { ...stack.Registries, Resolve: "never" } };
+  return { ...stack, Services, Registries };
 }
 
 /** Describes a step's change as part of the whole deploy, without the warnings that the plan already printed. */

@@ -2,6 +2,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { delimiter } from "node:path";
 import { z } from "zod";
+import type { LocalImage } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/registry/index.ts";
 import { findExecutable, WeftError } from "../../core/index.ts";
 import type { Build } from "../compose/index.ts";
@@ -15,7 +16,19 @@ const queryTimeoutMs = 30_000;
 const buildTimeoutMs = 6 * 3_600_000;
 
 const Names = z.array(z.string()).nullish();
-const InspectedImage = z.object({ Id: z.string(), RepoTags: Names, RepoDigests: Names });
+const InspectedImage = z.object({
+  Id: z.string(),
+  RepoTags: Names,
+  RepoDigests: Names,
+  Parent: z.string().nullish(),
+  Descriptor: z.object({ annotations: z.record(z.string(), z.string()).nullish() }).nullish(),
+  Identity: z
+    .object({
+      Build: z.array(z.unknown()).nullish(),
+      Pull: z.array(z.object({ Repository: z.string().default("") })).nullish(),
+    })
+    .nullish(),
+});
 
 /** The user's `docker` or `podman` command. */
 export class Builder {
@@ -71,20 +84,13 @@ export class Builder {
     return this.#run(image, ["save", ...quiet, `--output=${file}`, withTag(image)]);
   }
 
-  /** Whether the builder has an image that was neither pulled from nor pushed to the repository in its name. */
-  async isLocalOnly(image: string): Promise<boolean> {
-    const output = await this.#query(["image", "inspect", image]);
-    if (output === undefined) return false;
-    const [{ Id, RepoTags, RepoDigests }] = z.tuple([InspectedImage]).parse(JSON.parse(output));
-    const named = (name: string) => (other: string) => repositoryOf(other) === repositoryOf(name);
-    // Podman gives every image a repo digest, but puts unqualified local names under localhost/.
-    if (this.#name === "podman")
-      return RepoTags?.some(named(`localhost/${image.replace(/^localhost\//, "")}`)) === true;
-    if (!RepoTags?.some(named(image))) return false; // a name such as `db` matched an image ID
-    const pinned = RepoDigests?.find(named(image));
-    if (pinned === undefined) return true;
-    // Docker's containerd store reports every image's ID as a repo digest, so only the registry can tell.
-    return pinned.endsWith(`@${Id}`) && (await this.#query(["manifest", "inspect", pinned])) === undefined;
+  /** Describes the builder's image, unless it is known to be pulled from or pushed to the repository in its name. */
+  async localImage(Name: string): Promise<LocalImage | undefined> {
+    const output = await this.#query(["image", "inspect", Name]);
+    if (output === undefined) return undefined;
+    const [image] = z.tuple([InspectedImage]).parse(JSON.parse(output));
+    const Origin = originOf(this.#name, Name, image);
+    return Origin && { Name, Id: image.Id, Origin };
   }
 
   /** Returns a command's output, or undefined if it fails. */
@@ -108,6 +114,27 @@ export class Builder {
       `cannot ${args[0]} image ${image}: ${this.#name} ${outcome}. Nothing was deployed`,
     );
   }
+}
+
+function originOf(
+  builder: BuilderName,
+  image: string,
+  { Id, RepoTags, RepoDigests, Parent, Descriptor, Identity }: z.infer<typeof InspectedImage>,
+): LocalImage["Origin"] | undefined {
+  const named = (name: string) => (other: string) => repositoryOf(other) === repositoryOf(name);
+  // Podman gives every image a repo digest, but puts unqualified local names under localhost/.
+  if (builder === "podman" && RepoTags?.some(named(`localhost/${image.replace(/^localhost\//, "")}`)))
+    return "local";
+  if (!RepoTags?.some(named(image))) return undefined; // a name such as `db` matched an image ID
+  if (builder === "podman") return "unknown";
+  const pinned = RepoDigests?.find(named(image));
+  if (pinned === undefined) return "local";
+  // Docker's containerd store reports every image's ID as a repo digest. Docker 29 records pulls and builds in
+  // Identity. Before that, only the legacy builder and `docker load` leave a trace.
+  if (!pinned.endsWith(`@${Id}`) || Identity?.Pull?.some(({ Repository }) => named(image)(Repository)))
+    return undefined;
+  const isLoaded = Descriptor?.annotations?.["io.containerd.image.name"] !== undefined;
+  return Identity?.Build?.length || Identity?.Pull?.length || Parent || isLoaded ? "local" : "unknown";
 }
 
 /** Without a tag, Docker would save every tag of the repository, or match an image ID. */

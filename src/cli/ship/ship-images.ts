@@ -4,9 +4,11 @@
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { isAbsolute, join } from "node:path";
-import type { ServiceSpecInput } from "../../api/index.ts";
+import type { ImageSource, LocalImage, ServiceSpecInput } from "../../api/index.ts";
 import {
+  architectureConstraint,
   canonicalName,
+  incompleteImageAdvice,
   parseImageName,
   shippedIdOf,
   shippedReference,
@@ -14,7 +16,7 @@ import {
 import { WeftError } from "../../core/index.ts";
 import type { Build } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
-import type { RegistryOptions } from "../options/registry-options.ts";
+import { type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { Builder } from "./builder.ts";
 import { type SavedImage, saveImage, uploadImage } from "./saved-image.ts";
 
@@ -32,9 +34,6 @@ interface Source {
   readonly image: string;
   readonly build?: Build;
 }
-
-/** Prefix of the constraint that keeps a shipped image on nodes that can run it. */
-const architectureConstraint = "node.platform.arch == ";
 
 /**
  * Builds and uploads the services' local images, and returns the services with those images pinned by content.
@@ -58,6 +57,16 @@ export async function shipImages(
     for (const [spec, { image, build }] of sources) {
       const tag = build === undefined ? image : await buildOnce(build);
       const saved = byTag.get(tag) ?? (await saveImage(builder, tag, scratch));
+      if (saved === undefined) {
+        const problem = `the local copy of image ${image} is incomplete`;
+        const mayPull =
+          build === undefined &&
+          (await sourceOf(context, { Name: image, Id: "", Origin: "unknown" })).InRegistry;
+        if (!mayPull)
+          throw new WeftError("IMAGE_UNAVAILABLE", `${problem}. To fix it, ${incompleteImageAdvice}`);
+        await context.printWarnings([`service ${spec.Name} will use the registry's image: ${problem}`]);
+        continue;
+      }
       checkArchitecture(image, saved.architecture, architectures);
       byTag.set(tag, saved);
       shipped.set(spec.Name, pinned(spec, image, saved));
@@ -125,10 +134,13 @@ async function findSources(
     images.flatMap(({ spec, image }) => (canonicalName(image) === name && builds.get(spec.Name)) || [])[0];
   const mayPin = options.resolveImage !== false && options.resolveImage !== "never";
   const sources = new Map<ServiceSpecInput, Source>();
+  const isShipped = new Map<string, boolean>();
   for (const { spec, image } of images) {
     const build = builds.get(spec.Name) ?? buildOfImage(canonicalName(image));
     if (build === undefined) {
-      if (mayPin && (await builder?.isLocalOnly(image))) sources.set(spec, { image });
+      if (mayPin && !isShipped.has(image))
+        isShipped.set(image, await shipsLocalCopy(context, builder, image));
+      if (isShipped.get(image)) sources.set(spec, { image });
       continue;
     }
     const obstacle = buildObstacle(build, builder, options);
@@ -153,6 +165,24 @@ async function findSources(
       `building ${[...overridden].join(", ")} from source. To pull instead, use --no-build`,
     ]);
   return sources;
+}
+
+async function shipsLocalCopy(
+  context: CliContext,
+  builder: Builder | undefined,
+  image: string,
+): Promise<boolean> {
+  const local = await builder?.localImage(image);
+  if (local === undefined) return false;
+  const { Ship, Warnings } = await sourceOf(context, local);
+  await context.printWarnings(Warnings);
+  return Ship;
+}
+
+/** The manager decides, since it may reach registries that this machine can't. */
+async function sourceOf(context: CliContext, image: LocalImage): Promise<ImageSource> {
+  const { AuthConfigs } = await registryAccess(context, [image.Name], {});
+  return context.client.imageSource({ ...image, AuthConfig: AuthConfigs[0] });
 }
 
 function buildObstacle(

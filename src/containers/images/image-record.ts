@@ -20,6 +20,8 @@ const ImageRecord = recordOf({
   /** A GOARCH value, such as amd64. */
   architecture: z.string(),
   config: Image.shape.Config,
+  /** The config as its builder wrote it, which shipping needs. */
+  rawConfig: z.string().optional(),
   /** Layer IDs in the LayerStore, top layer first. */
   layers: arrayOf(IdText),
   /** Docker's ID for the image, if it was copied from the local Docker Engine. */

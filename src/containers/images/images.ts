@@ -13,6 +13,8 @@ import {
   type ImagePull,
   type ImageRemoval,
   type PullProgress,
+  type ShippedImage,
+  shippedImageOf,
 } from "../../api/index.ts";
 import {
   type Clock,
@@ -36,6 +38,7 @@ import {
   fullName,
   hub,
   type ImageName,
+  incompleteImageAdvice,
   parseImageName,
   shippedRegistry,
   shortName,
@@ -58,6 +61,12 @@ export interface UnusedImage {
   /** Canonical names, deduplicated. */
   readonly names: readonly string[];
   remove(): Promise<void>;
+}
+
+/** An image in this host's store, ready to be shipped. */
+export interface ExportedImage extends ShippedImage {
+  /** Streams one of `layers`, uncompressed. */
+  readLayer(layer: string): AsyncIterable<Buffer>;
 }
 
 /** Fetches a shipped image and streams it in `docker save` format. */
@@ -167,11 +176,28 @@ export class Images implements ImageOperations {
         // Check Docker before the registry: a user who built `app` locally doesn't want a public image of the
         // same name. Check even if we have a copy, since the image may have been rebuilt.
         const checkDocker = IfMissing && (image === undefined || image.dockerId !== undefined);
-        const dockerId = checkDocker ? (await docker.find(Name))?.id : undefined;
-        if (dockerId !== undefined && dockerId !== image?.dockerId)
-          return this.#copyFromDocker(name, dockerId, signal, onStep);
-        const fetch = (login?: AuthConfig) => this.#fetch(name, login, signal, onStep, isForTask && Name);
-        return image ?? withNodeLogin(helpers, name.registry, AuthConfig, fetch);
+        const inDocker = checkDocker ? await docker.find(Name) : undefined;
+        const fetch = (wanted: ImageName, pulledAs: string | undefined) =>
+          withNodeLogin(helpers, name.registry, AuthConfig, (login) =>
+            this.#fetch(wanted, login, signal, onStep, pulledAs),
+          );
+        if (inDocker === undefined || inDocker.id === image?.dockerId)
+          return image ?? fetch(name, isForTask && Name);
+        return this.#copyFromDocker(name, inDocker.id, signal, onStep).catch(async (cause: unknown) => {
+          // Docker's containerd store can export an image without its layers (moby/moby#49473). The digest gets
+          // the same image from the registry, while the tag might name an unrelated one.
+          const pinned = inDocker.digests.find((one) => hasDigestFor(Name, [one]));
+          if (pinned === undefined || !isWeftError(cause, "IMAGE_UNAVAILABLE")) throw cause;
+          const pulled = await fetch(parseImageName(pinned), undefined).catch((error: unknown) => {
+            if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error;
+            const advice = `If Docker's copy is incomplete, ${incompleteImageAdvice}`;
+            throw new WeftError(
+              error.code,
+              `from Docker: ${cause.message}; from the registry: ${error.message}. ${advice}`,
+            );
+          });
+          return this.#put({ ...pulled, dockerId: inDocker.id }, [fullName(name)]);
+        });
       }),
     );
   }
@@ -234,23 +260,19 @@ export class Images implements ImageOperations {
     return this.#registries.locate(name, login, signal, async (digest) => digest);
   }
 
-  /**
-   * Whether an unqualified name refers to an image that was built or imported on this host. Docker Hub may
-   * have an unrelated image with the same name.
-   */
-  async isLocalOnly(text: string): Promise<boolean> {
-    const { registry, repository } = parseImageName(text);
-    if (registry !== hub) return false;
-    const local = lookUp(this.#init.records, text);
-    const digests =
-      local !== undefined && local.dockerId === undefined
-        ? local.names.filter((name) => !isTag(name))
-        : (await this.#init.docker.find(text))?.digests;
-    // The image may have been pulled from another registry and retagged.
-    return (
-      digests?.every((name) => !shortName(name).startsWith(`${shortName(`${registry}/${repository}`)}@`)) ===
-      true
-    );
+  /** Returns the image with this tag if it was loaded, imported or retagged, rather than pulled or copied. */
+  localImage(text: string): ExportedImage | undefined {
+    const { names = [], layers = [], rawConfig, dockerId } = lookUp(this.#init.records, text) ?? {};
+    if (rawConfig === undefined || dockerId !== undefined || hasDigestFor(text, names)) return undefined;
+    const image = shippedImageOf(Buffer.from(rawConfig));
+    const idOf = (layer: string) => layers.toReversed()[image.layers.indexOf(layer)] as Id; // unpack() matched them
+    return { ...image, readLayer: (layer) => this.#store.archiveOf(idOf(layer)) };
+  }
+
+  /** Whether an unqualified name was built in this host's Docker. Docker Hub may have an unrelated image by that name. */
+  async isOnlyInDocker(text: string): Promise<boolean> {
+    const image = parseImageName(text).registry === hub ? await this.#init.docker.find(text) : undefined;
+    return image !== undefined && !hasDigestFor(text, image.digests);
   }
 
   async importImage({ Path, Name }: ImageImport, signal: AbortSignal): Promise<Image> {
@@ -319,6 +341,12 @@ export class Images implements ImageOperations {
   #put(image: ImageRecord, names: readonly string[], pulledAs?: string): Promise<ImageRecord> {
     return this.#init.records.transact((transaction) => putImage(transaction, image, names, pulledAs));
   }
+}
+
+/** Whether `names` show that an image came from the repository in `text`, rather than being retagged. */
+function hasDigestFor(text: string, names: readonly string[]): boolean {
+  const { registry, repository } = parseImageName(text);
+  return names.some((name) => shortName(name).startsWith(`${shortName(`${registry}/${repository}`)}@`));
 }
 
 /** Runs `work` and prefixes its error messages with the operation that failed. */

@@ -3,7 +3,13 @@
 // May import: containers/runtime, api, network/ports, linux/kernel, core, core/store.
 
 export { ImageHealth, ImagePorts, type ImageRecord } from "./image-record.ts";
-export { type ImageArchive, Images, type LocalDocker, type UnusedImage } from "./images.ts";
+export {
+  type ExportedImage,
+  type ImageArchive,
+  Images,
+  type LocalDocker,
+  type UnusedImage,
+} from "./images.ts";
 export { type NodeHelpers, withNodeLogin } from "./node-login.ts";
 export * from "./registry/index.ts";
 export { checkFreeSpace } from "./unpack.ts";

@@ -9,6 +9,7 @@ import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
 import { IdText } from "../../core/store/index.ts";
 import { removeTree } from "../runtime/index.ts";
+import { layerArchive } from "./layer-archive.ts";
 
 const StoredImages = z.array(
   z.object({ id: IdText, names: z.array(z.string()).default([]), layer: IdText.optional() }),
@@ -54,6 +55,11 @@ export class LayerStore {
   /** Returns the directory that contains a layer's files. */
   filesOf(layer: Id): string {
     return join(this.dir, "overlay", layer, "diff");
+  }
+
+  /** Streams a layer as the tar archive that it was unpacked from. */
+  archiveOf(layer: Id): AsyncIterable<Buffer> {
+    return layerArchive(join(this.dir, "overlay-layers", `${layer}.tar-split.gz`), this.filesOf(layer));
   }
 
   /** Returns the ID and layers (top first) of the image skopeo stored as `name`. Throws IMAGE_UNAVAILABLE. */

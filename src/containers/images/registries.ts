@@ -11,7 +11,7 @@ import {
   parsePrefix,
   WeftError,
 } from "../../core/index.ts";
-import { findLogin, fullName, hub, type ImageName, registryOf } from "./registry/index.ts";
+import { findLogin, fullName, hub, type ImageName, isMissingTag, registryOf } from "./registry/index.ts";
 import type { Skopeo } from "./skopeo.ts";
 
 /** Registry settings from the daemon config. */
@@ -112,7 +112,8 @@ export class Registries {
       if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error;
       const reason = withHint(error, name.registry);
       const message = mirrorErrors.length === 0 ? reason : [...mirrorErrors, `${hub}: ${reason}`].join("; ");
-      throw new WeftError(error.code, message, { cause: error });
+      const details = { isMissing: isMissingTag(name, error.message) };
+      throw new WeftError(error.code, message, { cause: error, details });
     });
   }
 

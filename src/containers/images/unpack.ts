@@ -59,7 +59,8 @@ export async function unpack(
     throw unusable("layer digests do not match the image configuration");
   await sys.syncFileSystem(store.dir); // flush the layers before the record is committed, in case of power loss
   const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
-  return { id, names: [], created, size, architecture, config, layers: layers.map((layer) => layer.id) };
+  const layerIds = layers.map((layer) => layer.id);
+  return { id, names: [], created, size, architecture, config, rawConfig: text.toString(), layers: layerIds };
 }
 
 function parseConfiguration(text: Buffer) {

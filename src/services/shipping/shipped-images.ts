@@ -1,15 +1,15 @@
-import type { Duplex } from "node:stream";
+import { type Duplex, pipeline } from "node:stream";
+import { createGzip } from "node:zlib";
 import {
   type LayerSource,
   receiveImage,
   Sha256Digest,
   type ShippedImage,
-  type ShippingOperations,
   sendImage,
   type UpgradeHandler,
 } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
-import { shippedIdOf, type UnusedImage } from "../../containers/images/index.ts";
+import { type ExportedImage, shippedIdOf, type UnusedImage } from "../../containers/images/index.ts";
 import {
   type Id,
   type JobSchedule,
@@ -19,6 +19,7 @@ import {
   runAll,
   WeftError,
 } from "../../core/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
 import { retainedImages } from "../manager/routes.ts";
 import type { BlobStore } from "./blob-store.ts";
 import { managersIn, requestImageRoute, startTransferRpc } from "./shipping-feature.ts";
@@ -28,7 +29,7 @@ const transferRpc = "image-transfer";
 const replicationSchedule: JobSchedule = { delayMs: 15_000, maxDelayMs: 60_000 };
 
 /** Distributes images that are in no registry: accepts uploads, replicates them, and fetches them for tasks. */
-export class ShippedImages implements ShippingOperations {
+export class ShippedImages {
   readonly #node: ClusterNode;
   readonly #blobs: BlobStore;
   readonly #jobs: Jobs;
@@ -65,17 +66,28 @@ export class ShippedImages implements ShippingOperations {
     void this.#jobs.add("image replication").repeat(replicationSchedule, () => this.#catchUp());
   }
 
+  /** Receives one image from a client. Throws NOT_IN_CLUSTER or NOT_A_MANAGER. */
   uploadImage(): UpgradeHandler {
     const { manager, nodeRpc } = this.#node;
-    const others = managersIn(manager.store).filter((id) => id !== nodeRpc.own);
-    const store = async (image: ShippedImage, fetch: LayerSource) => {
-      await this.#blobs.add(image, fetch);
-      return (await Promise.all(others.map((id) => this.#replicateTo(id, image)))).flat();
-    };
+    const store = (image: ShippedImage, fetch: LayerSource) => this.#store(manager.store, image, fetch);
     return {
       peer: nodeRpc.hostnameOf(nodeRpc.own),
       take: (connection) => void receiveImage(connection, store).catch(() => {}), // the client gets the error
     };
+  }
+
+  /** Ships an image from this manager's own store, and returns warnings. Throws IMAGE_UNAVAILABLE. */
+  add(image: ExportedImage): Promise<readonly string[]> {
+    return this.#store(this.#node.manager.store, image, async function* (layers) {
+      for (const layer of layers)
+        yield [layer, pipeline(image.readLayer(layer), createGzip({ level: 1 }), () => {})]; // the reader gets errors
+    });
+  }
+
+  async #store(records: StoreReader, image: ShippedImage, fetch: LayerSource): Promise<readonly string[]> {
+    await this.#blobs.add(image, fetch);
+    const others = managersIn(records).filter((id) => id !== this.#node.nodeRpc.own);
+    return (await Promise.all(others.map((id) => this.#replicateTo(id, image)))).flat();
   }
 
   /** Returns an image in `docker save` format, fetching it if needed. Throws IMAGE_UNAVAILABLE and RPC errors. */

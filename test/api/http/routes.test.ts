@@ -710,6 +710,11 @@ const cases: readonly Case[] = [
     call: ["containerStream", "db"],
   },
   {
+    operation: "imageSource",
+    ask: (client) => client.imageSource({ Name: "app", Id: "1", Origin: "local" }),
+    call: ["imageSource", { Name: "app", Id: "1", Origin: "local" }],
+  },
+  {
     operation: "uploadImage",
     ask: async (client) => void (await client.uploadImage()).destroy(),
     call: ["uploadImage"],

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Service, StackSpec } from "../../../src/api/index.ts";
+import type { Service, StackChange, StackSpec } from "../../../src/api/index.ts";
 import { conditionState } from "../../../src/cli/deploy/deploy-in-order.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { sampleTask, sampleWebService } from "../../api/fake-service.ts";
@@ -15,7 +15,7 @@ const input = `services:
 const pinned = `example.org/app:latest@sha256:${"5d".repeat(32)}`;
 
 /** Deploys against a fake daemon whose services settle on the second poll. Returns the events in order. */
-async function deploy(flags: string, broken = "") {
+async function deploy(flags: string, broken = "", planned: Partial<StackChange> = {}) {
   const events: string[] = [];
   const requests: StackSpec[] = [];
   const polls = new Map<string, number>();
@@ -31,6 +31,7 @@ async function deploy(flags: string, broken = "") {
           Action: stack.Step?.Services[0] === "s_proxy" ? "unchanged" : "updated",
           Version: sampleWebService.Version,
           Image: pinned,
+          ...planned,
         } as const;
         return [
           { Kind: "network", Name: "s_default", Action: "unchanged", Warnings: ["careful"] },
@@ -70,6 +71,15 @@ test("validates the stack, then deploys each service after its dependencies, eve
     [undefined, 3, 2, 1, 0],
   );
   for (const { Services } of requests.slice(1)) assert.equal(Services[0]?.Container.Command.Image, pinned);
+});
+
+test("each step resolves an image that the manager has to ship from its own store", async () => {
+  const { requests } = await deploy("-d", "", { Image: pinned.replace("example.org", "weft.local") });
+  for (const { Services, Registries } of requests)
+    assert.deepEqual(
+      [Services[0]?.Container.Command.Image, Registries?.Resolve],
+      ["example.org/db", "always"],
+    );
 });
 
 test("a failed migration leaves the services that depend on it untouched", async () => {

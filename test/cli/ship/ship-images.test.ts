@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { Readable } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { create } from "tar";
@@ -27,21 +28,24 @@ interface Setup {
   readonly env?: Readonly<Record<string, string>>;
   readonly architecture?: string;
   readonly input?: string;
+  /** The second layer as the builder exports it, or null to leave it out. */
+  readonly layer?: Buffer | null;
   readonly service?: Partial<AllOperations>;
 }
 
 /** Runs a command with a fake builder as the only binary on the PATH. */
 async function run(t: TestContext, command: string, setup: Setup) {
-  const { builder = "docker", env, architecture = "amd64", input = "" } = setup;
+  const { builder = "docker", env, architecture = "amd64", input = "", layer = gzipSync("app") } = setup;
   const dir = scratchDir(t);
-  const manifest = JSON.stringify([{ Config: "config", Layers: ["link", "gzip", "plain"] }]);
-  const files = { "manifest.json": manifest, config: image.config, plain: "base", gzip: gzipSync("app") };
+  const manifest = JSON.stringify([{ Config: "config", Layers: ["link", "layer", "plain"] }]);
+  const files = { "manifest.json": manifest, config: image.config, plain: "base", ...(layer && { layer }) };
   for (const [name, content] of Object.entries({ ...files, log: "", Dockerfile: "", [builder]: fakeBuilder }))
     writeFileSync(join(dir, name), content, { mode: 0o755 });
   symlinkSync("plain", join(dir, "link"));
   await create({ cwd: dir, file: join(dir, "saved.tar") }, [...Object.keys(files), "link"]);
 
   const store = new BlobStore(join(dir, "store"));
+  const uploads: Promise<unknown>[] = [];
   const specs: ServiceSpec[] = [];
   const record = async (spec: ServiceSpec) => ({
     Id: sampleNode.Id,
@@ -52,7 +56,10 @@ async function run(t: TestContext, command: string, setup: Setup) {
     nodes: async () => [{ ...sampleNode, Machine: { Architecture: architecture, MemoryBytes: 1, Cpus: 1 } }],
     uploadImage: () => ({
       peer: "",
-      take: (connection) => void receiveImage(connection, (image, fetch) => store.add(image, fetch)),
+      take: (connection) =>
+        void uploads.push(
+          Promise.allSettled([receiveImage(connection, (image, fetch) => store.add(image, fetch))]),
+        ),
     }),
     createService: record,
     updateService: (_, spec) => record(spec),
@@ -67,6 +74,7 @@ async function run(t: TestContext, command: string, setup: Setup) {
     input,
     env: { PATH: dir, APP: dir, ...env },
   });
+  await Promise.all(uploads); // the receiver outlives a client that gives up
   return {
     status,
     stderr,
@@ -123,18 +131,77 @@ const inspected = (tag: string, ...RepoDigests: string[]) => ({
   INSPECTED: JSON.stringify([{ Id: "sha256:1", RepoTags: [`${tag}:latest`], RepoDigests }]),
 });
 
-for (const [origin, builder, env, isShipped] of [
-  ["built", "docker", inspected("app"), true],
-  ["retagged", "docker", inspected("app", "other@sha256:2"), true],
-  ["pulled", "docker", inspected("app", "app@sha256:2"), false],
-  ["built into containerd", "docker", { ...inspected("app", "app@sha256:1"), FAILS: "manifest" }, true],
-  ["pulled into containerd", "docker", inspected("app", "app@sha256:1"), false],
-  ["built", "podman", inspected("localhost/app", "localhost/app@sha256:2"), true],
-  ["pulled", "podman", inspected("docker.io/library/app"), false],
+/** An image in Docker's containerd store, where the ID doubles as a repo digest. */
+const inContainerd = (fields: object = {}) => ({
+  INSPECTED: JSON.stringify([
+    { Id: "sha256:1", RepoTags: ["app:latest"], RepoDigests: ["app@sha256:1"], ...fields },
+  ]),
+});
+const pulledFrom = (Repository: string) => ({ Identity: { Pull: [{ Repository }] } });
+const loaded = {
+  Descriptor: { annotations: { "io.containerd.image.name": "docker.io/library/app:latest" } },
+};
+
+for (const [history, builder, env, origin] of [
+  ["built", "docker", inspected("app"), "local"],
+  ["retagged", "docker", inspected("app", "other@sha256:2"), "local"],
+  ["pulled", "docker", inspected("app", "app@sha256:2"), undefined],
+  ["has in containerd", "docker", inContainerd(), "unknown"],
+  ["built into containerd", "docker", inContainerd({ Identity: { Build: [{}] } }), "local"],
+  ["built into containerd without BuildKit", "docker", inContainerd({ Parent: "sha256:2" }), "local"],
+  ["loaded into containerd", "docker", inContainerd(loaded), "local"],
+  ["pulled into containerd", "docker", inContainerd(pulledFrom("docker.io/library/app")), undefined],
+  ["retagged in containerd", "docker", inContainerd(pulledFrom("docker.io/library/other")), "local"],
+  ["fails to inspect", "docker", { ...inspected("app"), FAILS: "image" }, undefined],
+  ["built", "podman", inspected("localhost/app", "localhost/app@sha256:2"), "local"],
+  ["pulled or loaded", "podman", inspected("docker.io/library/app"), "unknown"],
 ] as const)
-  test(`${isShipped ? "ships" : "doesn't ship"} an image that ${builder} ${origin}`, async (t) => {
-    const { images } = await run(t, "service create -d --name web app", { builder, env });
-    assert.deepEqual(images, [isShipped ? pinned("app") : "app"]);
+  test(`${origin ? "asks the manager about" : "doesn't ship"} an image that ${builder} ${history}`, async (t) => {
+    const origins: string[] = [];
+    const imageSource: AllOperations["imageSource"] = async ({ Origin }) => {
+      origins.push(Origin);
+      return { Ship: Origin === "local", InRegistry: true, Warnings: ["careful"] };
+    };
+    const setup = { builder, env, service: { imageSource } };
+    const { images, stderr } = await run(t, "service create -d --name web app", setup);
+    assert.deepEqual(
+      [origins, images],
+      [origin ? [origin] : [], [origin === "local" ? pinned("app") : "app"]],
+    );
+    assert.equal(stderr.includes("warning: careful"), origin !== undefined);
+  });
+
+/** A zstd frame with one raw block (RFC 8878), followed by a skippable frame, as in zstd:chunked layers. */
+const zstdFrame = (char: string) =>
+  `28b52ffd2001090000${Buffer.from(char).toString("hex")}502a4d180100000000`;
+
+test("ships zstd layers, and rejects other compression formats by name", async (t) => {
+  const ship = (hex: string) => deploy(t, "web: { build: $APP }", { layer: Buffer.from(hex, "hex") });
+  const { isUploaded, stderr } = await ship([..."app"].map(zstdFrame).join(""));
+  assert.deepEqual([isUploaded, stderr], [true, "image shop-web: uploaded 2 of 2 layers\n"]);
+  assert.match((await ship("fd377a585a000004")).stderr, /a layer is compressed with xz/);
+});
+
+test("prints nothing about an image that the manager already has", async (t) => {
+  const uploadImage: AllOperations["uploadImage"] = () => ({
+    peer: "",
+    take: (connection) =>
+      void receiveImage(connection, async (_, fetch) => void (await Readable.from(fetch([])).toArray())),
+  });
+  assert.equal((await deploy(t, "web: { build: $APP }", { service: { uploadImage } })).stderr, "");
+});
+
+for (const [policy, InRegistry, images, message] of [
+  ["missing", true, ["app"], /will use the registry's image: the local copy of image app is incomplete/],
+  ["missing", false, [], /the local copy of image app is incomplete. To fix it, remove it/],
+  ["build", true, [], /the local copy of image app is incomplete. To fix it, remove it/],
+] as const)
+  test(`an incomplete export with pull_policy ${policy} ${images.length > 0 ? "is pulled" : "fails"} if the registry ${InRegistry ? "has" : "lacks"} the tag`, async (t) => {
+    const service = { imageSource: async () => ({ Ship: false, InRegistry, Warnings: [] }) };
+    const setup = { env: inContainerd(), layer: null, service };
+    const result = await deploy(t, `web: { image: app, build: $APP, pull_policy: ${policy} }`, setup);
+    assert.deepEqual(result.images, images);
+    assert.match(result.stderr, message);
   });
 
 test("--resolve-image never ships only built images", async (t) => {

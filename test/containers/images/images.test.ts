@@ -3,9 +3,10 @@ import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { parseImageName } from "../../../src/containers/images/index.ts";
+import { isMissingTag, parseImageName } from "../../../src/containers/images/index.ts";
 import { LayerStore } from "../../../src/containers/images/layer-store.ts";
 import { Registries } from "../../../src/containers/images/registries.ts";
 import { Skopeo, type SkopeoCall } from "../../../src/containers/images/skopeo.ts";
@@ -131,9 +132,9 @@ test("pulls Docker Hub images from the first mirror that has them", () =>
     fixture.config["registry-mirrors"] = ["http://127.0.0.1:1", `http://${fixture.registry.host}/`];
     assert.equal((await fixture.pull("nginx:1.27")).id, image.id);
     assert.deepEqual(fixture.images.image("docker.io/library/nginx:1.27").RepoTags, ["nginx:1.27"]);
-    assert.equal(await fixture.images.isLocalOnly("nginx:1.27"), false);
+    assert.equal(fixture.images.localImage("nginx:1.27"), undefined);
     await fixture.images.tagImage("nginx:1.27", "mine");
-    assert.equal(await fixture.images.isLocalOnly("mine"), true);
+    assert.equal(fixture.images.localImage("mine")?.id, `sha256:${image.id}`);
     await assert.rejects(fixture.pull("localhost:1/library/nginx:1.27"), /refused/);
   }));
 
@@ -311,7 +312,7 @@ test("imports a rootfs tarball, and loads docker save and OCI layout archives", 
     const Path = join(fixture.root, "odd: name");
     writeFileSync(Path, gzipSync(tarOf(base)));
     assert.deepEqual((await images.importImage({ Path, Name: "mine" }, signal)).RepoTags, ["mine:latest"]);
-    assert.equal(await images.isLocalOnly("mine"), true);
+    assert.deepEqual(images.localImage("mine")?.layers, [digestOf(tarOf(base))]);
     writeFileSync(Path, gzipSync(dockerArchive({ "a:1 team/a:2": layer("a"), "": layer("nameless") })));
     assert.deepEqual(
       (await images.loadImages({ Path }, signal)).map(({ RepoTags }) => RepoTags),
@@ -350,9 +351,61 @@ test("prefers an image from the local Docker daemon over the registry, and picks
     assert.deepEqual(await Promise.all([files(), files()]), [["first"], ["first"]]);
     build = "second";
     assert.deepEqual(await files(), ["second"]);
-    assert.equal(await fixture.images.isLocalOnly("app"), true);
+    assert.equal(await fixture.images.isOnlyInDocker("app"), true);
+    assert.equal(fixture.images.localImage("app"), undefined);
     fixture.docker.find = async () => undefined;
     assert.deepEqual([await files(), saved], [["second"], ["first", "second"]]);
+  }));
+
+test("pulls the same image from its registry if Docker's export is incomplete", () =>
+  withImages(async (fixture) => {
+    const image = imageOf([base]);
+    fixture.registry.push("app:old", image);
+    fixture.registry.push("app:1", imageOf([layer("newer")]));
+    const repository = `${fixture.registry.host}/app`;
+    const manifest = JSON.stringify([{ Config: "config", Layers: ["layer"] }]);
+    fixture.docker.save = async () => Readable.from([tarOf([{ name: "manifest.json", content: manifest }])]);
+    const pull = (id: string) => {
+      fixture.docker.find = async () => ({ id, digests: [`${repository}@${id}`] });
+      return fixture.pull(`${repository}:1`, { IfMissing: true });
+    };
+    await assert.rejects(pull(digestOf(Buffer.from("built"))), /If Docker's copy is incomplete, remove it/);
+    assert.equal((await pull(image.digest)).id, image.id);
+    assert.equal(fixture.images.find(`${repository}:1`).dockerId, image.digest);
+  }));
+
+test("reproduces the layers of a loaded image, but never reads a file of the host", () =>
+  withImages(async ({ images, root, signal }) => {
+    const exported = async (...layers: readonly TarEntry[][]) => {
+      const Path = join(root, "archive");
+      writeFileSync(Path, archiveOf(imageOf(layers)));
+      const [{ Id } = assert.fail()] = await images.loadImages({ Path }, signal);
+      await images.tagImage(Id, "mine");
+      const image = images.localImage("mine") ?? assert.fail();
+      return Promise.all(image.layers.map((one) => buffer(image.readLayer(one))));
+    };
+    const layers = [
+      [{ name: "dir/" }, ...layer("dir/é", randomBytes(200_000)), ...layer("old"), { name: "empty" }],
+      [
+        { name: ".wh.old" },
+        ...layer("new"),
+        { name: "hard", hardLink: "new" },
+        { name: "soft", symlink: "/etc" },
+      ],
+    ];
+    assert.deepEqual(await exported(...layers), layers.map(tarOf));
+    const escaping = [{ name: "etc/" }, { name: "link", symlink: "/etc" }, ...layer("link/passwd")];
+    await assert.rejects(exported(escaping), /not stored under its own name/);
+  }));
+
+test("reports a tag as missing only if the registry says so", () =>
+  withImages(async ({ images, registry, signal }) => {
+    const lookUp = (name: string) => images.digestOf(parseImageName(name), undefined, signal);
+    await assert.rejects(lookUp(`${registry.host}/app`), { details: { isMissing: true } });
+    await assert.rejects(lookUp("localhost:1/app"), { details: { isMissing: false } });
+    const denied = (name: string) =>
+      isMissingTag(parseImageName(name), "requested access to the resource is denied");
+    assert.deepEqual(["app", "me/app", "example.org/library/app"].map(denied), [true, false, false]);
   }));
 
 test("does not create the images directory on a host without images", () =>

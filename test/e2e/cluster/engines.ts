@@ -9,6 +9,9 @@ import type { TestNode } from "./test-cluster.ts";
 /** File holding the PATH entries for a node's Docker release. Persists across reboots. */
 const dockerPath = "/var/lib/docker-path";
 
+/** The dockerd option that selects the containerd image store, which is the default since Docker 29. */
+export const containerdStore = "--feature containerd-snapshotter=true";
+
 /** Returns a script that starts Docker Engine on a node and waits until it responds. */
 export const startDocker = (
   options = "",
@@ -27,15 +30,21 @@ export async function addDocker(
   lab: TestLab,
   node: TestNode,
   release: DockerRelease = newestDocker,
+  options = "",
 ): Promise<void> {
-  await installDocker(lab, node, release);
+  await installDocker(lab, node, release, options);
   await node.ok("engine", "add", "docker");
 }
 
 /** Starts Docker on a node and imports the `box` image, without registering the engine with weft. */
-export async function installDocker(lab: TestLab, node: TestNode, release = newestDocker): Promise<void> {
+export async function installDocker(
+  lab: TestLab,
+  node: TestNode,
+  release = newestDocker,
+  options = "",
+): Promise<void> {
   await shell(lab, node, `echo '${release.dirs().join(path.delimiter)}' > ${dockerPath}`);
-  await shell(lab, node, `${startDocker()}\ntar -C /var/lib/rootfs -c . | docker import - box`);
+  await shell(lab, node, `${startDocker(options)}\ntar -C /var/lib/rootfs -c . | docker import - box`);
 }
 
 /** Removes the Docker integration from a node and stops dockerd. */

@@ -24,12 +24,12 @@ export interface TestEngine {
   readonly add: (lab: TestLab, node: TestNode) => Promise<void>;
 }
 
-export function dockerForServices(release: DockerRelease): TestEngine {
+export function dockerForServices(release: DockerRelease, options = ""): TestEngine {
   return {
     program: "docker",
     version: versionOf(release),
     build: "DOCKER_BUILDKIT=0 docker build",
-    add: (lab, node) => addDocker(lab, node, release),
+    add: (lab, node) => addDocker(lab, node, release, options),
   };
 }
 
@@ -137,6 +137,11 @@ async function threeReplicas(
 async function privateImage(fixture: ClusterFixture, { program }: TestEngine): Promise<void> {
   const [one, two] = fixture.nodes;
   await withExample("shop", fixture, async ({ registry, weft }) => {
+    // The engine on the deploying node has an outdated copy, which must not be shipped.
+    const outdated = await registry.push("private:1", imageOf([[{ name: "outdated" }]]));
+    const login = `login -u ${registryCreds.user} -p ${registryCreds.password} ${registry.host}`;
+    for (const args of [login, `pull ${outdated}`, `logout ${registry.host}`])
+      await shell(fixture.lab, one, `${program} ${args}`);
     const built = imageOf([busyboxLayer(), [{ name: "data/" }, { name: "data/seed" }]]);
     const image = await registry.push("private:1", built);
     await one.client.createSecret({ Name: "key", Data: btoa("hush") });
@@ -176,7 +181,7 @@ async function garbageCollection(fixture: ClusterFixture, { program }: TestEngin
     const contents = new Map<string, string>();
     const push = async (content: string, repository = "gc") => {
       const image = imageOf([[{ name: content }]]);
-      contents.set(image.id, content);
+      for (const id of [image.id, image.digest]) contents.set(id, content); // containerd's ID is the manifest digest
       const tag = await registry.push(`${repository}:${content}`, image);
       return { tag, pinned: `${tag}@${image.digest}` };
     };

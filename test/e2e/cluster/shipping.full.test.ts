@@ -1,7 +1,15 @@
 import assert from "node:assert/strict";
 import { readdirSync, writeFileSync } from "node:fs";
 import { needsKernel } from "../../support/needs-kernel.ts";
-import { addDocker, addPodman, shell, startDocker, startPodmanApi, stopDocker } from "./engines.ts";
+import {
+  addDocker,
+  addPodman,
+  containerdStore,
+  shell,
+  startDocker,
+  startPodmanApi,
+  stopDocker,
+} from "./engines.ts";
 import { clusterTests } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -34,16 +42,15 @@ clusterTests()(
       shell(lab, one, `cd /var/lib/app && ${line} > ../log 2>&1 && cat ../log || { cat ../log >&2; false; }`);
     const deploy = (builder: string, version: string) =>
       inProject(`echo ${version} > version && WEFT_BUILDER=${builder} weft stack deploy app`);
-    const assertRuns = async (version: string) => {
+    const assertRuns = async (version: string, file = "/version") => {
       const tasks = (await one.client.tasks("app_web")).filter(({ State }) => State === "running");
       assert.equal(tasks.length, 3);
-      for (const { Name } of tasks)
-        assert.equal(await one.ok("service", "exec", Name, "cat", "/version"), version);
+      for (const { Name } of tasks) assert.equal(await one.ok("service", "exec", Name, "cat", file), version);
     };
 
     assert.match(await deploy("docker", "v1"), /uploaded 3 of 3 layers/);
     await assertRuns("v1");
-    assert.match(await deploy("docker", "v1"), /uploaded 0 of 3 layers.*1 service unchanged/s);
+    assert.match(await deploy("docker", "v1"), /^(?!.*upload).*1 service unchanged/s);
     assert.match(await deploy("docker", "v2"), /uploaded 1 of 3 layers.*app_web updated/s);
     await assertRuns("v2");
     await one.ok("service", "rollback", "app_web");
@@ -61,22 +68,39 @@ clusterTests()(
     assert.match(await deploy("podman", "v4"), /1 service unchanged/);
 
     await one.ok("service", "update", "--constraint-add", "node.role==worker", "app_web");
-    await shell(lab, one, `${stopDocker("TERM")}\n${startDocker("--feature containerd-snapshotter=true")}`);
+    await shell(lab, one, `${stopDocker("TERM")}\n${startDocker(containerdStore)}`);
     await inProject("tar -C ../rootfs -c . | docker import - box");
     await deploy("docker", "v5");
     await assertRuns("v5");
     await buildByHand("docker", "v6");
 
+    // The containerd store exports layers with their original compression.
+    const zstd = "--dest-compress --dest-compress-format zstd";
+    await inProject("echo zstd > base && tar -cf ../base.tar -C ../rootfs . -C ../app base");
+    await inProject(
+      `skopeo copy ${zstd} tarball:../base.tar oci-archive:../base.oci:docker.io/library/box:latest`,
+    );
+    assert.match(await inProject("skopeo inspect --raw oci-archive:../base.oci"), /tar\+zstd/);
+    await inProject("docker load -i ../base.oci");
+    await deploy("docker", "v7");
+    await assertRuns("zstd", "/base");
+
+    await inProject(
+      "echo v8 > version && tar -c -C ../rootfs . -C ../app version | weft image import - imported",
+    );
+    assert.doesNotMatch(await inProject("weft service update --image imported app_web"), /warning/);
+    await assertRuns("v8");
+
     // Without replicas, the second node can only get these images because it is a manager.
     const deployIdle = (version: string) =>
       inProject(`echo ${version} > version && weft stack deploy -c idle.yaml idle`);
     const layersOn = (node: typeof one) => readdirSync(`/proc/${node.pid}/root${layers}`).sort();
-    await deployIdle("v7");
+    await deployIdle("v9");
     assert.notDeepEqual(layersOn(two), layersOn(one));
     await one.ok("node", "promote", two.name);
     const hasAll = `[ $(ls ${layers} | wc -l) = ${layersOn(one).length} ]`;
     await shell(lab, two, `timeout 120 sh -c 'until ${hasAll}; do sleep 0.2; done'`);
-    assert.doesNotMatch(await deployIdle("v8"), /cannot copy/);
+    assert.doesNotMatch(await deployIdle("v10"), /cannot copy/);
     assert.deepEqual(layersOn(two), layersOn(one));
   },
 );

@@ -6,6 +6,8 @@ import {
   ImageLoad,
   ImagePull,
   ImageRemoval,
+  ImageSource,
+  LocalImage,
   PullProgress,
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
@@ -104,5 +106,14 @@ export const imageRoutes: readonly AnyRoute[] = [
       "Opens a stream that uploads an image to the managers, so that services can use it without a registry.",
     response: { kind: "upgrade", isRaw: true },
     run: ({ shipping }) => shipping.uploadImage(),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/cluster/images/source",
+    operation: "imageSource",
+    summary: "Decides whether services should use a client's local image or the registry's. Changes nothing.",
+    body: LocalImage,
+    response: { kind: "json", status: 200, schema: ImageSource },
+    run: ({ shipping }, { body }) => shipping.imageSource(body),
   }),
 ];

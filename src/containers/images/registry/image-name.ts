@@ -19,6 +19,13 @@ const hubAliases = ["index.docker.io", "registry-1.docker.io"];
 /** The reserved registry name of images that are shipped through the managers. It is never contacted. */
 export const shippedRegistry = "weft.local";
 
+/** Prefix of the constraint that keeps a shipped image on nodes that can run it. */
+export const architectureConstraint = "node.platform.arch == ";
+
+/** Docker doesn't download a layer again while another image has it unpacked. */
+export const incompleteImageAdvice =
+  "remove it and the images that share its layers, then pull or build it again";
+
 const registryPattern = /^([a-z0-9][a-z0-9.-]*|\[[0-9a-f:]+\])(:\d{1,5})?$/i;
 const componentPattern = /^[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*$/;
 const maxNameLength = 255;
@@ -57,6 +64,15 @@ export function registryOf(text: string): string {
 /** Returns the name that Docker uses for a registry's credentials. */
 export function serverAddress(registry: string): string {
   return registry === hub ? "https://index.docker.io/v1/" : registry;
+}
+
+/**
+ * Whether a registry's error means that a tag doesn't exist. skopeo and Docker report that only as text. Docker Hub
+ * denies access to unknown repositories, which is conclusive only for official images, since those are never private.
+ */
+export function isMissingTag({ registry, repository }: ImageName, reason: string): boolean {
+  const isOfficial = registry === hub && repository.startsWith("library/");
+  return /manifest unknown|name unknown/i.test(reason) || (isOfficial && /resource is denied/.test(reason));
 }
 
 /** Pins an image by ID for a service spec, as in `weft.local/app:latest@sha256:…`. Throws INVALID_NAME. */

@@ -2,11 +2,14 @@
 
 export { getFromHelper, helperNamePattern, runHelper, tokenUsername } from "./credential-helper.ts";
 export {
+  architectureConstraint,
   canonicalName,
   engineImageName,
   fullName,
   hub,
   type ImageName,
+  incompleteImageAdvice,
+  isMissingTag,
   parseImageName,
   registryOf,
   serverAddress,
