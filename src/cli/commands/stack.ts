@@ -11,6 +11,7 @@ import { discoverySocketPath, isDockerSocket, isWeftError, stackLabel } from "..
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
+import { mountNotes } from "../deploy/mount-notes.ts";
 import { withReplicaCounts } from "../deploy/replica-counts.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, registryAccess } from "../options/registry-options.ts";
@@ -282,7 +283,10 @@ async function printChanges(
 ): Promise<void> {
   await context.print(
     changes
-      .map((change) => `${change.Kind} ${change.Name} ${describe(change)}${placementOf(change)}\n`)
+      .map(
+        (change) =>
+          `${change.Kind} ${change.Name} ${describe(change)}${placementOf(change)}\n${mountNotes(change)}`,
+      )
       .join(""),
   );
   await printWarnings(context, changes, locations);

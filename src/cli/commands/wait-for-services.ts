@@ -25,6 +25,8 @@ export interface PendingChange {
   readonly version: number;
   /** If set, only the service's problems are reported, and not its warnings. */
   readonly isUnchanged?: boolean;
+  /** A possible cause to mention if a task fails. */
+  readonly hint?: string | undefined;
 }
 
 /** The current state of a rollout. If it failed, the logs of `task` may explain why. */
@@ -65,12 +67,22 @@ export async function waitForServices(
       ]),
     );
     if (outcome?.state !== "failed") return;
-    if (outcome.task !== undefined) await printLastLogLines(context, outcome.task);
-    throw new ExitError(1, outcome.message);
+    throw new ExitError(1, await explainFailure(context, outcome, changes[at]));
   }
 }
 
-export async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<void> {
+/** Prints the failed task's last log lines, and returns the error message. */
+export async function explainFailure(
+  context: CliContext,
+  { message, task }: Extract<RolloutState, { state: "failed" }>,
+  change: PendingChange | undefined,
+): Promise<string> {
+  if (task === undefined) return message;
+  await printLastLogLines(context, task);
+  return change?.hint === undefined ? message : `${message}. ${change.hint}`;
+}
+
+async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<void> {
   const lines: string[] = [];
   try {
     for await (const { Text } of client.serviceLogs(task, { tail: logLines }))

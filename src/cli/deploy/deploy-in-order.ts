@@ -3,9 +3,9 @@
 import type { Service, ServiceSpecInput, StackChange, StackSpecInput, Task } from "../../api/index.ts";
 import { shippedIdOf } from "../../containers/images/registry/index.ts";
 import {
+  explainFailure,
   follow,
   type PendingChange,
-  printLastLogLines,
   progressOf,
   type RolloutState,
   rolloutState,
@@ -15,6 +15,7 @@ import {
 import type { Dependency } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
+import { readOnlyHint } from "./mount-notes.ts";
 
 export interface Deployment {
   readonly stack: StackSpecInput;
@@ -101,8 +102,7 @@ async function waitForDependency(
         const outcome = conditionState(dependency.condition, service, tasks, awaited[at]?.version ?? 0);
         if (outcome.state === "failed" && dependency.isRequired) {
           await showProgress?.(service, tasks, "failed");
-          if (outcome.task !== undefined) await printLastLogLines(context, outcome.task);
-          await context.printError(outcome.message);
+          await context.printError(await explainFailure(context, outcome, awaited[at]));
           const skipped = [...new Set(unmet.map((one) => one.service))].join(", ");
           throw new ExitError(
             1,
@@ -154,9 +154,11 @@ function findChange(
 }
 
 function rolloutsOf(changes: readonly StackChange[]): readonly PendingChange[] {
-  return changes.flatMap(({ Name, Version, Action }) =>
-    Version === undefined ? [] : { name: Name, version: Version, isUnchanged: Action === "unchanged" },
-  );
+  return changes.flatMap((change) => {
+    const { Name, Version, Action } = change;
+    if (Version === undefined) return [];
+    return { name: Name, version: Version, isUnchanged: Action === "unchanged", hint: readOnlyHint(change) };
+  });
 }
 
 /** Sorts services so that each comes after its dependencies, whose images its Dockerfile may build on. */

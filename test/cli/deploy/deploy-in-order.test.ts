@@ -49,6 +49,7 @@ async function deploy(flags: string, broken = "", planned: Partial<StackChange> 
           Spec: { ...sampleWebService.Spec, Name },
           Converged: count > 0 && Name !== broken,
           Problems,
+          FailedTask: Problems.length > 0 ? `${Name}.1` : undefined,
         };
       },
     },
@@ -86,6 +87,29 @@ test("a failed migration leaves the services that depend on it untouched", async
   const { status, events, stderr } = await deploy("-q", "s_migrate");
   assert.deepEqual([status, events], [1, untilMigration]);
   assert.match(stderr, /exited with code 3.*stopped before changing s_web, s_proxy/s);
+});
+
+test("says what relative mounts became, and mentions read-only uploads if a task fails", async () => {
+  const mount = { Service: "", IsNew: true, IsEmpty: false, HidesFiles: false };
+  const Mounts = [
+    { ...mount, Path: "conf", Target: "/etc/app" },
+    { ...mount, Path: "data", Target: "/data", Volume: "s_data", IsEmpty: true },
+    { ...mount, Path: "old", Target: "/old", Volume: "s_old", IsNew: false },
+    { ...mount, Path: "seed", Target: "/seed", Volume: "s_seed", IsNew: false, HidesFiles: true },
+  ];
+  for (const broken of ["s_migrate", "s_proxy"]) {
+    const { stdout, stderr } = await deploy("-q", broken, { Mounts });
+    assert.deepEqual(stdout.split("\n").slice(0, 4), [
+      "service s_db updated",
+      "  uploaded read-only: ./conf",
+      "  ./data is the new, empty volume s_data",
+      "  ./seed is the existing volume s_seed, so your local files are not uploaded",
+    ]);
+    assert.match(
+      stderr,
+      /code 3.*uploaded files are read-only: \/etc\/app \(\.\/conf\)\. If it writes there/,
+    );
+  }
 });
 
 test("a failed dependency in the short syntax fails the command but holds nothing back", async () => {
