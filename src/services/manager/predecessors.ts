@@ -53,7 +53,7 @@ export function whyMountIsUnsafe(
   const conflict = `${nameOf(data)} has ${what} for ./${Path} in ${data.path} on ${data.hostname}.${upload}`;
   return data.isFile
     ? `${conflict} To use that file, copy it to ./${Path}. If the service changes it, mount ${data.path} instead and add the constraint node.hostname==${data.hostname}`
-    : `${conflict} To start empty, run weft volume create ${Volume}. ${howToImport(facts, data, Volume)}`;
+    : `${conflict} ${choicesFor(facts, data, Volume)}`;
 }
 
 /**
@@ -80,7 +80,7 @@ export function whyServiceIsUnsafe(
     const { Source } = mount;
     if (Source === "" || Source === volume || Source.includes("{{") || isInUse(Source)) return [];
     if (copiesOf(facts, Source).length > 0) return whyOutdated(facts, data, Source) ?? [];
-    return `${conflict}. To start empty, run weft volume create ${Source}. ${howToImport(facts, data, Source)}`;
+    return `${conflict}. ${choicesFor(facts, data, Source)}`;
   });
 }
 
@@ -97,6 +97,10 @@ function whyUnchecked({ reader, data, responses }: MountFacts, path: string): st
   );
   if (silent === undefined) return undefined;
   return `cannot check whether node ${silent.hostname} has data for ./${path}. Retry when the node and its engine respond, or skip it with weft node drain ${silent.hostname}`;
+}
+
+function choicesFor(facts: MountFacts, data: Predecessor, volume: string): string {
+  return `The service would start without it (if you want that, run weft volume create ${volume}). ${howToImport(facts, data, volume)}`;
 }
 
 /** Ends with the command, so that it is easy to copy. */
