@@ -101,7 +101,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/packaging/workflow.full.test.ts",
     "test/docs/quick-start.full.test.ts",
     "test/docs/guides.full.test.ts",
-    "test/docs/migrate-from-swarm.full.test.ts",
+    "test/docs/migrate-from-compose.full.test.ts",
     "test/cli/ui/page/appearance.full.test.ts",
   ],
   /** A second pass over tests from other groups, which CI runs with WEFT_FAST_PATH=1. */

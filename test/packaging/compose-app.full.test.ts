@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { cpSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { archiveOf, type CraftedImage } from "../containers/images/crafted-image.ts";
+import { dockerArchiveOf } from "../containers/images/crafted-image.ts";
 import { until } from "../e2e/until.ts";
 import { repositoryDir } from "../support/fixture-file.ts";
-import { debianImage, postgresImage } from "../support/peers/debian-images.ts";
+import { postgresImage, pythonImage } from "../support/peers/debian-images.ts";
 import { newestDockerClient } from "../support/peers/docker-releases.ts";
 import { withDockerd } from "../support/peers/dockerd.ts";
 import { type Laptop, withLaptop } from "./laptop.ts";
@@ -34,22 +34,12 @@ async function setUp({ dir, run }: Laptop, dockerSocket: string): Promise<void> 
   writeFileSync(join(dir, "password"), "secret\n");
   symlinkSync(newestDockerClient(), join(dir, "bin/docker"));
   await run(`docker context create test --docker host=unix://${dockerSocket} && docker context use test`);
-  const images = {
-    postgres: postgresImage(),
-    "python-psycopg2": debianImage(["python3", "python3-psycopg2", "python3-redis"], [], {}),
-  };
+  const images = { postgres: postgresImage(), "python-psycopg2": pythonImage() };
   for (const [name, image] of Object.entries(images)) {
     writeFileSync(join(dir, "image.tar"), dockerArchiveOf(name, image));
     await run("docker load -i image.tar");
   }
   for (const args of ["root@a --init", "root@b", "root@c"]) await run(`weft node add ${args}`);
-}
-
-function dockerArchiveOf(name: string, image: CraftedImage): Buffer {
-  const pathOf = ({ digest }: { readonly digest: string }) => `blobs/${digest.replace(":", "/")}`;
-  const { config, layers } = JSON.parse(String(image.blobs.get(image.digest)));
-  const manifest = { Config: pathOf(config), RepoTags: [`${name}:latest`], Layers: layers.map(pathOf) };
-  return archiveOf(image, [{ name: "manifest.json", content: JSON.stringify([manifest]) }]);
 }
 
 const sql = ({ run }: Laptop, statement: string) => run(`weft service run notes_worker sql "${statement}"`);

@@ -137,3 +137,11 @@ export function archiveOf({ digest, blobs }: CraftedImage, extra: readonly TarEn
     ...extra,
   ]);
 }
+
+/** Returns an archive that `docker load` tags as `NAME:latest`. */
+export function dockerArchiveOf(name: string, image: CraftedImage): Buffer {
+  const pathOf = ({ digest }: { readonly digest: string }) => `blobs/${digest.replace(":", "/")}`;
+  const { config, layers } = JSON.parse(String(image.blobs.get(image.digest)));
+  const manifest = { Config: pathOf(config), RepoTags: [`${name}:latest`], Layers: layers.map(pathOf) };
+  return archiveOf(image, [{ name: "manifest.json", content: JSON.stringify([manifest]) }]);
+}

@@ -84,6 +84,7 @@ export const etcdImage = () => debianImage(["etcd-server", "etcd-client"], [], {
 const startPostgres = `#!/bin/sh -e
 [ "$1" = postgres ] || exec "$@"
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
+  [ -z "$POSTGRES_PASSWORD" ] || echo "$POSTGRES_PASSWORD" > "\${POSTGRES_PASSWORD_FILE:=/tmp/password}"
   initdb --no-sync --pwfile "$POSTGRES_PASSWORD_FILE" --auth-local trust --auth-host scram-sha-256
   echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
 fi
@@ -107,6 +108,8 @@ export const postgresImage = () =>
       Volumes: { "/var/lib/postgresql/data": {} },
     },
   );
+
+export const pythonImage = () => debianImage(["python3", "python3-psycopg2", "python3-redis"], [], {});
 
 /** Builds the equivalent of the Dockerfile in examples/shop/app. */
 export const shopImage = (version: number) =>
