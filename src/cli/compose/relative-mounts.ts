@@ -10,7 +10,7 @@
 // plain read-only uploads (services/manager/relative-mounts.ts).
 
 import { createHash } from "node:crypto";
-import { basename, join } from "node:path";
+import { basename, join, posix } from "node:path";
 import {
   bundleLabel,
   type FileBundle,
@@ -60,6 +60,8 @@ export function resolveRelativeMounts(
   file: ComposeValue,
   { stack, isRemote }: StackContext,
 ): ResolvedMounts {
+  const mountsIn = ({ Container }: ServiceSpecInput) =>
+    (Container?.Command?.Mounts ?? []).filter((mount, _, own) => !(isRemote && isRedundant(mount, own)));
   const all = specs.flatMap(mountsIn);
   const sources = sourcesOf(stack, all);
   const configs = new Map<string, SecretCreate>();
@@ -113,8 +115,15 @@ export function resolveRelativeMounts(
   return { services, configs: [...configs.values()], relativeMounts };
 }
 
-function mountsIn({ Container }: ServiceSpecInput): readonly MountInput[] {
-  return Container?.Command?.Mounts ?? [];
+/** Whether the enclosing mount already shows the same files, as ./certs:/ssl does for ./certs/live:/ssl/live. */
+function isRedundant(mount: MountInput, own: readonly MountInput[]): boolean {
+  const [outer] = own
+    .filter(({ Target }) => Target !== mount.Target && mount.Target.startsWith(posix.join(Target, "/")))
+    .toSorted((a, b) => b.Target.length - a.Target.length);
+  const [inside, around] = [mount, outer].map((one) => parseProjectPath(one?.Source ?? ""));
+  if (outer === undefined || inside === undefined || around === undefined) return false;
+  const shown = posix.join(around.path, posix.relative(outer.Target, mount.Target));
+  return shown === inside.path && !outer.ReadOnly === !mount.ReadOnly;
 }
 
 /** Reads each relative source once. The keys are the mounts' sources. */
@@ -195,7 +204,7 @@ function checkOverlap(service: ComposeValue | undefined, source: Source, sources
     service
       ?.get("volumes")
       ?.reject(
-        `./${source.path} and ./${volume.path} overlap, but would no longer share their files. Mount only one of them, or use absolute paths on a node and add a node.hostname constraint`,
+        `./${source.path} and ./${volume.path} overlap, but would no longer share their files. Mount only the outer one, or use absolute paths on a node and add a node.hostname constraint`,
       );
 }
 

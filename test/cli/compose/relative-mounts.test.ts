@@ -99,6 +99,10 @@ for (const [web, other, outcome] of [
   ["./state/traefik/acme.json:/a", "", /changes acme.json\. Put it in a named volume/],
   ["./conf:/a:ro", "./conf/new:/a", /^stdin:2: .*\.\/conf and \.\/conf\/new overlap/],
   ["./missing/db:/a", "./missing:/a", /overlap/],
+  ["./missing/db:/a/db, ./missing:/a", "", /^volume$/],
+  ["./missing/db:/a/other, ./missing:/a", "", /overlap/],
+  ["./missing/db:/a/db:ro, ./missing:/a", "", /overlap/],
+  ["./missing/db/x:/a/db/x, /srv:/a/db, ./missing:/a", "", /overlap/],
 ] as const)
   test(`from a laptop, ${web}${other && ` next to ${other}`} gives ${outcome}`, async (t) => {
     const { service, errors, RelativeMounts } = await read(
