@@ -48,9 +48,12 @@ export async function readComposeFiles(
   const { isRemote = false } = environment;
   const isParsed = diagnostics.length === 0;
   const builds = isParsed ? buildsOf(file, { stack: name, variables }) : new Map<string, Build>();
-  const dependencies = isParsed ? dependenciesOf(name, new Map(file.get("services")?.entries())) : [];
+  const services = new Map(isParsed ? file.get("services")?.entries() : []);
+  const dependencies = dependenciesOf(name, services);
+  // Swarm rejects the long syntax.
+  const mayBeForSwarm = [...services.values()].every((one) => one.get("depends_on")?.form !== "mapping");
   const spec = isParsed
-    ? stackOf(file, { stack: name, variables, declare, isRemote }, dependencies)
+    ? stackOf(file, { stack: name, variables, declare, isRemote, mayBeForSwarm }, dependencies)
     : { Services: [] };
   const [warnings, errors] = [
     formatDiagnostics(diagnostics, "warning"),

@@ -38,6 +38,8 @@ export interface StackContext {
   readonly variables: Variables;
   /** Whether the daemon is on a remote host, which can't see local paths. */
   readonly isRemote: boolean;
+  /** False if Swarm would reject the file. */
+  readonly mayBeForSwarm: boolean;
   /** Records the source location of a stack resource, such as `network shop_back`. */
   readonly declare: (resource: string, value: ComposeValue) => void;
 }

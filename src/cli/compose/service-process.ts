@@ -72,8 +72,7 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
 }
 
 /** Sorts the variables so that reordering them in the file doesn't trigger a rolling update. */
-function environmentOf(service: ComposeValue, { variables }: StackContext): string[] {
-  const mayBeForSwarm = service.get("depends_on")?.form !== "mapping"; // Swarm rejects the long syntax
+function environmentOf(service: ComposeValue, { variables, mayBeForSwarm }: StackContext): string[] {
   const inFiles = Object.entries(readEnvFiles(service.get("env_file"), variables, mayBeForSwarm));
   return [...new Map([...inFiles, ...(service.get("environment")?.pairs() ?? [])])]
     .flatMap(([name, value = variableIn(variables, name)]) => (value === undefined ? [] : `${name}=${value}`))

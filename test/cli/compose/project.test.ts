@@ -414,9 +414,13 @@ test("allows hundreds of YAML aliases but rejects a billion laughs attack", asyn
   );
 });
 
-test("doesn't compare an env_file with Swarm's reading if Swarm would reject the service", async () => {
+test("doesn't compare an env_file with Swarm's reading if Swarm would reject the file", async () => {
   const diagnosticsWith = async (line: string) =>
     (await read({ "a.yml": web(`env_file: a.env\n    ${line}`), "a.env": 'A="b"' })).diagnostics;
   assert.match(await diagnosticsWith(""), /unlike Swarm/);
   assert.equal(await diagnosticsWith("depends_on: { db: { required: false } }"), "");
+  assert.equal(
+    await diagnosticsWith("\n  job: { image: a, depends_on: { web: { condition: service_started } } }"),
+    "",
+  );
 });
