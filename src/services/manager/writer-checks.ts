@@ -123,7 +123,11 @@ function ownSharing(spec: ServiceSpec, { Source }: Mount): readonly Sharing[] {
   return [...(hasReplicas ? ["replicas" as const] : []), ...(overlaps ? ["start-first" as const] : [])];
 }
 
-function dangerOf(sharing: Sharing, { name }: Pick<WrittenStorage, "name">, twin?: OtherWriter): string {
+function dangerOf(
+  sharing: Sharing,
+  { name }: Pick<WrittenStorage, "name">,
+  twin?: Pick<OtherWriter, "description">,
+): string {
   switch (sharing) {
     case "replicas":
       return `several replicas would write to ${name}. Any on the same node could corrupt its data, and each other node would have a separate copy`;
@@ -139,15 +143,29 @@ export function sharingNotices(reader: StoreReader, service: ServiceRecord): rea
   const { Name, Container } = service.spec;
   return Container.Command.Mounts.filter(mayPersistWrites).flatMap((mount) => {
     const name = sharingKey(service, mount);
-    const stated = [...ownSharing(service.spec, mount), "services"];
+    const twin = serviceTable.list(reader).find((other) => isTwin(service, other, name));
+    const stated = [...ownSharing(service.spec, mount), ...(twin ? ["services"] : [])];
     // volumeNotices() covers the replicas of a local volume, even if they have the opt-in.
     const isPerNode = localVolumes(service, 1).some((one) => one.name === name && one.isPerNode);
     // Each node's own directory is what a global service is for.
     const isCovered = isPerNode || (isGlobal(service.spec) && mount.Type === "bind");
     return (sharingTable.get(reader, name) ?? [])
       .filter((sharing) => stated.includes(sharing) && !(sharing === "replicas" && isCovered))
-      .map((sharing) => `service ${Name}: ${dangerOf(sharing, { name })}`);
+      .map(
+        (sharing) =>
+          `service ${Name}: ${dangerOf(sharing, { name }, { description: `service ${twin?.spec.Name}` })}`,
+      );
   });
+}
+
+/** Whether another service runs the same program on the storage with this sharing key. */
+function isTwin(service: ServiceRecord, other: ServiceRecord, key: string): boolean {
+  const { Command } = other.spec.Container;
+  return (
+    other.id !== service.id &&
+    Command.Mounts.some((mount) => mayPersistWrites(mount) && sharingKey(other, mount) === key) &&
+    deepEqual(programOf(Command), programOf(service.spec.Container.Command))
+  );
 }
 
 /** Whether a service has already been writing to the storage, rather than adopting it now. */

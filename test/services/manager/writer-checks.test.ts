@@ -253,7 +253,8 @@ test("warns about stated sharing, and tells the nodes to allow it", async () => 
     [{ Mode: "global" }, {}, replicas, "tasks"],
     [{ Mode: "global", ...onHostPath }, {}, /^$/, "tasks"],
     [startFirst, {}, /with start-first/, "tasks"],
-    [{}, { twin: {} }, /same image and command/, "tasks"],
+    [{}, { twin: {} }, /service app_twin writes to \S+ with the same image and command/, "tasks"],
+    [{}, { web, twin: web }, /^$/, "tasks"],
     [{ ...startFirst, ...optIn }, {}, /^$/, "anyone"],
     [{ ...startFirst, Mounts: [{ ...owned(), ReadOnly: true }] }, {}, /^$/, undefined],
   ] as const) {
