@@ -30,8 +30,25 @@ function describePlacement(reader: StoreReader, service: ServiceRecord): string 
   });
   return Array.from(
     groupBy(pins, ({ where }) => where),
-    ([where, same]) => `${where} ${[...new Set(same.map(({ what }) => what))].join(" and ")}`,
+    ([where, same]) => `${where} ${listPins(same.map(({ what }) => what))}`,
   ).join("; ");
+}
+
+/** A volume or directory that ties a service to a node. */
+interface Pin {
+  readonly kind: "volume" | "directory";
+  readonly name: string;
+  /** Such as `existing`. */
+  readonly state?: string;
+}
+
+/** Names each state once, as in `volumes a, b (new) and volume c (existing)`. */
+function listPins(pins: readonly Pin[]): string {
+  const groups = groupBy(pins, ({ state }) => (state === undefined ? "" : ` (${state})`));
+  return Array.from(groups, ([suffix, same]) => {
+    const names = [...new Set(same.map(({ name }) => name))];
+    return `${same[0]?.kind}${names.length > 1 ? "s" : ""} ${names.join(", ")}${suffix}`;
+  }).join(" and ");
 }
 
 function describePins(
@@ -39,22 +56,23 @@ function describePins(
   service: ServiceRecord,
   slot: number,
   isNodeKnown: boolean,
-): readonly string[] {
+): readonly Pin[] {
   const project = projectOf(service.spec);
   const locations = locateVolumes(reader, service, slot).filter(({ evidence }) => evidence !== "empty");
-  return localVolumes(service, slot).flatMap(({ name, isPerNode }) => {
-    if (name === project?.Volume) return `directory ${project.Dir}`;
+  return localVolumes(service, slot).flatMap(({ name, isPerNode }): Pin | [] => {
+    if (name === project?.Volume) return { kind: "directory", name: project.Dir };
+    const volume = (state: string): Pin => ({ kind: "volume", name, state });
     const copy = locations.find((one) => one.name === name);
     if (copy?.evidence === "network") return [];
-    if (isPerNode) return `volume ${name} (one copy per node)`;
+    if (isPerNode) return volume("one copy per node");
     if (copy !== undefined)
-      return `volume ${name} (existing${isNodeKnown ? "" : ` on ${nodeNames(reader, copy)}`})`;
+      return volume(isNodeKnown ? "existing" : `existing on ${nodeNames(reader, copy)}`);
     // A new volume pins its readers only if something writes to it.
     const written = serviceTable
       .list(reader)
       .flatMap(writtenStorage)
       .find((one) => one.name === name);
     if (written === undefined) return [];
-    return `volume ${name} (${written.source === name ? "starts empty" : `backed by ${written.source}`})`;
+    return volume(written.source === name ? "new and empty" : `backed by ${written.source}`);
   });
 }

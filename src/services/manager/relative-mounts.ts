@@ -97,7 +97,15 @@ export function resolveMounts(
     if (problem !== undefined && !rejected.has(Volume)) reject(Service, problem); // once for all who share it
     if (problem !== undefined) rejected.add(Volume);
 
-    const substitute = { Service, Target, Path, IsNew, IsEmpty: false, HidesFiles: false };
+    const isAccepted = !rejected.has(Volume);
+    const substitute = {
+      Service,
+      Target,
+      Path,
+      IsNew: IsNew && isAccepted,
+      IsEmpty: false,
+      HidesFiles: false,
+    };
     if (exists) substitutes.push({ ...substitute, Volume, HidesFiles: chosen === undefined });
     else if (chosen?.Type === "volume") substitutes.push({ ...substitute, Volume, IsEmpty: true });
     else if (chosen === undefined && !mount.ReadOnly) substitutes.push(substitute);

@@ -34,17 +34,22 @@ const cases: Readonly<
   Record<string, readonly [ServiceSpec[], Claim["content"] | undefined, string | undefined]>
 > = {
   "existing data": [[db()], "data", "on host2, pinned by volume data (existing)"],
-  "a new volume": [[db()], undefined, `${anywhere} (starts empty)`],
-  "an empty volume": [[db()], "empty", `${anywhere} (starts empty)`],
+  "a new volume": [[db()], undefined, `${anywhere} (new and empty)`],
+  "an empty volume": [[db()], "empty", `${anywhere} (new and empty)`],
   "a constraint": [
     [db({ Constraints: ["node.hostname==host3"] })],
     undefined,
-    "on host3, pinned by volume data (starts empty)",
+    "on host3, pinned by volume data (new and empty)",
   ],
   "two volumes": [
     [db({}, volume(), volume("logs"))],
     "data",
-    "on host2, pinned by volume data (existing) and volume logs (starts empty)",
+    "on host2, pinned by volume data (existing) and volume logs (new and empty)",
+  ],
+  "two new volumes": [
+    [db({}, volume(), volume("logs"))],
+    undefined,
+    "on any eligible node, then pinned by volumes data, logs (new and empty)",
   ],
   "a project directory": [[db({}, project)], undefined, "on host3, pinned by directory /app"],
   "a volume for a host directory": [[db({}, device)], undefined, `${anywhere} (backed by /srv/data)`],
@@ -53,7 +58,7 @@ const cases: Readonly<
   "a reader next to a writer": [
     [db({}, readOnly), specWith("writer", [volume()])],
     undefined,
-    `${anywhere} (starts empty)`,
+    `${anywhere} (new and empty)`,
   ],
   "a reader alone": [[db({}, readOnly)], undefined, undefined],
   "a network volume": [[db({}, nfs)], undefined, undefined],
