@@ -21,6 +21,7 @@ const Layers = z.array(Sha256Digest).max(256);
 const Config = z.object({
   os: z.literal("linux"),
   architecture: z.string().regex(/^\w{1,16}$/),
+  created: z.string().catch(""),
   rootfs: z.object({ diff_ids: Layers }),
 });
 
@@ -30,6 +31,8 @@ export interface ShippedImage {
   readonly id: string;
   readonly config: Buffer;
   readonly architecture: string;
+  /** When it was built, in milliseconds since the epoch, or 0. */
+  readonly created: number;
   /** Digests of the uncompressed layers, base layer first. A layer can appear more than once. */
   readonly layers: readonly string[];
 }
@@ -39,7 +42,8 @@ export function shippedImageOf(config: Buffer): ShippedImage {
   const { data } = Config.safeParse(JSON.parse(config.toString()));
   if (data === undefined) throw new WeftError("IMAGE_UNAVAILABLE", "not a valid Linux image");
   const id = `sha256:${createHash("sha256").update(config).digest("hex")}`;
-  return { id, config, architecture: data.architecture, layers: data.rootfs.diff_ids };
+  const created = Date.parse(data.created) || 0;
+  return { id, config, architecture: data.architecture, created, layers: data.rootfs.diff_ids };
 }
 
 /** Streams a layer as gzip. `missing` lists all layers that will be sent, for progress reporting. */

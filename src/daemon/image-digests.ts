@@ -9,9 +9,9 @@ const registryTimeoutMs = 10_000;
 
 /** Returns the functions that resolve image names. They reach registries through Docker if it is an engine. */
 export function imageDigests(
-  images: Pick<Images, "isOnlyInDocker" | "localImage" | "digestOf">,
+  images: Pick<Images, "builtInDocker" | "localImage" | "digestOf">,
   engines: Pick<HostEngines, "docker">,
-  shipped: Pick<ShippedImages, "add">,
+  shipped: Pick<ShippedImages, "add" | "find">,
   helpers: NodeHelpers = {},
 ): { readonly digestOf: DigestOf } & Pick<ShippingOperations, "imageSource"> {
   async function askRegistry(image: string, login: AuthConfig | undefined): Promise<string> {
@@ -48,19 +48,35 @@ export function imageDigests(
       ? { Ship: true, InRegistry: false, Warnings: [] }
       : chooseSource(local, await lookUp(local.Name, local.AuthConfig));
 
-  const digestOf: DigestOf = async (Name, AuthConfig, isDryRun) => {
+  const digestOf: DigestOf = async (Name, AuthConfig, { isDryRun, currentId } = {}) => {
     const local = images.localImage(Name);
     const source = local && (await sourceOf({ Name, AuthConfig, Id: local.id, Origin: "local" }));
-    if (local !== undefined && source?.Ship === true)
+    const builtAt = await images.builtInDocker(Name);
+    const load = `run docker save ${Name} | weft image load on this node, and deploy again`;
+    if (local !== undefined && source?.Ship === true) {
+      // A loaded copy stays in the store, while newer builds of its name may take other paths.
+      if (local.created < (builtAt ?? 0))
+        throw outdated(Name, `the one in its Docker. To ship that, ${load}`);
+      if (currentId !== undefined && local.created < (shipped.find(currentId)?.created ?? 0))
+        throw outdated(
+          Name,
+          "the one that the service runs. Deploy from a machine that has the newer image, or give the older one another tag to deploy it",
+        );
       return { ...local, warnings: [...source.Warnings, ...(isDryRun ? [] : await shipped.add(local))] };
-    if (await images.isOnlyInDocker(Name))
+    }
+    if (builtAt !== undefined)
       throw new WeftError(
         "IMAGE_UNAVAILABLE",
-        `only this node's Docker has the image. To ship it to all nodes, run docker save ${Name} | weft image load on this node, and deploy again`,
+        `only this node's Docker has the image. To ship it to all nodes, ${load}`,
       );
     const tag = await lookUp(Name, AuthConfig);
     if (tag.kind === "found") return tag.digest;
     throw new WeftError("IMAGE_UNAVAILABLE", tag.reason);
   };
   return { digestOf, imageSource: sourceOf };
+}
+
+function outdated(image: string, other: string): WeftError {
+  const message = `the image ${image} that was loaded into this manager is older than ${other}`;
+  return new WeftError("IMAGE_UNAVAILABLE", message, { details: { isOutdated: true } });
 }

@@ -319,9 +319,10 @@ export class HostServices implements ServiceOperations {
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Resolve each image once, so that services sharing it get the same digest even during a push.
     const digests = new Map<string, ReturnType<DigestOf>>();
-    const digestOf: DigestOf = (image, login) => {
-      const digest = digests.get(image) ?? this.#digestOf(image, login, stack.DryRun);
-      digests.set(image, digest);
+    const digestOf: DigestOf = (image, login, options) => {
+      const key = `${image} ${options?.currentId}`;
+      const digest = digests.get(key) ?? this.#digestOf(image, login, { ...options, isDryRun: stack.DryRun });
+      digests.set(key, digest);
       return digest;
     };
     const pinned = await Promise.all(

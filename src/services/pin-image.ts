@@ -1,16 +1,22 @@
 import type { AuthConfig, RegistryAccess, ServiceSpec, ShippedImage } from "../api/index.ts";
-import { architectureConstraint, parseImageName, shippedReference } from "../containers/images/index.ts";
-import { messageOf } from "../core/index.ts";
+import {
+  architectureConstraint,
+  parseImageName,
+  shippedIdOf,
+  shippedReference,
+} from "../containers/images/index.ts";
+import { isWeftError, messageOf } from "../core/index.ts";
 import { loginFor } from "./manager/service-secrets.ts";
 
 /**
  * Resolves an image's digest from its registry, or ships the image if it was loaded into this manager's store.
- * Throws on failure.
+ * `currentId` is the shipped image that it would replace. Throws on failure, with `details.isOutdated` if the loaded
+ * image has been superseded.
  */
 export type DigestOf = (
   image: string,
   login: AuthConfig | undefined,
-  isDryRun?: boolean,
+  options?: { readonly isDryRun?: boolean | undefined; readonly currentId?: string | undefined },
 ) => Promise<string | (ShippedImage & { readonly warnings: readonly string[] })>;
 
 export interface PinnedSpec {
@@ -20,7 +26,8 @@ export interface PinnedSpec {
 
 /**
  * Pins a service's image to a digest, so that all nodes run the same image even if the tag moves. If the
- * registry lookup fails, keeps the digest from the `previous` spec, if any. Throws INVALID_NAME.
+ * registry lookup fails, keeps the digest from the `previous` spec, if any. Throws INVALID_NAME and
+ * IMAGE_UNAVAILABLE.
  */
 export async function pinImage(
   spec: ServiceSpec,
@@ -41,7 +48,9 @@ export async function pinImage(
   });
   if (isSame && Resolve === "changed") return { spec: withImage(prior), warnings: [] };
   try {
-    const found = await digestOf(Image, loginFor(spec.Container, AuthConfigs));
+    const found = await digestOf(Image, loginFor(spec.Container, AuthConfigs), {
+      currentId: shippedIdOf(prior),
+    });
     if (typeof found === "string") return { spec: withImage(`${tagged}@${found}`), warnings: [] };
     const Constraints = [...new Set(spec.Constraints).add(architectureConstraint + found.architecture)];
     return {
@@ -49,6 +58,7 @@ export async function pinImage(
       warnings: found.warnings,
     };
   } catch (error) {
+    if (isWeftError(error) && error.details.isOutdated === true) throw error;
     const keepsDigest = isSame && prior !== Image;
     const outcome = keepsDigest
       ? `service ${spec.Name} keeps its current digest`

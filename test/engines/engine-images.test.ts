@@ -90,8 +90,8 @@ test("distinguishes locally built images from pulled ones", async (t) => {
   });
   const images = new DockerImages(() => socket);
   assert.deepEqual(await Promise.all(["built", "pulled", "other"].map((name) => images.find(name))), [
-    { id: "i1", digests: [] },
-    { id: "i2", digests: ["pulled@sha256:1"] },
+    { id: "i1", digests: [], created: 0 },
+    { id: "i2", digests: ["pulled@sha256:1"], created: 0 },
     undefined,
   ]);
   await assert.rejects(images.save("i1", signal), /was removed from Docker/);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RegistryAccess, ServiceSpec } from "../../src/api/index.ts";
+import { WeftError } from "../../src/core/index.ts";
 import { pinImage } from "../../src/services/pin-image.ts";
 import { sampleImage } from "./shipping/sample-image.ts";
 
@@ -76,4 +77,18 @@ test("pins an image that the manager shipped, and keeps it on nodes that can run
     [spec.Container.Command.Image, spec.Constraints, warnings],
     [`weft.local/app:latest@${image.id}`, ["node.platform.arch == amd64"], ["careful"]],
   );
+});
+
+test("fails if the manager's copy is older than the service's shipped image", async () => {
+  const pinning = pinImage(
+    specOf("app"),
+    specOf(`weft.local/app:latest${old}`),
+    RegistryAccess.parse({}),
+    async (_, __, options) => {
+      throw new WeftError("IMAGE_UNAVAILABLE", `older than @${options?.currentId}`, {
+        details: { isOutdated: true },
+      });
+    },
+  );
+  await assert.rejects(pinning, { message: `older than ${old}` });
 });

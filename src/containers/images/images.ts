@@ -49,8 +49,12 @@ import { unpack } from "./unpack.ts";
 
 /** Access to images in the local Docker Engine. */
 export interface LocalDocker {
-  /** Returns an image's ID and repo digests, or undefined if it is missing or Docker is unreachable. */
-  find(name: string): Promise<{ readonly id: string; readonly digests: readonly string[] } | undefined>;
+  /** Returns an image's ID, repo digests and build time, or undefined if it is missing or Docker is unreachable. */
+  find(
+    name: string,
+  ): Promise<
+    { readonly id: string; readonly digests: readonly string[]; readonly created?: number } | undefined
+  >;
   /** Streams an image in `docker save` format. Throws ENGINE. */
   save(id: string, signal: AbortSignal): Promise<Readable>;
 }
@@ -269,10 +273,13 @@ export class Images implements ImageOperations {
     return { ...image, readLayer: (layer) => this.#store.archiveOf(idOf(layer)) };
   }
 
-  /** Whether an unqualified name was built in this host's Docker. Docker Hub may have an unrelated image by that name. */
-  async isOnlyInDocker(text: string): Promise<boolean> {
+  /**
+   * Returns when this host's Docker built an unqualified name, in milliseconds, or undefined if it didn't. Docker Hub
+   * may have an unrelated image by that name.
+   */
+  async builtInDocker(text: string): Promise<number | undefined> {
     const image = parseImageName(text).registry === hub ? await this.#init.docker.find(text) : undefined;
-    return image !== undefined && !hasDigestFor(text, image.digests);
+    return image === undefined || hasDigestFor(text, image.digests) ? undefined : (image.created ?? 0);
   }
 
   async importImage({ Path, Name }: ImageImport, signal: AbortSignal): Promise<Image> {

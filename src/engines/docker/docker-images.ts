@@ -5,7 +5,11 @@ import type { LocalDocker } from "../../containers/images/index.ts";
 import { WeftError } from "../../core/index.ts";
 import { EngineApi } from "../engine-api.ts";
 
-const InspectedImage = z.object({ Id: z.string(), RepoDigests: z.array(z.string()).nullish() });
+const InspectedImage = z.object({
+  Id: z.string(),
+  Created: z.string().catch(""),
+  RepoDigests: z.array(z.string()).nullish(),
+});
 
 /** Reads images from the local Docker Engine, even if it isn't registered with weft. */
 export class DockerImages implements LocalDocker {
@@ -19,7 +23,9 @@ export class DockerImages implements LocalDocker {
     if (!existsSync(this.#socket())) return undefined;
     const request = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
     const image = await request.catch(() => undefined); // a stopped Docker leaves its socket behind
-    return image && { id: image.Id, digests: image.RepoDigests ?? [] };
+    return (
+      image && { id: image.Id, digests: image.RepoDigests ?? [], created: Date.parse(image.Created) || 0 }
+    );
   }
 
   async save(id: string, signal: AbortSignal): Promise<Readable> {

@@ -76,6 +76,11 @@ export class ShippedImages {
     };
   }
 
+  /** Returns a shipped image if this node has all of it. */
+  find(id: string): ShippedImage | undefined {
+    return this.#blobs.find(id);
+  }
+
   /** Ships an image from this manager's own store, and returns warnings. Throws IMAGE_UNAVAILABLE. */
   add(image: ExportedImage): Promise<readonly string[]> {
     return this.#store(this.#node.manager.store, image, async function* (layers) {

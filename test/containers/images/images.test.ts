@@ -351,7 +351,7 @@ test("prefers an image from the local Docker daemon over the registry, and picks
     assert.deepEqual(await Promise.all([files(), files()]), [["first"], ["first"]]);
     build = "second";
     assert.deepEqual(await files(), ["second"]);
-    assert.equal(await fixture.images.isOnlyInDocker("app"), true);
+    assert.equal(await fixture.images.builtInDocker("app"), 0);
     assert.equal(fixture.images.localImage("app"), undefined);
     fixture.docker.find = async () => undefined;
     assert.deepEqual([await files(), saved], [["second"], ["first", "second"]]);
