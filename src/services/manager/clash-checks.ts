@@ -44,13 +44,19 @@ export async function surveyClashes(
   const ports = stack.services.flatMap((spec) =>
     addedPorts(spec, deployed).map((port) => ({ service: spec.Name, port })),
   );
-  const networks = stack.networks
+  const created = stack.networks
     .filter(({ name }) => !networkTable.list(store).some((network) => network.name === name))
     .map(({ name, ipv6, subnets }) => {
       const parse = () => parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
       const pools = unlessError("INVALID_IPAM_CONFIG", parse) ?? []; // reported when the network is created
       return { name, subnets: pools.flatMap(({ subnet }) => (subnet && !isSizeOnly(subnet) ? subnet : [])) };
     });
+  // Creating an external network doesn't check the nodes, so its first service has to.
+  const used = serviceTable.list(store).flatMap(({ spec }) => networksOf(spec));
+  const external = [...new Set(stack.services.flatMap(networksOf))].filter(
+    (name) => !used.includes(name) && !created.some((network) => network.name === name),
+  );
+  const networks = [...created, ...external.map((name) => ({ name, subnets: [] }))];
   if (ports.length + networks.length === 0) return [];
 
   const nodes = nodeTable.list(store).flatMap(({ id, availability }) => (availability === "drain" ? [] : id));
@@ -73,6 +79,10 @@ export async function surveyClashes(
       problems.add("network", network.name, problem);
     }
   return clashes;
+}
+
+function networksOf({ Container }: ServiceSpec): readonly string[] {
+  return Container.Networks.map(({ Network }) => Network);
 }
 
 /** Returns the fixed ports of a service that its stack doesn't publish on the same nodes yet. */

@@ -86,6 +86,17 @@ test("rejects a new network whose name an engine has, but not an existing one", 
   );
 });
 
+test("rejects the first use of an external network whose name an engine has", async () => {
+  const { occupy, deploy } = await cluster();
+  const using = (Network: string) => ({
+    Services: [{ Name: "web", Container: { Command: { Args: ["serve"] }, Networks: [{ Network }] } }],
+  });
+  await deploy({ ...using("old"), Networks: [{ Name: "old" }, { Name: "proxy" }] });
+  occupy({ kind: "name", holder: "Docker" });
+  assert.match(await deploy(using("proxy")), /^network proxy: Docker on host2 already has a network/);
+  assert.equal(await deploy(using("old")), "");
+});
+
 test("a node that fails to respond, or tries to add to a command, doesn't block a deploy", async () => {
   const { occupy, deploy } = await cluster();
   occupy({ kind: "port", holder: "it", project: { ...project, name: "shop; reboot" } });
