@@ -77,10 +77,9 @@ function deployCommand(command: Command, context: CliContext): void {
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
         );
       let Registries: StackSpecInput["Registries"];
-      const requestFor = async (services: readonly ServiceSpecInput[]) => {
-        const images = services.map(({ Container }) => Container?.Command?.Image);
+      const requestFor = async (Services: ServiceSpecInput[]) => {
+        const images = Services.map(({ Container }) => Container?.Command?.Image);
         Registries ??= await registryAccess(context, images, options);
-        const Services = await withReplicaCounts(context, name, services);
         return { ...spec, Services, Registries, Prune: options.prune, AbandonData: options.abandonData };
       };
       const printPlan = (plan: readonly StackChange[]) =>
@@ -97,7 +96,7 @@ function deployCommand(command: Command, context: CliContext): void {
       const beforeUpload = async (services: ServiceSpecInput[]) =>
         send({ ...(await requestFor(services)), DryRun: true });
       const { shipImages } = await import("../ship/ship-images.ts");
-      const ordered = dependenciesFirst(spec.Services, dependencies);
+      const ordered = await withReplicaCounts(context, name, dependenciesFirst(spec.Services, dependencies));
       const request = await requestFor(
         await shipImages(context, ordered, builds, { ...options, beforeUpload }).catch(warnAndRethrow),
       );
