@@ -18,10 +18,13 @@ export interface TreeEntry {
 const placeholder =
   /^(\.git(keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|Thumbs\.db|README(\.md|\.txt)?)$/i;
 
+/** Returns a tree's files, without placeholders. */
+export function treeFiles(entries: readonly TreeEntry[]): readonly TreeEntry[] {
+  return entries.filter(({ Path, Data }) => Data !== undefined && !placeholder.test(posix.basename(Path)));
+}
+
 /** Returns a digest of a tree's file names and contents, or undefined if it has nothing but placeholders. */
 export function treeDigest(entries: readonly TreeEntry[]): string | undefined {
-  const files = entries
-    .filter(({ Path, Data }) => Data !== undefined && !placeholder.test(posix.basename(Path)))
-    .map(({ Path, Data }) => `${Path}\0${Data}\0`);
+  const files = treeFiles(entries).map(({ Path, Data }) => `${Path}\0${Data}\0`);
   return files.length === 0 ? undefined : createHash("sha256").update(files.sort().join("")).digest("hex");
 }

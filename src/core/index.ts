@@ -13,7 +13,7 @@ export * from "./error-catalog.ts";
 export * from "./errors.ts";
 export * from "./events.ts";
 export { findBinary, findExecutable } from "./executables.ts";
-export { maxTreeBytes, type TreeEntry, treeDigest, treeEntryBytes } from "./file-tree.ts";
+export { maxTreeBytes, type TreeEntry, treeDigest, treeEntryBytes, treeFiles } from "./file-tree.ts";
 export * from "./files.ts";
 export { groupBy } from "./group-by.ts";
 export { Heap } from "./heap.ts";

@@ -16,7 +16,9 @@ export const RelativeMount = z
     Volume: z.string().max(255).meta({
       description: "The volume to mount instead if it exists. An uploaded config has the same name.",
     }),
-    Digest: z.string().optional().meta({ description: "Identifies the uploaded files." }),
+    HasFiles: z
+      .boolean()
+      .meta({ description: "Whether the client has files there, even if it can't upload them." }),
     Problem: z.string().optional().meta({ description: "The error to report unless the volume exists." }),
   })
   .meta({ id: "RelativeMount" });
@@ -31,7 +33,7 @@ export const MountSubstitute = RelativeMount.pick({ Service: true, Target: true,
       .meta({ description: "Unset for files that were uploaded and are read-only." }),
     IsNew: z.boolean().meta({ description: "Whether this deploy is the service's first with it." }),
     IsEmpty: z.boolean().meta({ description: "Whether this deploy creates the volume." }),
-    HidesFiles: z.boolean().meta({ description: "Whether the volume replaces files that the client sent." }),
+    HidesFiles: z.boolean().meta({ description: "Whether the volume replaces files that the client has." }),
   })
   .meta({ id: "MountSubstitute" });
 export type MountSubstitute = z.infer<typeof MountSubstitute>;

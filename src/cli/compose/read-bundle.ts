@@ -1,7 +1,7 @@
 import { lstatSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { basename, join, posix } from "node:path";
 import type { FileBundle } from "../../api/index.ts";
-import { maxTreeBytes, messageOf, treeEntryBytes } from "../../core/index.ts";
+import { maxTreeBytes, messageOf, type TreeEntry, treeEntryBytes } from "../../core/index.ts";
 
 export type BundleResult =
   | { readonly kind: "bundle"; readonly entries: FileBundle }
@@ -60,7 +60,7 @@ const statePaths = [
 const sqliteHeader = btoa("SQLite format 3");
 
 /** Returns a file in a tree that evidently belongs to a database or an ACME store, if there is one. */
-export function stateFileIn(root: string, entries: FileBundle): string | undefined {
+export function stateFileIn(root: string, entries: readonly TreeEntry[]): string | undefined {
   return entries
     .flatMap(({ Path, Data }) => (Data === undefined ? [] : { path: Path || basename(root), Data }))
     .find(({ path, Data }) => Data.startsWith(sqliteHeader) || statePaths.some((one) => one.test(path)))

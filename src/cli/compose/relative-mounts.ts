@@ -6,8 +6,8 @@
 // - A *directory* on the manager that receives the deploy, which pins the service there
 //   (services/manager/project-files.ts).
 //
-// This machine can't tell whether a node has the real data, so the managers have the last word on everything but
-// plain read-only uploads (services/manager/relative-mounts.ts).
+// This machine can't tell whether a node has the real data, so the managers have the last word
+// (services/manager/relative-mounts.ts).
 
 import { createHash } from "node:crypto";
 import { basename, join, posix } from "node:path";
@@ -18,7 +18,7 @@ import {
   type SecretCreate,
   type ServiceSpecInput,
 } from "../../api/index.ts";
-import { compact, shellQuote, stackLabel, treeDigest } from "../../core/index.ts";
+import { compact, shellQuote, stackLabel, treeFiles } from "../../core/index.ts";
 import type { MountInput } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { StackContext } from "./declarations.ts";
@@ -99,12 +99,11 @@ export function resolveRelativeMounts(
         Mounts.push({ Type: "volume", Source: name, Target, ReadOnly, Volume });
       } else Mounts.push(directoryMount(stack, service, source, mount));
 
-      if (outcome.kind !== "upload" || source.isWritten)
-        relativeMounts.push({
-          ...{ Service: spec.Name, Target, ReadOnly, Path: path, Volume: name },
-          ...(outcome.kind === "upload" && compact({ Digest: treeDigest(outcome.entries) })),
-          ...(outcome.kind === "volume" && compact({ Problem: outcome.problem })),
-        });
+      const HasFiles = outcome.kind !== "directory" && hasFiles(source.content);
+      relativeMounts.push({
+        ...{ Service: spec.Name, Target, ReadOnly, Path: path, Volume: name, HasFiles },
+        ...(outcome.kind === "volume" && compact({ Problem: outcome.problem })),
+      });
     }
     return {
       ...spec,
@@ -161,30 +160,41 @@ function localOutcome({ local, content }: Source, mounts: readonly MountInput[])
     : { kind: "directory" };
 }
 
+function hasFiles(content: BundleResult): boolean {
+  return content.kind === "bundle" ? treeFiles(content.entries).length > 0 : content.kind === "unsuitable";
+}
+
 /** Docker would create a directory for such a path, but that is never what its author meant. */
 const fileName =
-  /\.(json|ya?ml|toml|conf|cfg|cnf|ini|env|xml|properties|pem|key|crt|db|sqlite3?|sql|sh|js|py|txt)$/i;
+  /\.(json|ya?ml|toml|conf|cfg|cnf|ini|env|xml|properties|pem|key|crt|db|sqlite3?|sql|sh|js|py|txt)$|(caddy|core|docker)file$/i;
 
 const onNode = "or mount an absolute path on a node and add a node.hostname constraint";
 
 function remoteOutcome(source: Source, { CreateSource }: Pick<MountInput, "CreateSource">): Outcome {
   const { path, local, name, isWritten, content } = source;
   const rejected = (reason: string, isDirectory: boolean): Outcome => {
+    const importIt = `run tar -C ${shellQuote(local)} -c . | weft volume import ${name} -`;
+    const forDirectory = isWritten
+      ? `To start with an empty volume instead, run weft volume create ${name}. To start with these files, ${importIt}`
+      : `Put it in the image. To mount a copy that later deploys don't update, ${importIt}`;
     const advice = isDirectory
-      ? `To start with an empty volume instead, run weft volume create ${name}. To start with these files, run tar -C ${shellQuote(local)} -c . | weft volume import ${name} -`
+      ? forDirectory
       : `Put it in ${isWritten ? "a named volume" : "the image"}, ${onNode}`;
     return { kind: "volume", problem: `cannot upload ./${path} because ${reason}. ${advice}` };
   };
   switch (content.kind) {
-    case "missing":
+    case "missing": {
       if (CreateSource !== false && !fileName.test(path)) return { kind: "volume" };
-      return { kind: "volume", problem: `./${path} does not exist on this machine. Create it, ${onNode}` };
+      const isState = isWritten && stateFileIn(local, [{ Path: "", Data: "" }]) !== undefined;
+      const advice = isState ? "Put it in a named volume" : "Create it";
+      return { kind: "volume", problem: `./${path} does not exist on this machine. ${advice}, ${onNode}` };
+    }
     case "unsuitable":
       return rejected(content.reason, content.isDirectory);
     case "bundle": {
       const { entries } = content;
       if (!isWritten) return { kind: "upload", entries };
-      if (treeDigest(entries) === undefined) return { kind: "volume" };
+      if (!hasFiles(content)) return { kind: "volume" };
       const state = stateFileIn(local, entries);
       if (state === undefined) return { kind: "upload", entries };
       return rejected(

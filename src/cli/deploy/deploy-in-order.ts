@@ -55,14 +55,19 @@ export async function deployInOrder(
       .filter((change) => findChange(applied, change) === undefined)
       .map((change) => relativeToPlan(change, plan ?? []));
     applied.push(...changes);
-    await print(changes.filter(({ Action }) => Action !== "unchanged"));
-    await warn(changes.filter(({ Action }) => Action === "unchanged"));
+    await print(changes.filter(isWorthALine));
+    await warn(changes.filter((change) => !isWorthALine(change)));
   }
   const unchanged = rolloutsOf(applied).filter(({ isUnchanged }) => isUnchanged).length;
   if (unchanged > 0)
     await context.print(`${unchanged} ${unchanged === 1 ? "service" : "services"} unchanged\n`);
   const printed = plan?.flatMap(({ Warnings = [] }) => Warnings);
   await waitForServices(context, rolloutsOf(applied), { ...options, isBrief: true }, printed);
+}
+
+/** A user who has edited local files needs to know why nothing changed. */
+function isWorthALine({ Action, Mounts = [] }: StackChange): boolean {
+  return Action !== "unchanged" || Mounts.some(({ HidesFiles }) => HidesFiles);
 }
 
 /** Decides whether a service that was deployed as `version` meets a condition. */

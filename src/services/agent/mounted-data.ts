@@ -1,7 +1,7 @@
 // Reports the data that a node's other containers have mounted, so that a deploy doesn't replace them without it.
 
 import { constants } from "node:fs";
-import { open, opendir, stat } from "node:fs/promises";
+import { lstat, open, opendir, stat } from "node:fs/promises";
 import { join, posix, resolve } from "node:path";
 import type { ContainerMounts } from "../../containers/index.ts";
 import {
@@ -13,17 +13,24 @@ import {
   taskLabel,
   treeDigest,
   treeEntryBytes,
+  treeFiles,
 } from "../../core/index.ts";
 import type { MountedData, MountedDataRequest } from "../model/protocol.ts";
 
+/** Bounds the search for a tree's last change. */
+const maxCheckedEntries = 5000;
+/** Bound the size of a response. */
+const [maxListedFiles, maxListedPathLength] = [200, 200];
+
 /**
  * Returns the handler of `mountedDataRpc`. `list` must include stopped containers. A container whose data was
- * reported once is remembered until the daemon exits, because `docker compose down` removes the container and
+ * reported once is remembered for that stack until the daemon exits, because `docker compose down` removes the container and
  * leaves the data.
  */
 export function mountedData(list: () => Promise<readonly ContainerMounts[]>) {
-  const remembered = new Map<string, ContainerMounts>();
+  const byStack = new Map<string, Map<string, ContainerMounts>>();
   return async (request: MountedDataRequest): Promise<readonly MountedData[]> => {
+    const remembered = byStack.get(request.project) ?? new Map<string, ContainerMounts>();
     // The managers know their own tasks from the records.
     const current = (await list()).filter(({ labels }) => !(taskLabel in labels));
     const removed = [...remembered.values()].filter(({ name }) => !current.some((one) => one.name === name));
@@ -33,6 +40,7 @@ export function mountedData(list: () => Promise<readonly ContainerMounts[]>) {
       if (data.length > 0) remembered.set(container.name, { ...container, isRunning: false });
       found.push(...data);
     }
+    if (remembered.size > 0) byStack.set(request.project, remembered);
     for (const path of request.paths) {
       const content = await describe(path);
       if (content !== undefined) found.push(content);
@@ -45,7 +53,9 @@ async function dataOf(
   { name, engine, isRunning, labels, mounts }: ContainerMounts,
   { targets, project }: MountedDataRequest,
 ): Promise<readonly MountedData[]> {
-  const service = labels[composeProjectLabel] === project ? labels[composeServiceLabel] : undefined;
+  const service = isSameProject(labels[composeProjectLabel] ?? "", project)
+    ? labels[composeServiceLabel]
+    : undefined;
   const found: MountedData[] = [];
   for (const { source, volume, isReadOnly, ...mount } of mounts) {
     const target = resolve("/", mount.target);
@@ -53,10 +63,16 @@ async function dataOf(
       (volume === undefined && targets.some((one) => resolve("/", one) === target)) ||
       (service !== undefined && !isReadOnly);
     const content = isWanted ? await describe(source) : undefined;
-    const container = { name, engine, isRunning, target, ...compact({ service, volume }) };
+    const container = { name, engine, isRunning, target, isReadOnly, ...compact({ service, volume }) };
     if (content !== undefined) found.push({ ...content, container });
   }
   return found;
+}
+
+/** Compose derives a project's name from its directory, so users misremember its punctuation. */
+function isSameProject(one: string, other: string): boolean {
+  const plain = (name: string) => name.replace(/[-_.]/g, "").toLowerCase();
+  return plain(one) === plain(other);
 }
 
 /** Returns undefined if the path does not exist, or is a socket or device. */
@@ -65,7 +81,35 @@ async function describe(path: string): Promise<MountedData | undefined> {
   if (!stats?.isFile() && !stats?.isDirectory()) return undefined;
   // Whatever is too large or too strange to compare counts as data that differs from any upload.
   const entries = await readTree(path, stats.isFile()).catch(() => undefined);
-  return { path, isFile: stats.isFile(), ...compact({ digest: entries ? treeDigest(entries) : "" }) };
+  return {
+    path,
+    isFile: stats.isFile(),
+    files: treeFiles(entries ?? [])
+      .flatMap(({ Path }) => (Path.length <= maxListedPathLength ? Path : []))
+      .slice(0, maxListedFiles),
+    changed: await lastChange(path),
+    ...compact({ digest: entries ? treeDigest(entries) : "" }),
+  };
+}
+
+/** Returns a tree's newest ctime, which nothing can backdate. In a large tree, looks only near the root. */
+async function lastChange(root: string): Promise<number> {
+  let newest = 0;
+  const queue = [root];
+  for (const path of queue) {
+    try {
+      const stats = await (path === root ? stat : lstat)(path);
+      newest = Math.max(newest, stats.ctimeMs);
+      if (!stats.isDirectory()) continue;
+      for await (const { name } of await opendir(path)) {
+        if (queue.length >= maxCheckedEntries) break;
+        queue.push(join(path, name));
+      }
+    } catch {
+      // It has just been removed, which changes its directory.
+    }
+  }
+  return newest;
 }
 
 /** Reads a tree that a container may be changing. Returns undefined if it could not have been uploaded. */

@@ -1,7 +1,7 @@
 // Reports what a manager must know before it changes a service: what a storage contains, and who writes to it.
 
 import { allowsWriters, locationOf, type WriterGuard } from "../../containers/index.ts";
-import { taskLabel } from "../../core/index.ts";
+import { compact, taskLabel } from "../../core/index.ts";
 import { composeProjectIn } from "../model/clashes.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { maxWriters, type SurveyItem, type SurveyRequest } from "../model/protocol.ts";
@@ -24,13 +24,16 @@ export async function surveyNode(
   const names = sources.filter((source) => !source.startsWith("/"));
   const volumes = names.length === 0 ? [] : await Promise.all(executors.map((one) => one.volumes()));
   const found = [];
-  for (const volume of volumes.flat().filter(({ Name }) => names.includes(Name)))
+  for (const volume of volumes.flat().filter(({ Name }) => names.includes(Name))) {
+    const { IsEmpty, Created } = contentOf(volume);
     found.push({
       Source: volume.Name,
-      Content: contentOf(volume).IsEmpty ? ("empty" as const) : ("data" as const),
+      Content: IsEmpty ? ("empty" as const) : ("data" as const),
       IsFromSwarm: dockerStackLabel in volume.Labels,
       location: await locationOf({ Type: "volume", Source: volume.Name }, [volume]),
+      ...compact({ Created }),
     });
+  }
   for (const Source of sources.filter((source) => source.startsWith("/"))) {
     const Content = await contentAt(Source);
     if (Content !== undefined)

@@ -6,12 +6,13 @@
 import { posix } from "node:path";
 import { isGlobal, type Mount, type RelativeMount, type ServiceSpec } from "../../api/index.ts";
 import { type NodeResponse, nodeTable } from "../../cluster/index.ts";
-import { shellQuote } from "../../core/index.ts";
+import { shellQuote, type TreeEntry, treeDigest } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { MountedData } from "../model/protocol.ts";
 import { serviceTable } from "../model/records.ts";
 import { dataTable } from "../model/storage.ts";
 import { copiesOf, type Survey } from "../model/survey.ts";
+import { matches } from "../scheduler/constraints.ts";
 
 /** The records, and what the nodes reported about a stack's new mounts. */
 export interface MountFacts extends Pick<Survey, "responses"> {
@@ -26,39 +27,70 @@ interface Predecessor extends MountedData {
   readonly deployed?: ServiceSpec | undefined;
 }
 
-/**
- * Explains why a service can't get a new relative mount yet. `chosen` is the client's substitute, or undefined for
- * an upload. If the path's volume `exists`, the user has imported the data or chosen to start empty.
- */
+/** The files that a client sent for a relative mount. */
+export interface Upload {
+  readonly entries: readonly TreeEntry[];
+  /** Whether any service mounts them without `:ro`. */
+  readonly isWritten: boolean;
+}
+
+/** What a relative mount would become. The client has `chosen` a mount, or sent an `upload`. */
+interface Substitute {
+  readonly chosen: Mount | undefined;
+  readonly upload: Upload | undefined;
+  /** Whether the path's volume exists, because the user has imported the data or chosen to start empty. */
+  readonly exists: boolean;
+}
+
+/** Explains why a service can't get a new relative mount yet. */
 export function whyMountIsUnsafe(
   facts: MountFacts,
   mount: RelativeMount,
-  chosen: Mount | undefined,
-  exists: boolean,
+  { chosen, upload, exists }: Substitute,
 ): string | undefined {
-  const { Path, Volume, Digest } = mount;
+  const { Service, Path, Volume, Problem } = mount;
   const { certain, possible } = predecessorsOf(facts, mount);
   if (exists) return certain.map((data) => whyOutdated(facts, data, Volume)).find(Boolean);
   // A node's directory is the user's choice if it has files, or if nothing writes to it.
   if (chosen?.Type === "bind" && (chosen.ReadOnly || hasFiles(facts, chosen.Source))) return undefined;
+  const wasUploaded = deployedSpec(facts.reader, Service)?.Configs.some(({ Name }) => Name === Volume);
+  if (wasUploaded && chosen?.Type === "volume" && Problem === undefined)
+    return `./${Path} is missing or empty on this machine, but the last deploy uploaded files from it. Restore them, or replace them with an empty volume: weft volume create ${Volume}`;
 
-  const data = (certain.length > 0 ? certain : possible).find(
-    ({ digest }) => ![undefined, Digest].includes(digest),
-  );
-  if (data === undefined) return chosen?.Type === "bind" ? undefined : whyUnchecked(facts, Path);
-  const [what, upload] =
-    Digest === undefined
-      ? ["data", ""]
-      : ["different content", " To upload your copy anyway, add :ro to its mounts."];
-  const conflict = `${nameOf(data)} has ${what} for ./${Path} in ${data.path} on ${data.hostname}.${upload}`;
-  return data.isFile
-    ? `${conflict} To use that file, copy it to ./${Path}. If the service changes it, mount ${data.path} instead and add the constraint node.hostname==${data.hostname}`
-    : `${conflict} ${choicesFor(facts, data, Volume)}`;
+  // Other projects and silent nodes only matter if this may be data that the client can't see.
+  const mayBeData = upload?.isWritten ?? chosen?.Type === "volume";
+  for (const data of certain.length > 0 || !mayBeData ? certain : possible) {
+    if (data.digest === undefined) continue;
+    const where = `for ./${Path} in ${data.path} on ${data.hostname}`;
+    const conflict =
+      upload === undefined
+        ? `${nameOf(data)} has data ${where}.`
+        : whyUploadDiffers(data, upload, `${nameOf(data)} has different content ${where}`);
+    if (conflict === undefined) continue;
+    return data.isFile
+      ? `${conflict} To use that file, copy it to ./${Path}. If the service changes it, mount ${data.path} instead and add the constraint node.hostname==${data.hostname}`
+      : `${conflict} ${upload ? howToImport(facts, data, Volume) : choicesFor(facts, data, Volume)}`;
+  }
+  return mayBeData ? whyUnchecked(facts, Path) : undefined;
+}
+
+/** An upload must have all of the node's files. If a service could have changed them, they must be the same, too. */
+function whyUploadDiffers(
+  data: Predecessor,
+  { entries, isWritten }: Upload,
+  conflict: string,
+): string | undefined {
+  const paths = new Set(entries.map(({ Path }) => Path));
+  const missing = data.files.find((path) => !paths.has(path));
+  if (!data.isFile && (missing !== undefined || data.digest === ""))
+    return `${conflict}, with files that your copy lacks${missing ? `, such as ${missing}` : ""}. To upload your copy, add them to it or remove them there.`;
+  if (!isWritten || data.digest === treeDigest(entries)) return undefined;
+  return `${conflict}. To upload your copy anyway, add :ro to its mounts.`;
 }
 
 /**
  * Explains why a new service can't replace the containers of the Compose project that has the stack's name, for
- * each target other than those of `checked`. This finds anonymous volumes, and a volume that replaces a directory.
+ * each target other than those of `checked`. The service must start with whatever they could write to.
  */
 export function whyServiceIsUnsafe(
   facts: MountFacts,
@@ -66,29 +98,62 @@ export function whyServiceIsUnsafe(
   checked: readonly RelativeMount[],
   isInUse: (volume: string) => boolean,
 ): readonly string[] {
-  return containersOf(facts, spec.Name).flatMap((data) => {
-    const { target = "", volume } = data.container ?? {};
-    const isCovered = [...checked, ...spec.Configs].some(({ Target }) => isSamePath(Target, target));
-    if (isCovered || data.isFile || data.digest === undefined) return [];
+  return containersOf(facts, spec.Name).flatMap((data, _, all) => {
+    const { target = "", volume, isReadOnly } = data.container ?? {};
+    const isCovered =
+      [...checked, ...spec.Configs].some(({ Target }) => isSamePath(Target, target)) ||
+      all.some(({ path }) => data.path.startsWith(`${path}/`));
+    if (isCovered || isReadOnly || data.isFile || data.digest === undefined) return [];
     const conflict = `${nameOf(data)} has data for ${target} in ${data.path} on ${data.hostname}`;
     const mount = mountAt(spec, target);
-    // This is an image's VOLUME. Compose keeps it for the next container, but every task gets a new one.
-    if (mount === undefined && volume !== undefined)
-      return `${conflict}. To keep it, mount a named volume at ${target} and deploy again. To start without it, use --abandon-data`;
+    // A volume here is an image's VOLUME. Compose keeps it for the next container, but every task gets a new one.
+    if (mount === undefined) {
+      const remedy = volume ? "mount a named volume at" : "add the server's override file, or a mount for";
+      return `${conflict}. To keep it, ${remedy} ${target} and deploy again. To start without it, use --abandon-data`;
+    }
 
-    if (mount?.Type !== "volume" || mount.Volume?.Options.device !== undefined) return [];
-    const { Source } = mount;
-    if (Source === "" || Source === volume || Source.includes("{{") || isInUse(Source)) return [];
+    const { Type, Source, Volume } = mount;
+    if (Source === "" || Source.includes("{{") || Volume?.Options.device !== undefined) return [];
+    if (Type === "bind") {
+      const reason = whyOutOfReach(facts, spec, data, Source);
+      return reason === undefined ? [] : `${conflict}, but ${reason}`;
+    }
+    if (Source === volume || isInUse(Source)) return [];
     if (copiesOf(facts, Source).length > 0) return whyOutdated(facts, data, Source) ?? [];
     return `${conflict}. ${choicesFor(facts, data, Source)}`;
   });
 }
 
-/** A copy that was imported while its source was being written is inconsistent, and misses later writes. */
+/** Explains how a service could start on a node whose host directory has no files. */
+function whyOutOfReach(
+  facts: MountFacts,
+  spec: ServiceSpec,
+  data: Predecessor,
+  source: string,
+): string | undefined {
+  const holders = copiesOf(facts, source).flatMap(({ Content, hostname }) =>
+    Content === "data" ? hostname : [],
+  );
+  const other = nodeTable
+    .list(facts.reader)
+    .filter((node) => node.availability !== "drain" && matches(node, spec.Constraints))
+    .find(({ hostname }) => !holders.includes(hostname));
+  if (other === undefined || isGlobal(spec)) return undefined;
+  return holders.includes(data.hostname)
+    ? `the service could start on ${other.hostname}. Add the constraint node.hostname==${data.hostname}`
+    : `the service mounts ${source}, which is empty. Mount ${data.path} instead, or copy the files`;
+}
+
+/** A copy misses whatever is written to its source after the import begins. */
 function whyOutdated(facts: MountFacts, data: Predecessor, volume: string): string | undefined {
-  if (data.digest === undefined || stopCommand(facts, data) === undefined || !hasFiles(facts, volume))
-    return undefined;
-  return `${nameOf(data)} is still using ${data.path}, so the copy in volume ${volume} may be out of date. Remove the copy with weft volume rm --node ${data.hostname} ${volume}. ${howToImport(facts, data, volume)}`;
+  const copy = copiesOf(facts, volume).find(({ Content }) => Content !== "empty");
+  if (data.digest === undefined || copy === undefined) return undefined;
+  const isInUse = stopCommand(facts, data) !== undefined;
+  if (!isInUse && data.changed <= (copy.Created || data.changed)) return undefined;
+  const reason = isInUse
+    ? `${nameOf(data)} is still using ${data.path}`
+    : `${data.path} has changed since the import`;
+  return `${reason}, so the copy in volume ${volume} may be out of date. Remove the copy with weft volume rm --node ${copy.hostname} ${volume}. ${howToImport(facts, data, volume)}`;
 }
 
 function whyUnchecked({ reader, data, responses }: MountFacts, path: string): string | undefined {
@@ -140,14 +205,17 @@ function predecessorsOf(facts: MountFacts, mount: RelativeMount) {
   const { reader } = facts;
   const first = (isLikely: (data: Predecessor) => boolean) => (a: Predecessor, b: Predecessor) =>
     Number(isLikely(b)) - Number(isLikely(a));
+  // Once a deploy has taken over the target, a container's data is an old copy.
+  const deployed = deployedSpec(reader, mount.Service);
+  const isTakenOver = deployed !== undefined && mountAt(deployed, mount.Target) !== undefined;
   const isThere = ({ container }: Predecessor) =>
-    container !== undefined && isSamePath(container.target, mount.Target);
+    !isTakenOver && container !== undefined && isSamePath(container.target, mount.Target);
 
   const directories = earlierDirectories(reader, mount);
   const holders = dataTable.list(reader, `${mount.Service}/`).map(({ node }) => node.hostname);
   const earlier = reported(facts)
     .filter(({ container, path }) => container === undefined && directories.includes(path))
-    .map((data) => ({ ...data, deployed: deployedSpec(reader, mount.Service) }))
+    .map((data) => ({ ...data, deployed }))
     .sort(first(({ hostname }) => holders.includes(hostname)));
   const possible = reported(facts)
     .filter((data) => isThere(data) && data.container?.volume === undefined)

@@ -6,6 +6,7 @@
 // (predecessors.ts).
 
 import {
+  FileBundle,
   Mount,
   type MountSubstitute,
   type RelativeMount,
@@ -24,6 +25,7 @@ import {
   earlierDirectories,
   type MountFacts,
   mountAt,
+  type Upload,
   whyMountIsUnsafe,
   whyServiceIsUnsafe,
 } from "./predecessors.ts";
@@ -55,7 +57,7 @@ export async function surveyMounts(
     ...added.flatMap((mount) => [mount.Volume, chosenMount(request, mount)?.Source ?? mount.Volume]),
     ...created
       .flatMap(({ Container }) => Container.Command.Mounts)
-      .flatMap(({ Type, Source }) => (Type === "volume" && Source !== "" ? Source : [])),
+      .flatMap(({ Type, Source }) => (Type !== "tmpfs" && Source !== "" ? Source : [])),
   ];
   const [data, responses] = await Promise.all([
     added.length + created.length === 0 ? [] : nodeRpc.collect(mountedDataRpc, query, allNodes),
@@ -81,18 +83,21 @@ export function resolveMounts(
   for (const mount of request.RelativeMounts) {
     const { Service, Target, Path, Volume } = mount;
     const chosen = chosenMount(request, mount);
+    const upload = chosen === undefined ? uploadOf(request, mount) : undefined;
     const IsNew = !isDeployed(reader, request, mount);
-    const isInUse = usesVolume(reader, Volume);
+    // A volume can't stand in for a file, even if the path was missing in an earlier deploy.
+    const mayBeVolume = upload?.entries[0]?.Data === undefined;
+    const isInUse = mayBeVolume && usesVolume(reader, Volume);
     // A worker could make up a volume, so its word must not replace files that a service already runs with.
     const isSettled = request.RelativeMounts.some(
       (one) => one.Volume === Volume && isDeployed(reader, request, one),
     );
-    const exists = isInUse || (!isSettled && copiesOf(facts, Volume).length > 0);
+    const exists = isInUse || (mayBeVolume && !isSettled && copiesOf(facts, Volume).length > 0);
 
     const isChecked = IsNew && !isInUse && !request.AbandonData;
     // A node's data comes first, or the advice would be to import the client's copy over it.
     const problem =
-      (isChecked ? whyMountIsUnsafe(facts, mount, chosen, exists) : undefined) ??
+      (isChecked ? whyMountIsUnsafe(facts, mount, { chosen, upload, exists }) : undefined) ??
       (exists ? undefined : mount.Problem);
     if (problem !== undefined && !rejected.has(Volume)) reject(Service, problem); // once for all who share it
     if (problem !== undefined) rejected.add(Volume);
@@ -106,7 +111,7 @@ export function resolveMounts(
       IsEmpty: false,
       HidesFiles: false,
     };
-    if (exists) substitutes.push({ ...substitute, Volume, HidesFiles: chosen === undefined });
+    if (exists) substitutes.push({ ...substitute, Volume, HidesFiles: mount.HasFiles });
     else if (chosen?.Type === "volume") substitutes.push({ ...substitute, Volume, IsEmpty: true });
     else if (chosen === undefined && !mount.ReadOnly) substitutes.push(substitute);
   }
@@ -125,6 +130,19 @@ export function resolveMounts(
     Configs: request.Configs.filter(({ Name }) => !isVolume(Name)),
     substitutes,
   };
+}
+
+/** Returns the files that the client sent for a path. Throws INVALID_OPTION if there are none. */
+function uploadOf({ Configs, RelativeMounts }: MountRequest, { Volume, Path }: RelativeMount): Upload {
+  const { Data = "" } = Configs.find(({ Name }) => Name === Volume) ?? {};
+  const isWritten = RelativeMounts.some((one) => one.Volume === Volume && !one.ReadOnly);
+  try {
+    return { entries: FileBundle.parse(JSON.parse(Buffer.from(Data, "base64").toString())), isWritten };
+  } catch (cause) {
+    throw new WeftError("INVALID_OPTION", `config ${Volume} does not contain the files of ./${Path}`, {
+      cause,
+    });
+  }
 }
 
 /** Whether a volume is already part of a stack. Bindings outlive the stack. */

@@ -181,6 +181,8 @@ const SurveyItem = z.discriminatedUnion("Kind", [
     Content: z.enum(["file", "empty", "data"]),
     /** Whether a Swarm stack created the volume. */
     IsFromSwarm: z.boolean(),
+    /** When a volume was created, in milliseconds since the epoch. Unset or 0 if that is unknown. */
+    Created: z.number().optional(),
     /** The running containers that have it mounted writable, other than tasks. */
     Writers: listOf(
       z.object({
@@ -211,6 +213,10 @@ const MountedData = z.object({
   isFile: z.boolean(),
   /** The result of treeDigest(), so unset if there are no files. Empty if there are too many to compare. */
   digest: z.string().max(64).optional(),
+  /** The paths of the first files behind `digest`. */
+  files: z.array(StatusMessage),
+  /** When a file or directory last changed, in milliseconds since the epoch. */
+  changed: z.number(),
   /** Unset for one of the request's `paths`. */
   container: z
     .object({
@@ -218,6 +224,7 @@ const MountedData = z.object({
       engine: z.enum(["weft", "docker", "podman"]),
       isRunning: z.boolean(),
       target: StatusMessage,
+      isReadOnly: z.boolean(),
       /** Its service, if it belongs to the requested project. */
       service: StatusMessage.optional(),
       /** Unset for a bind mount. */

@@ -30,6 +30,8 @@ const volume = "app_data-3a6eb079";
 /** Two nodes. The first is the server, which has all files, volumes and containers. */
 class Site {
   readonly volumes = new Map<string, "empty" | "data">();
+  /** When the volumes were imported. Unset if their sources have not changed since. */
+  importedAt: number | undefined;
   readonly silent = new Set<number>();
   readonly world: ServiceWorld;
   readonly root: string;
@@ -43,9 +45,9 @@ class Site {
   }
 
   /** Returns how the service `db` gets /data. Throws the deploy's problems. */
-  async deploy(from: "laptop" | "server", mounts: string, AbandonData = false): Promise<string> {
+  async deploy(from: "laptop" | "server", mounts: string, AbandonData = false, keys = ""): Promise<string> {
     const { services, store } = this.world;
-    const file = `{ services: { db: { image: db, network_mode: none, volumes: [${mounts}] } }, volumes: { named: {} } }`;
+    const file = `{ services: { db: { image: db, network_mode: none, volumes: [${mounts}], ${keys} } }, volumes: { named: {} } }`;
     const environment = { cwd: () => join(this.root, from), env: {}, stdin: Readable.from([file]) };
     const { spec, errors } = await readComposeFiles(
       "app",
@@ -95,7 +97,14 @@ class Site {
     for (const Source of sources) {
       const Content = Source.startsWith("/") ? await contentAt(Source) : this.volumes.get(Source);
       if (Content !== undefined)
-        items.push({ Kind: "storage", Source, Content, IsFromSwarm: false, Writers: [] });
+        items.push({
+          Kind: "storage",
+          Source,
+          Content,
+          IsFromSwarm: false,
+          Created: this.importedAt,
+          Writers: [],
+        });
     }
     return items;
   }
@@ -109,6 +118,18 @@ const file =
     mkdirSync(dirname(join(root, path)), { recursive: true });
     writeFileSync(join(root, path), content);
   };
+const remove =
+  (path: string): Step =>
+  ({ root }) =>
+    rmSync(join(root, path), { recursive: true });
+const importedAt =
+  (time: number): Step =>
+  (site) =>
+    Object.assign(site, { importedAt: time });
+const hostDirectory =
+  (path: string, keys = ""): Step =>
+  (site) =>
+    site.deploy("laptop", `"${join(site.root, path)}:/data"`, false, keys);
 const own = { [composeProjectLabel]: "app", [composeServiceLabel]: "db" };
 const container =
   (
@@ -182,8 +203,8 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     file("laptop/data/seed"),
     deploy(),
   ],
-  "a volume with data that becomes an upload": [
-    /would leave behind volume/,
+  "a volume, once the mount is read-only": [
+    isVolume,
     deploy(),
     imported(),
     file("laptop/data/seed"),
@@ -200,6 +221,23 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     file("laptop/data/app.conf"),
     deploy(),
     imported(),
+    deploy(),
+  ],
+
+  "a volume, once the path is a file": [isUpload, deploy(), file("laptop/data"), deploy()],
+  "an upload that is missing from this checkout": [
+    /missing or empty on this machine.*weft volume create/,
+    file("laptop/data/app.conf"),
+    deploy(),
+    remove("laptop/data"),
+    deploy(),
+  ],
+  "an upload that is replaced with a volume": [
+    isVolume,
+    file("laptop/data/app.conf"),
+    deploy(),
+    remove("laptop/data"),
+    imported(volume, "empty"),
     deploy(),
   ],
 
@@ -238,7 +276,7 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     running,
     dryRun,
     composeDown,
-    ({ root }) => rmSync(join(root, "server/data"), { recursive: true }),
+    remove("server/data"),
     deploy(),
   ],
   "data, from another checkout on the server": [
@@ -248,7 +286,31 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     fromServer,
   ],
   "data, from its own directory": [/^bind \S+\/server\/data$/, database, container(), fromServer],
-  "data, once imported": [isVolume, database, container(), imported(), deploy()],
+  "another project's data, from the server": [
+    /^bind /,
+    file("other/data/PG_VERSION"),
+    container({ labels: {} }, "other/data"),
+    fromServer,
+  ],
+  "data, once imported": [isVolume, database, container(), imported(), importedAt(9e12), deploy()],
+  "data that has changed since its import": [
+    /has changed since the import.*weft volume rm /,
+    database,
+    running,
+    dryRun,
+    composeDown,
+    imported(),
+    importedAt(1),
+    deploy(),
+  ],
+  "data that was imported long ago, under a new path": [
+    /would leave behind volume/,
+    database,
+    container(),
+    imported(),
+    deploy(),
+    deploy("./new:/data"),
+  ],
   "data that was imported too early": [
     /old is still using .*weft volume rm .*docker stop old/,
     database,
@@ -291,10 +353,17 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     deploy(),
   ],
   "fewer files than the container's": [
-    /different content.*add :ro/,
+    /files that your copy lacks, such as b\./,
     file("laptop/data/a"),
     file("server/data/a"),
     file("server/data/b"),
+    container(),
+    deploy(),
+  ],
+  "other content than the container's": [
+    /different content.*add :ro/,
+    file("laptop/data/a"),
+    file("server/data/a", "y"),
     container(),
     deploy(),
   ],
@@ -305,11 +374,26 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     container(),
     deploy(),
   ],
-  "other files than the container's, with :ro": [
+  "other content than the container's, with :ro": [
+    isUpload,
+    file("laptop/data/a"),
+    file("server/data/a", "y"),
+    container(),
+    deploy("./data:/data:ro"),
+  ],
+  "a placeholder for the container's files, with :ro": [
+    new RegExp(`your copy lacks, such as photo.*${importIt()}`),
+    file("laptop/data/.gitkeep"),
+    file("server/data/photo"),
+    container({}, "server/data", { isReadOnly: true }),
+    deploy("./data:/data:ro"),
+  ],
+  "another project's files and a silent node, with :ro": [
     isUpload,
     file("laptop/data/a"),
     database,
-    container(),
+    container({ labels: {} }),
+    ({ silent }) => silent.add(2),
     deploy("./data:/data:ro"),
   ],
   "an upload that has changed since the move": [
@@ -383,6 +467,36 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     database,
     anonymous,
     deploy(""),
+  ],
+  "a directory that only the server's override file mounts": [
+    /add the server's override file, or a mount for \/data/,
+    database,
+    container(),
+    deploy(""),
+  ],
+  "the project's host directory, on any node": [
+    /could start on host2\. Add the constraint node\.hostname==host1$/,
+    database,
+    container(),
+    hostDirectory("server/data"),
+  ],
+  "the project's host directory, on its node": [
+    /^bind /,
+    database,
+    container(),
+    hostDirectory("server/data", "deploy: { placement: { constraints: [node.hostname==host1] } }"),
+  ],
+  "an empty directory in place of the project's": [
+    /mounts \S+\/new, which is empty/,
+    database,
+    container(),
+    hostDirectory("server/new"),
+  ],
+  "the volume of a project whose name has other punctuation": [
+    new RegExp(importIt("app_named")),
+    database,
+    container({ labels: { ...own, [composeProjectLabel]: "a-pp" } }, "server/data", { volume: "a-pp_named" }),
+    deploy("named:/data"),
   ],
   "a named volume in place of the project's directory": [
     new RegExp(importIt("app_named")),
