@@ -42,7 +42,7 @@ export function shippedImageOf(config: Buffer): ShippedImage {
   const { data } = Config.safeParse(JSON.parse(config.toString()));
   if (data === undefined) throw new WeftError("IMAGE_UNAVAILABLE", "not a valid Linux image");
   const id = `sha256:${createHash("sha256").update(config).digest("hex")}`;
-  const created = Date.parse(data.created) || 0;
+  const created = Math.max(Date.parse(data.created) || 0, 0);
   return { id, config, architecture: data.architecture, created, layers: data.rootfs.diff_ids };
 }
 

@@ -55,12 +55,12 @@ export function imageDigests(
     const load = `run docker save ${Name} | weft image load on this node, and deploy again`;
     if (local !== undefined && source?.Ship === true) {
       // A loaded copy stays in the store, while newer builds of its name may take other paths.
-      if (local.created < (builtAt ?? 0))
-        throw outdated(Name, `the one in its Docker. To ship that, ${load}`);
+      if (builtAt !== undefined && builtAt !== local.created)
+        throw outdated(Name, `differs from the one in its Docker. Remove that one, or to ship it, ${load}`);
       if (currentId !== undefined && local.created < (shipped.find(currentId)?.created ?? 0))
         throw outdated(
           Name,
-          "the one that the service runs. Deploy from a machine that has the newer image, or give the older one another tag to deploy it",
+          "is older than the one that the service runs. Deploy from a machine that has the newer image, or give the older one another tag to deploy it",
         );
       return { ...local, warnings: [...source.Warnings, ...(isDryRun ? [] : await shipped.add(local))] };
     }
@@ -76,7 +76,7 @@ export function imageDigests(
   return { digestOf, imageSource: sourceOf };
 }
 
-function outdated(image: string, other: string): WeftError {
-  const message = `the image ${image} that was loaded into this manager is older than ${other}`;
+function outdated(image: string, problem: string): WeftError {
+  const message = `the image ${image} that was loaded into this manager ${problem}`;
   return new WeftError("IMAGE_UNAVAILABLE", message, { details: { isOutdated: true } });
 }

@@ -10,7 +10,7 @@ import { loginFor } from "./manager/service-secrets.ts";
 
 /**
  * Resolves an image's digest from its registry, or ships the image if it was loaded into this manager's store.
- * `currentId` is the shipped image that it would replace. Throws on failure, with `details.isOutdated` if the loaded
+ * `currentId` is the shipped image of that name that it would replace. Throws on failure, with `details.isOutdated` if the loaded
  * image has been superseded.
  */
 export type DigestOf = (
@@ -47,10 +47,9 @@ export async function pinImage(
     Container: { ...spec.Container, Command: { ...spec.Container.Command, Image: name } },
   });
   if (isSame && Resolve === "changed") return { spec: withImage(prior), warnings: [] };
+  const currentId = prior?.startsWith(shippedReference(Image, "")) ? shippedIdOf(prior) : undefined;
   try {
-    const found = await digestOf(Image, loginFor(spec.Container, AuthConfigs), {
-      currentId: shippedIdOf(prior),
-    });
+    const found = await digestOf(Image, loginFor(spec.Container, AuthConfigs), { currentId });
     if (typeof found === "string") return { spec: withImage(`${tagged}@${found}`), warnings: [] };
     const Constraints = [...new Set(spec.Constraints).add(architectureConstraint + found.architecture)];
     return {

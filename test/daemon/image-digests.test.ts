@@ -12,7 +12,7 @@ function resolver() {
   const added: string[] = [];
   const functions = imageDigests(
     {
-      builtInDocker: async (name) => ({ built: 0, "loaded:same": 5, "loaded:rebuilt": 6 })[name],
+      builtInDocker: async (name) => ({ built: 0, "loaded:same": 5, "loaded:rebuilt": 4 })[name],
       localImage: (name) => (name.includes("loaded") ? loaded : undefined),
       async digestOf({ tag }) {
         if (tag === "1") return "digest of 1";

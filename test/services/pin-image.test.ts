@@ -79,16 +79,18 @@ test("pins an image that the manager shipped, and keeps it on nodes that can run
   );
 });
 
-test("fails if the manager's copy is older than the service's shipped image", async () => {
-  const pinning = pinImage(
-    specOf("app"),
-    specOf(`weft.local/app:latest${old}`),
-    RegistryAccess.parse({}),
-    async (_, __, options) => {
-      throw new WeftError("IMAGE_UNAVAILABLE", `older than @${options?.currentId}`, {
-        details: { isOutdated: true },
-      });
-    },
-  );
-  await assert.rejects(pinning, { message: `older than ${old}` });
+test("fails if the manager's copy is older than the service's shipped image of that name", async () => {
+  const replacing = (tag: string) =>
+    pinImage(
+      specOf("app"),
+      specOf(`weft.local/app:${tag}${old}`),
+      RegistryAccess.parse({}),
+      (_, __, options) => {
+        throw new WeftError("IMAGE_UNAVAILABLE", `older than @${options?.currentId}`, {
+          details: { isOutdated: true },
+        });
+      },
+    );
+  await assert.rejects(replacing("latest"), { message: `older than ${old}` });
+  await assert.rejects(replacing("2"), { message: "older than @undefined" });
 });

@@ -24,7 +24,11 @@ export class DockerImages implements LocalDocker {
     const request = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
     const image = await request.catch(() => undefined); // a stopped Docker leaves its socket behind
     return (
-      image && { id: image.Id, digests: image.RepoDigests ?? [], created: Date.parse(image.Created) || 0 }
+      image && {
+        id: image.Id,
+        digests: image.RepoDigests ?? [],
+        created: Math.max(Date.parse(image.Created) || 0, 0),
+      }
     );
   }
 
