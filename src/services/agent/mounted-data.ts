@@ -60,8 +60,7 @@ async function dataOf(
   for (const { source, volume, isReadOnly, ...mount } of mounts) {
     const target = resolve("/", mount.target);
     const isWanted =
-      (volume === undefined && targets.some((one) => resolve("/", one) === target)) ||
-      (service !== undefined && !isReadOnly);
+      (volume === undefined && targets.some((one) => resolve("/", one) === target)) || service !== undefined;
     const content = isWanted ? await describe(source) : undefined;
     const container = { name, engine, isRunning, target, isReadOnly, ...compact({ service, volume }) };
     if (content !== undefined) found.push({ ...content, container });

@@ -10,7 +10,7 @@ import { shellQuote, type TreeEntry, treeDigest } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { MountedData } from "../model/protocol.ts";
 import { serviceTable } from "../model/records.ts";
-import { dataTable } from "../model/storage.ts";
+import { dataTable, volumeBindingTable } from "../model/storage.ts";
 import { copiesOf, type Survey } from "../model/survey.ts";
 import { matches } from "../scheduler/constraints.ts";
 
@@ -50,7 +50,11 @@ export function whyMountIsUnsafe(
 ): string | undefined {
   const { Service, Path, Volume, Problem } = mount;
   const { certain, possible } = predecessorsOf(facts, mount);
-  if (exists) return certain.map((data) => whyOutdated(facts, data, Volume)).find(Boolean);
+  if (exists) {
+    // A running container of another project is more likely to be unrelated than to be the copy's source.
+    const sources = certain.length > 0 ? certain : possible.filter(({ container }) => !container?.isRunning);
+    return sources.map((data) => whyOutdated(facts, data, Volume)).find(Boolean);
+  }
   // A node's directory is the user's choice if it has files, or if nothing writes to it.
   if (chosen?.Type === "bind" && (chosen.ReadOnly || hasFiles(facts, chosen.Source))) return undefined;
   const wasUploaded = deployedSpec(facts.reader, Service)?.Configs.some(({ Name }) => Name === Volume);
@@ -90,22 +94,22 @@ function whyUploadDiffers(
 
 /**
  * Explains why a new service can't replace the containers of the Compose project that has the stack's name, for
- * each target other than those of `checked`. The service must start with whatever they could write to.
+ * each target other than those of `checked`. The service must start with the same data.
  */
 export function whyServiceIsUnsafe(
   facts: MountFacts,
   spec: ServiceSpec,
   checked: readonly RelativeMount[],
-  isInUse: (volume: string) => boolean,
 ): readonly string[] {
   return containersOf(facts, spec.Name).flatMap((data, _, all) => {
     const { target = "", volume, isReadOnly } = data.container ?? {};
     const isCovered =
       [...checked, ...spec.Configs].some(({ Target }) => isSamePath(Target, target)) ||
-      all.some(({ path }) => data.path.startsWith(`${path}/`));
-    if (isCovered || isReadOnly || data.isFile || data.digest === undefined) return [];
+      all.some(({ path, container }) => !container?.isReadOnly && data.path.startsWith(`${path}/`));
+    if (isCovered || data.isFile || data.digest === undefined) return [];
     const conflict = `${nameOf(data)} has data for ${target} in ${data.path} on ${data.hostname}`;
     const mount = mountAt(spec, target);
+    if (isReadOnly && mount?.Type !== "bind") return [];
     // A volume here is an image's VOLUME. Compose keeps it for the next container, but every task gets a new one.
     if (mount === undefined) {
       const remedy = volume ? "mount a named volume at" : "add the server's override file, or a mount for";
@@ -118,8 +122,9 @@ export function whyServiceIsUnsafe(
       const reason = whyOutOfReach(facts, spec, data, Source);
       return reason === undefined ? [] : `${conflict}, but ${reason}`;
     }
-    if (Source === volume || isInUse(Source)) return [];
-    if (copiesOf(facts, Source).length > 0) return whyOutdated(facts, data, Source) ?? [];
+    if (Source === volume || isMounted(facts.reader, Source)) return [];
+    if (copiesOf(facts, Source).length > 0 || isBound(facts.reader, Source))
+      return whyOutdated(facts, data, Source) ?? [];
     return `${conflict}. ${choicesFor(facts, data, Source)}`;
   });
 }
@@ -153,7 +158,10 @@ function whyOutdated(facts: MountFacts, data: Predecessor, volume: string): stri
   const reason = isInUse
     ? `${nameOf(data)} is still using ${data.path}`
     : `${data.path} has changed since the import`;
-  return `${reason}, so the copy in volume ${volume} may be out of date. Remove the copy with weft volume rm --node ${copy.hostname} ${volume}. ${howToImport(facts, data, volume)}`;
+  const remedy = isBound(facts.reader, volume)
+    ? `But an earlier deploy has written to it. To deploy with that copy, use --abandon-data. To discard it, run weft volume rm --release`
+    : "Remove the copy with weft volume rm";
+  return `${reason}, so the copy in volume ${volume} may be out of date. ${remedy} --node ${copy.hostname} ${volume}. ${howToImport(facts, data, volume)}`;
 }
 
 function whyUnchecked({ reader, data, responses }: MountFacts, path: string): string | undefined {
@@ -250,6 +258,17 @@ function containersOf(facts: MountFacts, name: string): readonly Predecessor[] {
 
 function hasFiles(facts: MountFacts, source: string): boolean {
   return copiesOf(facts, source).some(({ Content }) => Content !== "empty");
+}
+
+export function isMounted(reader: StoreReader, volume: string): boolean {
+  return serviceTable
+    .list(reader)
+    .some(({ spec }) => spec.Container.Command.Mounts.some(({ Source }) => Source === volume));
+}
+
+/** Whether a service has used a volume. Bindings outlive the stack. */
+export function isBound(reader: StoreReader, volume: string): boolean {
+  return volumeBindingTable.find(reader, "volume", volume).length > 0;
 }
 
 export function deployedSpec(reader: StoreReader, name: string): ServiceSpec | undefined {

@@ -17,12 +17,12 @@ import type { ClusterNode } from "../../cluster/index.ts";
 import { stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { mountedDataRpc, surveyRpc } from "../model/protocol.ts";
-import { serviceTable } from "../model/records.ts";
-import { volumeBindingTable } from "../model/storage.ts";
 import { copiesOf } from "../model/survey.ts";
 import {
   deployedSpec,
   earlierDirectories,
+  isBound,
+  isMounted,
   type MountFacts,
   mountAt,
   type Upload,
@@ -87,14 +87,14 @@ export function resolveMounts(
     const IsNew = !isDeployed(reader, request, mount);
     // A volume can't stand in for a file, even if the path was missing in an earlier deploy.
     const mayBeVolume = upload?.entries[0]?.Data === undefined;
-    const isInUse = mayBeVolume && usesVolume(reader, Volume);
+    const isInUse = mayBeVolume && (isMounted(reader, Volume) || isBound(reader, Volume));
     // A worker could make up a volume, so its word must not replace files that a service already runs with.
     const isSettled = request.RelativeMounts.some(
       (one) => one.Volume === Volume && isDeployed(reader, request, one),
     );
     const exists = isInUse || (mayBeVolume && !isSettled && copiesOf(facts, Volume).length > 0);
 
-    const isChecked = IsNew && !isInUse && !request.AbandonData;
+    const isChecked = IsNew && !(mayBeVolume && isMounted(reader, Volume)) && !request.AbandonData;
     // A node's data comes first, or the advice would be to import the client's copy over it.
     const problem =
       (isChecked ? whyMountIsUnsafe(facts, mount, { chosen, upload, exists }) : undefined) ??
@@ -119,8 +119,7 @@ export function resolveMounts(
   for (const spec of request.Services) {
     if (request.AbandonData || deployedSpec(reader, spec.Name) !== undefined) continue;
     const checked = request.RelativeMounts.filter(({ Service }) => Service === spec.Name);
-    const isInUse = (volume: string) => usesVolume(reader, volume);
-    for (const problem of whyServiceIsUnsafe(facts, spec, checked, isInUse)) reject(spec.Name, problem);
+    for (const problem of whyServiceIsUnsafe(facts, spec, checked)) reject(spec.Name, problem);
   }
 
   const isVolume = (name: string) => substitutes.some(({ Volume }) => Volume === name);
@@ -143,16 +142,6 @@ function uploadOf({ Configs, RelativeMounts }: MountRequest, { Volume, Path }: R
       cause,
     });
   }
-}
-
-/** Whether a volume is already part of a stack. Bindings outlive the stack. */
-function usesVolume(reader: StoreReader, volume: string): boolean {
-  return (
-    volumeBindingTable.find(reader, "volume", volume).length > 0 ||
-    serviceTable
-      .list(reader)
-      .some(({ spec }) => spec.Container.Command.Mounts.some(({ Source }) => Source === volume))
-  );
 }
 
 /** Whether a service already has the kind of mount that the client chose, or the path's volume. */

@@ -199,7 +199,7 @@ export type SurveyItem = z.infer<typeof SurveyItem>;
 /** RPC that describes the requested storage and images that a node has. The total response size is limited. */
 export const surveyRpc = nodeMethod({ name: "survey-storage", body: SurveyRequest, item: SurveyItem });
 
-/** Selects bind mounts by their `targets`, the writable mounts of a Compose `project`, and host `paths`. */
+/** Selects bind mounts by their `targets`, all mounts of a Compose `project`, and host `paths`. */
 const MountedDataRequest = z.object({
   project: z.string(),
   targets: z.array(z.string()),
