@@ -36,6 +36,7 @@ import { moveEngineFiles, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
 import type { EngineDirs } from "./plans/engine-files.ts";
+import { activeBackends, backendsOn, type ServingEndpoint } from "./plans/services/service-plans.ts";
 import { recordLookup } from "./policies/lookups.ts";
 import { Policies } from "./policies/policies.ts";
 import { maintainVerdictCache } from "./policies/verdict-cache.ts";
@@ -281,6 +282,19 @@ export class Controller {
    */
   updateRemotes(updates: readonly RemoteUpdate[]): Promise<void> {
     return this.#run(() => updateRemotes(this.#context, updates));
+  }
+
+  /** Returns the endpoints that get the new connections to a network's services. @internal */
+  activeBackends(network: Id): readonly ServingEndpoint[] {
+    const { sandboxes } = this.#context.tables;
+    return [...backendsOn(this.#context, network).values()]
+      .flatMap((backends) => activeBackends(backends))
+      .map((one) => (one.sandbox ? { ...one, names: [sandboxes.get(one.sandbox)?.containerId ?? ""] } : one));
+  }
+
+  /** Calls `listener` whenever {@link activeBackends} or the exposed networks may have changed. @internal */
+  watchBackends(listener: () => void): () => void {
+    return this.#context.rebalanced.subscribe(listener);
   }
 
   /** Returns the services last passed to {@link setServices}, with the ports open on this host. @internal */

@@ -1,4 +1,4 @@
-import { type Events, KeyedBatches, KeyedLock } from "../../core/index.ts";
+import { Events, KeyedBatches, KeyedLock } from "../../core/index.ts";
 import { identityOf } from "../../linux/kernel/index.ts";
 import { type Changes, type Journal, Reconciler } from "../../linux/reconciler/index.ts";
 import { asIpamDriver, type BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
@@ -101,6 +101,7 @@ export function createContext(
     unconfirmedBackends: new Set(),
     vipSlots: new Map(),
     backendChanges: new KeyedBatches(),
+    rebalanced: new Events(),
     policyState: newPolicyState(),
     reservations: new Map(),
   };

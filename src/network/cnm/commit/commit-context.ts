@@ -25,6 +25,8 @@ export interface CommitContext extends PlanView {
   readonly writing: Set<Id>;
   /** Queued load balancer updates for sandboxes. Each item counts the backends added or removed. */
   readonly backendChanges: KeyedBatches<number>;
+  /** Emitted once the host's own rules follow a change of backends or networks. */
+  readonly rebalanced: Events<void>;
   /** The owners of weft's objects in other firewalls, and whether their last update worked. */
   readonly firewallOwners: Map<OwnerId, "applied" | "failed">;
 }

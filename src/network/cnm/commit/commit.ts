@@ -90,6 +90,7 @@ export async function commit(
     }
   }
   for (const change of changes) forgetUnused(context, change);
+  if (changes.some(({ table }) => table === "networks")) context.rebalanced.emit(); // one may have been exposed
 
   const balanced = affected.backends?.length ? syncBackends(context, affected.backends) : Promise.resolve();
   const removed = balanced.then(() => applied.removed);

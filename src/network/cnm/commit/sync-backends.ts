@@ -105,6 +105,7 @@ async function applyBackends(
   changes: number,
 ): Promise<void> {
   await applyServices(context, servicePlans(context, services));
+  context.rebalanced.emit();
   const withVips = services.filter(({ vips }) => vips.length > 0); // only a VIP has rules in sandboxes
   if (withVips.length === 0 || changes === 0) return;
   await context.backendChanges.add(withVips.map(({ id }) => id).join(), changes, (counts) =>

@@ -32,6 +32,8 @@ export interface ServingEndpoint {
   readonly addresses: readonly IpAddress[];
   /** Unset for a remote endpoint. */
   readonly sandbox?: Id | undefined;
+  /** Unset for a local endpoint. */
+  readonly names?: readonly string[] | undefined;
   /** Undefined for a local endpoint. */
   readonly node?: Id | undefined;
   readonly silent?: true | undefined;
@@ -171,26 +173,32 @@ function isPeer(endpoint: ServingEndpoint): boolean {
   return isReady(endpoint) || (endpoint.backend?.isStarting === true && endpoint.silent !== true);
 }
 
+/** Returns the addresses that get new connections. See {@link activeBackends}. */
+export function targetsOf(
+  all: readonly ServingEndpoint[],
+  balance?: VirtualService["balance"],
+): readonly BalancerTarget[] {
+  return activeBackends(all, balance).flatMap(({ addresses, backend }) =>
+    addresses.map((address) => ({ address, weight: backend?.weight || 1, version: backend?.version })),
+  );
+}
+
 /**
  * Selects the backends for new connections. Prefers ready tasks on hosts whose daemon is running, because the
  * daemon sets up the return paths to new clients. If no task is ready, falls back to tasks that may still
  * work: a draining task still responds, and an unresponsive host may only have lost its daemon. With `local`
  * balancing, ready tasks on this host take precedence over all others.
  */
-export function targetsOf(
+export function activeBackends(
   all: readonly ServingEndpoint[],
   balance?: VirtualService["balance"],
-): readonly BalancerTarget[] {
+): readonly ServingEndpoint[] {
   const backends = all.filter(({ backend }) => backend?.isStarting !== true);
   const reachable = backends.filter(({ silent }) => silent !== true);
   const ready = backends.filter(isReady);
   const local = balance === "local" ? ready.filter(({ node }) => node === undefined) : [];
-  const chosen =
-    [local, ready.filter(({ away }) => away !== true), ready, reachable].find(({ length }) => length > 0) ??
-    backends;
-  return chosen.flatMap(({ addresses, backend }) =>
-    addresses.map((address) => ({ address, weight: backend?.weight || 1, version: backend?.version })),
-  );
+  const preferred = [local, ready.filter(({ away }) => away !== true), ready, reachable];
+  return preferred.find(({ length }) => length > 0) ?? backends;
 }
 
 /**
