@@ -30,7 +30,7 @@ export type { Quorum } from "./node/quorum.ts";
 export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./overlay/cluster-networks.ts";
 export { overlayMtuWarnings } from "./overlay/network-controller.ts";
 export { listOf, maxMessageLength, StatusMessage } from "./protocol.ts";
-export { freeAll, revokeAddress } from "./records/addresses.ts";
+export { freeAll, isExposed, revokeAddress } from "./records/addresses.ts";
 export { fabricTable, leaderOf, leaderTable, settingsKey } from "./records/cluster-records.ts";
 export { ClusterTable } from "./records/cluster-table.ts";
 export { findNode } from "./records/find-node.ts";

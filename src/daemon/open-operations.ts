@@ -203,6 +203,7 @@ function openLocalOperations(
     registry,
     manager,
     cluster: node.networks,
+    onExposure: (network) => node.overlay.ipam.reportExposure(network),
     clock,
     emit: (event) => events.add(event),
     overlapsOf: (network) => overlapWarnings(facts, network, config.dns, usedByOthers(node.records)),

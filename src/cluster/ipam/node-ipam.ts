@@ -157,6 +157,12 @@ export class NodeIpam implements IpamDriver {
     return this.addressesIn(pool).filter((address) => !all.includes(address));
   }
 
+  /** Tells the manager in the background that a network has been exposed to the host, or no longer is. */
+  reportExposure(network: Id): void {
+    for (const pool of this.#pools.keys())
+      if (parsePoolId(pool).network === network) this.#request(pool, [], 0).catch(this.#deps.onError);
+  }
+
   async #release(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
     // Release the addresses locally first. If the manager is unreachable, it learns of the release from the
     // next request.

@@ -141,6 +141,11 @@ export function recordExposure(
     assignedTable.put(transaction, `${network}/${holder}/${subnet}`, { ...assigned, exposed });
 }
 
+/** Whether any node exposes the network to its host. */
+export function isExposed(reader: StoreReader, network: Id): boolean {
+  return assignedTable.list(reader, `${network}/`).some(({ exposed }) => exposed);
+}
+
 /**
  * Whether a node exposes the network to the host but has no containers on it. Such a node holds exactly one
  * address per subnet.

@@ -18,6 +18,7 @@ import {
   parseEnum,
 } from "../../api/index.ts";
 import type { AbsentNetwork, ClusterNetworkRequest, ClusterNetworks } from "../../cluster/index.ts";
+import type { Id } from "../../core/index.ts";
 import {
   type Clock,
   compact,
@@ -39,6 +40,8 @@ export interface HostNetworksInit {
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
   readonly manager: ContainerManager;
+  /** Called after a network has been exposed to the host, or no longer is. */
+  readonly onExposure?: (network: Id) => void;
   readonly cluster: Pick<
     ClusterNetworks,
     "isJoined" | "create" | "remove" | "record" | "absent" | "catchUp" | "endpoints"
@@ -196,6 +199,7 @@ export class HostNetworks implements NetworkOperations {
     const wasExposed = network.info().exposed === true;
     await network.expose();
     if (!wasExposed) this.#emit("expose", network);
+    this.#init.onExposure?.(network.id);
     const warnings = (await names?.afterExposure(network.info())) ?? [];
     return { Domain: `${network.name}.${weftDomain}`, Warnings: [...warnings] };
   }
@@ -205,6 +209,7 @@ export class HostNetworks implements NetworkOperations {
     const wasExposed = network.info().exposed === true;
     await network.unexpose();
     if (wasExposed) this.#emit("unexpose", network);
+    this.#init.onExposure?.(network.id);
   }
 
   /** Whether the network is cluster-scoped. Throws NETWORK_SCOPE, DRIVER_NOT_FOUND, PLUGIN_UNREACHABLE. */
