@@ -6,6 +6,7 @@ import { parseExposedRange } from "../../network/ports/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { firstEphemeralPort, maxListedPorts, type TaskReport } from "../model/protocol.ts";
 import { digestOf, type publishedPorts } from "../model/records.ts";
+import { firstTcpPorts } from "../model/served-ports.ts";
 import type { ExecutorContainer } from "./executor.ts";
 
 type PublishedPorts = ReturnType<typeof publishedPorts>;
@@ -52,6 +53,7 @@ export function checkListeners(
       closed: closed.slice(0, maxListedPorts),
       ...compact({
         served: listed(served),
+        image: listed(firstTcpPorts(container.imagePorts)),
         open: listed(published.length > 0 || task.spec.proxyPorts ? stable : []),
       }),
     },

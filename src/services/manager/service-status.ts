@@ -27,6 +27,7 @@ import { isMovable } from "../scheduler/rebalance.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
 import { exitZeroHint, isUpdating, messageWithHint } from "../scheduler/update.ts";
+import { proxyPortWarnings } from "./proxy-warnings.ts";
 
 /** A service record plus the status derived from task and node reports. */
 export interface ServiceStatus extends ServiceRecord {
@@ -168,6 +169,7 @@ function statusOfService(
     failedTask: culprits.find(hasEnded)?.name ?? service.update?.failure?.task,
     warnings: [
       ...new Set(running.flatMap(({ status }) => status.warnings ?? [])),
+      ...proxyPortWarnings(service, running),
       ...(keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : []),
     ],
     crowding:

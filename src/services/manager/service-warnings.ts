@@ -1,15 +1,10 @@
 import type { ServiceSpec } from "../../api/index.ts";
-import { mtuProblemIn, networkTable, nodeTable } from "../../cluster/index.ts";
-import {
-  defaultDirs,
-  discoverySocketPath,
-  isDiscoverySocket,
-  isDockerSocket,
-  stackLabel,
-} from "../../core/index.ts";
+import { mtuProblemIn, networkTable } from "../../cluster/index.ts";
+import { stackLabel } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { type ServiceRecord, virtualTable } from "../model/records.ts";
-import { mayRunOn } from "../scheduler/constraints.ts";
+import { proxyPortsOf } from "../model/served-ports.ts";
+import { proxyWarnings } from "./proxy-warnings.ts";
 
 /** Returns user-facing configuration warnings for a stored service. */
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
@@ -19,26 +14,7 @@ export function serviceWarnings(reader: StoreReader, service: ServiceRecord): st
     ...unreadyPeers(service.spec),
     ...mtuWarnings(reader, service),
     ...unusedLogDriver(service.spec),
-    ...socketWarnings(reader, service),
-  ];
-}
-
-/**
- * Warns if a service mounts the Docker socket, or if it mounts weft's read-only substitute and could be
- * scheduled on a worker node.
- */
-function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly string[] {
-  const { Name, Container } = service.spec;
-  const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
-  if (sources.some(isDockerSocket))
-    return [
-      `service ${Name} mounts the Docker socket, which exists only on nodes with Docker and does not list weft services. For Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultDirs.run)} instead`,
-    ];
-  const mayRunOnWorker = () =>
-    nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node));
-  if (!sources.some(isDiscoverySocket) || !mayRunOnWorker()) return [];
-  return [
-    `service ${Name} mounts weft's Docker API socket, which only works on managers. Add the constraint node.role==manager`,
+    ...proxyWarnings(reader, service),
   ];
 }
 
@@ -65,7 +41,9 @@ function mtuWarnings(reader: StoreReader, { id, spec }: ServiceRecord): readonly
  * Warns about ambiguous DNS names. A shared alias is assumed to be intentional if its services are all in the
  * same stack, or all outside any stack. The exception is an alias that is also another service's name.
  */
-function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
+function sharedNames(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
+  // Many stacks put a `web` on the proxy's network, and the proxy doesn't use that name.
+  const isProxied = proxyPortsOf(spec) !== undefined;
   const all = virtualTable.list(reader);
   return virtualTable.list(reader, id).flatMap(({ network, name, aliases, stack }) => {
     const neighbors = all.filter((other) => other.network === network && other.name !== name);
@@ -73,7 +51,8 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
       const isSame = (one: string) => one.toLowerCase() === own.toLowerCase();
       const holders = neighbors.filter(
         (other) =>
-          isSame(other.name) || (other.aliases.some(isSame) && (other.stack !== stack || isSame(name))),
+          isSame(other.name) ||
+          (other.aliases.some(isSame) && ((other.stack !== stack && !isProxied) || isSame(name))),
       );
       if (holders.length === 0) return [];
       const where = `network ${networkTable.get(reader, network)?.name}`;

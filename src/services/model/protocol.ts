@@ -40,6 +40,8 @@ export const TaskReport = z.object({
       open: ListedPorts.optional(),
       /** The open TCP ports that the task exposes. See served-ports.ts. */
       served: ListedPorts.optional(),
+      /** The TCP ports that the task's image exposes. A range counts as its first port. */
+      image: ListedPorts.optional(),
       proxiedIpv6: ProxyReason.optional(),
     })
     .optional(),

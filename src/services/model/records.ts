@@ -166,6 +166,7 @@ const TaskStatus = recordOf({
     closed: arrayOf(z.string()),
     open: arrayOf(z.number()).optional(),
     served: arrayOf(z.number()).optional(),
+    image: arrayOf(z.number()).optional(),
     proxiedIpv6: ProxyReason.optional(),
   }).optional(),
   /** Set if a task in a rolling update has not started listening in time. */

@@ -2,6 +2,7 @@
 // and a new task gets no traffic until it listens on those of the task that it replaces.
 
 import type { ServiceSpec } from "../../api/index.ts";
+import { parseExposedRange } from "../../network/ports/index.ts";
 import type { TaskRecord } from "./records.ts";
 
 /** The label that tells Traefik where a backend listens (doc.traefik.io/traefik, "Docker Swarm", "Port Detection"). */
@@ -16,6 +17,11 @@ export function proxyPortsOf({ Labels, Container }: ServiceSpec): readonly numbe
   if (labels.length === 0 || isDisabled) return undefined;
   const ports = labels.filter(([key, value]) => portLabel.test(key) && /^\d{1,5}$/.test(value));
   return [...new Set(ports.map(([, value]) => Number(value)))];
+}
+
+/** Returns the first port of each exposed TCP range, such as `80/tcp` or `8000-8010`. */
+export function firstTcpPorts(exposed: readonly string[] = []): number[] {
+  return exposed.map(parseExposedRange).flatMap(({ protocol, first }) => (protocol === "tcp" ? first : []));
 }
 
 /** Returns the ports that a task serves. Until its node has checked, these are its predecessor's. */
