@@ -156,8 +156,8 @@ const composeFile = `services:
 `;
 
 /** Runs `stack deploy` and returns the request that the daemon received. */
-async function deployed(options: string, env: NonNullable<CliTestOptions["env"]>) {
-  const { calls, stderr } = await run(`stack deploy -d -c - ${options}a`, { env, input: composeFile });
+async function deployed(options: string, env: NonNullable<CliTestOptions["env"]>, input = composeFile) {
+  const { calls, stderr } = await run(`stack deploy -d -c - ${options}a`, { env, input });
   const request = calls.find(([name]) => name === "deployStack")?.[2];
   return { stderr, ...(request as StackSpec & { readonly Registries: RegistryAccess }) }; // validated by the route
 }
@@ -181,6 +181,41 @@ test("stack deploy --discovery-socket replaces a docker.sock mount with weft's o
     (await deployed(options, anonymous)).Services[0]?.Container.Command.Mounts.map(({ Source }) => Source);
   assert.deepEqual(await sources(""), ["/var/run/docker.sock", "/srv"]);
   assert.deepEqual(await sources("--discovery-socket "), ["/run/weft/discovery/docker.sock", "/srv"]);
+});
+
+test("--discovery-socket places the socket's users on managers, and a stack's own Traefik needs it", async () => {
+  const input = `services:
+  proxy: { image: "traefik:v3", volumes: ["/var/run/docker.sock:/var/run/docker.sock"] }
+  web: { image: web, labels: [traefik.http.routers.web.rule=Host(a)] }`;
+  const refused = await run("stack deploy -d -c - a", { input });
+  assert.match(refused.stderr, /a_proxy mounts the Docker socket.*a_web.*Deploy with --discovery-socket/);
+  assert.ok(!refused.calls.some(([name]) => name === "deployStack"));
+  const { Services } = await deployed("--discovery-socket ", anonymous, input);
+  assert.deepEqual(
+    Services.map(({ Constraints }) => Constraints),
+    [["node.role==manager"], []],
+  );
+});
+
+test("a service keeps weft's socket if a later deploy omits --discovery-socket", async () => {
+  const Mounts = [
+    { Type: "bind", Source: "/run/weft/discovery/docker.sock", Target: "/var/run/docker.sock" },
+  ];
+  const Spec = ServiceSpec.parse({ Name: "a_door", Container: { Command: { Mounts } } });
+  const sources: string[] = [];
+  await weft("stack deploy -d -c - a".split(" "), {
+    input: composeFile,
+    service: {
+      services: async () => [{ ...sampleWebService, Spec }],
+      async deployStack(_, { Services }) {
+        sources.push(
+          ...Services.flatMap(({ Container }) => Container.Command.Mounts.map(({ Source }) => Source)),
+        );
+        return [];
+      },
+    },
+  });
+  assert.deepEqual(sources, [Mounts[0]?.Source, "/srv"]);
 });
 
 test("stack config prints the merged Compose files without contacting the daemon", async (t) => {

@@ -7,10 +7,11 @@ import type {
   StackChange,
   StackSpecInput,
 } from "../../api/index.ts";
-import { discoverySocketPath, isDockerSocket, isWeftError, stackLabel } from "../../core/index.ts";
+import { isWeftError, stackLabel } from "../../core/index.ts";
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
+import { withDiscoverySocket } from "../deploy/discovery-socket.ts";
 import { mountNotes } from "../deploy/mount-notes.ts";
 import { withReplicaCounts } from "../deploy/replica-counts.ts";
 import { ExitError, UsageError } from "../failures.ts";
@@ -59,7 +60,7 @@ function deployCommand(command: Command, context: CliContext): void {
     .option(...abandonDataOption)
     .option(
       "--discovery-socket",
-      "Replace Docker socket mounts with weft's read-only Docker API socket (for Traefik and Prometheus)",
+      "Replace Docker socket mounts with weft's read-only socket, and run those services on managers",
     )
     .action(async (name: string, options: DeployOptions) => {
       const file = await translate(context, name, options);
@@ -72,10 +73,7 @@ function deployCommand(command: Command, context: CliContext): void {
       };
       const warnAndRethrow = (error: unknown) => warnAboutFile().then(() => Promise.reject(error));
       if (options.dryRun) await warnAboutFile();
-      if (options.discoverySocket === true)
-        spec.Services = spec.Services.map(
-          replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
-        );
+      spec.Services = await withDiscoverySocket(context, spec.Services, options.discoverySocket === true);
       let Registries: StackSpecInput["Registries"];
       const requestFor = async (Services: ServiceSpecInput[]) => {
         const images = Services.map(({ Container }) => Container?.Command?.Image);
@@ -111,16 +109,6 @@ function deployCommand(command: Command, context: CliContext): void {
 function planIn(error: unknown): readonly StackChange[] {
   // The client doesn't validate successful responses either.
   return isWeftError(error) && Array.isArray(error.details.plan) ? error.details.plan : [];
-}
-
-function replacingDockerSocket(path: string): (spec: ServiceSpecInput) => ServiceSpecInput {
-  return (spec) => {
-    const { Command } = spec.Container ?? {};
-    const Mounts = Command?.Mounts?.map((mount) =>
-      isDockerSocket(mount.Source ?? "") ? { ...mount, Source: path } : mount,
-    );
-    return { ...spec, Container: { ...spec.Container, Command: { ...Command, Mounts } } };
-  };
 }
 
 function configCommand(command: Command, context: CliContext): void {
