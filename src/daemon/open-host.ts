@@ -11,6 +11,7 @@ import { requireRoot } from "../linux/kernel/index.ts";
 import type { Controller } from "../network/cnm/index.ts";
 import { PolicyFollower } from "../policy/index.ts";
 import { DiscoverySocket } from "../services/docker-api/index.ts";
+import { shutdownDrainMs } from "../services/index.ts";
 import { type DaemonConfig, defaultConfig, predefinedNetworks, readConfig } from "./config.ts";
 import { closeSignal, type HostDeps, withHostDeps } from "./host-deps.ts";
 import { stopAllContainers } from "./host-shutdown.ts";
@@ -63,9 +64,14 @@ async function open(deps: HostDeps, { shuttingDownForMs }: HostOptions) {
   node.start(controller);
   void node.catchUp().then(networking.markNamesLoaded);
   // Runs before the controller closes, so peers don't see this node's endpoints being withdrawn.
-  undo.push(() => node.close(isShuttingDown() ? "shutdown" : "restart"));
+  undo.push(async () => {
+    if (!isShuttingDown()) return node.close("restart");
+    const drainMs = shutdownDrainMs(node.records); // before the notice, which orphans the tasks
+    await node.close("shutdown");
+    await clock.sleep(drainMs); // reverse proxies on other nodes need a moment to act on it
+  });
   const prober = new NodeProber({ node, controller, hostNetns, clock }, clusterJobs());
-  const discovery = new DiscoverySocket({ run, node, clock, jobs });
+  const discovery = new DiscoverySocket({ run, node, controller, clock, jobs });
   undo.push(() => discovery.close());
   await jobs.add("Docker API socket").attempt(() => discovery.listen());
 
@@ -99,7 +105,7 @@ export function openForPurge(dirs: Dirs, onLeftover: (message: string) => void) 
     const stopped = jobs.group(AbortSignal.abort());
     const follower = new PolicyFollower(node.records, controller.policies, stopped);
     const prober = new NodeProber({ node, controller, hostNetns, clock }, stopped);
-    const discovery = new DiscoverySocket({ run, node, clock, jobs });
+    const discovery = new DiscoverySocket({ run, node, controller, clock, jobs });
     undo.push(() => discovery.close());
     return { ...(await openOperations(deps, networking, { follower, prober, discovery })), log, config };
   });

@@ -7,13 +7,15 @@
 export { findClashes } from "./agent/clash-survey.ts";
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { type Executors, executorFor } from "./agent/executor.ts";
-export { localTask } from "./agent/local-tasks.ts";
+export { localTask, localTasks } from "./agent/local-tasks.ts";
+export { shutdownDrainMs } from "./agent/proxy-drain.ts";
 export { type AttachDeps, attachProcess } from "./agent/runtime-attach.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { volumesLeftBehind } from "./cluster-volumes.ts";
 export { bypassRpc } from "./firewall-warnings.ts";
 export { HostServices } from "./host-services.ts";
+export { type ProxyView, proxyViews } from "./manager/proxy-views.ts";
 export { boundVolumes } from "./manager/routes.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";
@@ -28,8 +30,10 @@ export {
   type TaskRecord,
   taskTable,
   templateTable,
+  virtualIdOf,
   virtualTable,
 } from "./model/records.ts";
+export { firstTcpPorts } from "./model/served-ports.ts";
 export type { DigestOf } from "./pin-image.ts";
 export { runningTask } from "./running-task.ts";
 export { assertNoWriters } from "./scheduler/cutover.ts";

@@ -2,7 +2,14 @@ import type { ClusterFeature } from "../cluster/index.ts";
 import { checkBackends } from "./agent/backend-claims.ts";
 import { balancingJob } from "./agent/balancing-job.ts";
 import { assertNoServices } from "./manager/put-service.ts";
-import { fetchLogin, fetchSecret, isImageRetained, listBoundVolumes, reportTasks } from "./manager/routes.ts";
+import {
+  checkProxies,
+  fetchLogin,
+  fetchSecret,
+  isImageRetained,
+  listBoundVolumes,
+  reportTasks,
+} from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
 import { rebalanceTable } from "./model/rebalance.ts";
 import {
@@ -47,7 +54,15 @@ export const serviceFeature: ClusterFeature = {
     moveTable,
     rebalanceTable,
   ],
-  routes: [reportTasks, fetchSecret, fetchLogin, isImageRetained, listBoundVolumes, reportBindings],
+  routes: [
+    reportTasks,
+    fetchSecret,
+    fetchLogin,
+    checkProxies,
+    isImageRetained,
+    listBoundVolumes,
+    reportBindings,
+  ],
   leaderJobs: (manager, signal, nodeRpc) => [
     Services.of(manager).orchestratorJob(signal),
     moveJob(manager, nodeRpc, signal),

@@ -92,6 +92,7 @@ const MSG_NOSIGNAL = 0x4000;
 export const SOL_SOCKET = 1;
 export const SO_REUSEADDR = 2;
 export const SO_TYPE = 3;
+export const SO_PEERCRED = 17;
 export const SO_ERROR = 4;
 export const SO_BINDTODEVICE = 25;
 const SO_ATTACH_FILTER = 26;

@@ -46,6 +46,7 @@ import type { ShippedImages } from "../shipping/shipped-images.ts";
 import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { permitRestarts, serveWithRestarts } from "./local-restarts.ts";
 import { localTask } from "./local-tasks.ts";
+import { drainProxies } from "./proxy-drain.ts";
 import { checkAwaitedPorts, checkListeners, mayServe } from "./task-listeners.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
@@ -147,7 +148,7 @@ export async function runTask(context: TaskContext, id: string): Promise<void> {
 async function stopContainer(context: TaskContext, id: string): Promise<ExecutorContainer | undefined> {
   const container = await context.executor.find(id);
   if (container?.pid !== undefined) {
-    await drain(context, container);
+    await drain(context, container, localTask(context.node.records, id));
     await container.stop(context.signal);
   }
   return container;
@@ -463,7 +464,12 @@ function mayHaveIpv6Clients({ on }: MeshPort): boolean {
 }
 
 /** Removes a container from DNS and load balancing, then waits for clients to stop selecting it. */
-async function drain({ node, clock, signal }: TaskContext, container: ExecutorContainer): Promise<void> {
+async function drain(
+  context: TaskContext,
+  container: ExecutorContainer,
+  task: FilledTask | undefined,
+): Promise<void> {
+  const { node, clock, signal } = context;
   const services: VirtualService[] = [];
   for (const endpoint of container.endpoints()) {
     const backend = endpoint.record().join?.backend;
@@ -473,7 +479,10 @@ async function drain({ node, clock, signal }: TaskContext, container: ExecutorCo
   }
   // Without a VIP, clients may keep using the task's address until the DNS TTL expires.
   const cachedMs = services.some(({ vips }) => vips.length === 0) ? ttlSeconds * 1000 : 0;
-  if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
+  if (services.length === 0) return;
+  // A task that has failed is of no use to the requests that it still has.
+  const isPlanned = task?.spec.desiredState === "shutdown";
+  await Promise.all([clock.sleep(drainMs + cachedMs, signal), isPlanned && drainProxies(context, task)]);
 }
 
 function portsOf({ node }: TaskContext, task: FilledTask) {

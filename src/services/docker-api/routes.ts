@@ -1,35 +1,55 @@
-// The Docker API routes (docs.docker.com/reference/api/engine) used by the Swarm providers in Traefik and
-// Prometheus.
+// The Docker API routes (docs.docker.com/reference/api/engine) that Traefik and Prometheus use to discover
+// containers and Swarm services.
 
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import { type FilterKeys, filterBy, hasLabel } from "../../api/index.ts";
 import { tryParseJson, WeftError, weftVersion } from "../../core/index.ts";
+import type { FeedClient } from "./container-feed.ts";
+import { detailsOf, summaryOf } from "./containers.ts";
 import type { Swarm } from "./swarm.ts";
 import { withVipLabel } from "./traefik-labels.ts";
 
 /** The advertised API version. Any version prefix is accepted: Traefik up to 3.6.0 hardcodes 1.24. */
 export const apiVersion = "1.44";
 
-/** Returns a response body (text or JSON). Throws for an invalid request or if `readSwarm` fails. */
+/** Where the routes get their data. */
+export interface Sources {
+  readonly readSwarm: () => Promise<Swarm>;
+  readonly containers: Pick<FeedClient, "list" | "find">;
+}
+
+/** The response to GET /events, which the caller streams. */
+export const eventStream = Symbol("event stream");
+
+/** Returns a response body (text or JSON) or {@link eventStream}. Throws for an invalid request or if a source fails. */
 export async function handleRequest(
   { method, url = "", headers }: Pick<IncomingMessage, "method" | "url" | "headers">,
-  readSwarm: () => Promise<Swarm>,
+  { readSwarm, containers }: Sources,
 ): Promise<unknown> {
   const [path = "", query] = url.split("?", 2);
-  const [, kind = "", id] = /^(?:\/v1\.\d+)?\/(\w+)(?:\/([\w.-]+))?$/.exec(path) ?? [];
+  const route = /^(?:\/v1\.\d+)?\/(\w+)(?:\/([\w.-]+)(\/json)?)?$/.exec(path) ?? [];
+  const [, kind = "", id, isInspect] = route;
   if (method !== "GET" && method !== "HEAD")
     throw new WeftError("METHOD_NOT_ALLOWED", "weft's Docker API socket is read-only");
   if (kind === "_ping") return "OK";
   if (kind === "version")
     return { Version: weftVersion, ApiVersion: apiVersion, MinAPIVersion: "1.24", Os: "linux" };
-  if (!["services", "tasks", "networks", "nodes"].includes(kind))
+  if (kind === "events" && id === undefined) return eventStream;
+  const filters = new URLSearchParams(query).get("filters");
+  if (kind === "containers" && id === "json" && !isInspect)
+    return matching(containers.list(), filters, (task) => task, {
+      status: (_, value) => value === "running",
+    }).map(summaryOf);
+  if (kind === "containers" && id !== undefined && isInspect)
+    return detailsOf(containers.find(id) ?? notFound(id));
+  if (isInspect || !["services", "tasks", "networks", "nodes"].includes(kind))
     throw new WeftError(
       "ROUTE_NOT_FOUND",
-      "weft's Docker API socket only supports services, tasks, networks and nodes",
+      "weft's Docker API socket only lists containers, events, services, tasks, networks and nodes",
     );
   const { services, tasks, networks, nodes } = await readSwarm();
-  const select = selector(id, new URLSearchParams(query).get("filters"));
+  const select = selector(id, filters);
   if (kind === "services")
     return select(
       services.map((service) => withVipLabel(service, headers["user-agent"])),
@@ -79,20 +99,29 @@ const DockerFilters = z.record(
 /** Returns a function that selects one item by `id` or, with no ID, all that match the filters. */
 function selector(id: string | undefined, filters: string | null) {
   return <Item>(items: readonly Item[], fieldsOf: (item: Item) => FilterFields, keys: FilterKeys<Item>) => {
-    if (id !== undefined) {
-      const found = items.find((item) => [fieldsOf(item).id, fieldsOf(item).name].includes(id));
-      if (found === undefined) throw new WeftError("ROUTE_NOT_FOUND", `${id} not found`);
-      return found;
-    }
-    // Match by prefix. weft's own API accepts regexes, but untrusted clients could use those for ReDoS.
-    const matches = filterBy<Item>(parseFilters(filters), {
-      id: (item, value) => fieldsOf(item).id.startsWith(value),
-      name: (item, value) => fieldsOf(item).name.startsWith(value),
-      label: (item, value) => hasLabel(fieldsOf(item).labels, value),
-      ...keys,
-    });
-    return items.filter(matches);
+    if (id === undefined) return matching(items, filters, fieldsOf, keys);
+    return items.find((item) => [fieldsOf(item).id, fieldsOf(item).name].includes(id)) ?? notFound(id);
   };
+}
+
+function matching<Item>(
+  items: readonly Item[],
+  filters: string | null,
+  fieldsOf: (item: Item) => FilterFields,
+  keys: FilterKeys<Item>,
+): readonly Item[] {
+  // Match by prefix. weft's own API accepts regexes, but untrusted clients could use those for ReDoS.
+  const matches = filterBy<Item>(parseFilters(filters), {
+    id: (item, value) => fieldsOf(item).id.startsWith(value),
+    name: (item, value) => fieldsOf(item).name.startsWith(value),
+    label: (item, value) => hasLabel(fieldsOf(item).labels, value),
+    ...keys,
+  });
+  return items.filter(matches);
+}
+
+function notFound(id: string): never {
+  throw new WeftError("ROUTE_NOT_FOUND", `${id} not found`);
 }
 
 function parseFilters(text: string | null) {

@@ -24,14 +24,19 @@ const nodeStates: Readonly<Record<NodeState, string>> = {
   down: "down",
 };
 
-/** Takes a snapshot of the cluster. Throws NOT_A_MANAGER or NOT_IN_CLUSTER. */
-export async function readSwarm(node: ClusterNode) {
+/** Throws NOT_A_MANAGER or NOT_IN_CLUSTER. */
+export function managerOf(node: ClusterNode): ClusterNode["manager"] {
   if (node.member !== undefined && !node.isManager)
     throw new WeftError(
       "NOT_A_MANAGER",
       "this node is not a manager. Add the constraint node.role==manager to the service",
     );
-  const { manager } = node;
+  return node.manager;
+}
+
+/** Takes a snapshot of the cluster. Throws NOT_A_MANAGER or NOT_IN_CLUSTER. */
+export async function readSwarm(node: ClusterNode) {
+  const manager = managerOf(node);
   const { store } = manager;
   const networks = new Map(manager.networks().map((overlay) => [overlay.id, overlay]));
   const virtuals = virtualTable.list(store);

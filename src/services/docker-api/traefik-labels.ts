@@ -1,3 +1,4 @@
+import type { FilledTask, ServiceRecord } from "../index.ts";
 import type { Swarm } from "./swarm.ts";
 
 type Service = Swarm["services"][number];
@@ -24,4 +25,47 @@ export function withVipLabel(service: Service, userAgent = ""): Service {
     ...service,
     Spec: { ...service.Spec, Labels: { ...Labels, [`traefik.${provider}.lbswarm`]: "true" } },
   };
+}
+
+export function isTraefikLabel(key: string): boolean {
+  return key.toLowerCase().startsWith("traefik.");
+}
+
+/** The labels that say how to reach one container. They are the only ones that Traefik lets differ. */
+const serverLabel = /^traefik\.\w+\.services\.[^.]+\.loadbalancer\.server\.(port|scheme)$/i;
+
+/**
+ * Returns a function that gives the labels of one of a service's `tasks`. Traefik drops a router that two containers
+ * define differently, so during an update, all tasks get the Traefik labels of the newest one. A version that never
+ * becomes ready therefore changes no route. An old task keeps its own port.
+ */
+export function sharedLabels(service: ServiceRecord, tasks: readonly FilledTask[]) {
+  const [newest] = tasks.toSorted((a, b) => b.spec.serviceVersion - a.spec.serviceVersion);
+  // Tasks don't record the labels under `deploy`.
+  const serviceLabelsOf = (task: FilledTask | undefined) =>
+    (task?.spec.version === service.taskVersion ? service : (service.previous ?? service)).spec.Labels;
+  const labelsOf = (task: FilledTask | undefined) => ({
+    ...serviceLabelsOf(task),
+    ...task?.container.Labels,
+  });
+  const shared = Object.entries(labelsOf(newest)).filter(([key]) => isTraefikLabel(key));
+
+  return (task: FilledTask): Readonly<Record<string, string>> => {
+    const own = labelsOf(task);
+    const isOld = task.spec.version !== newest?.spec.version;
+    const forTask = (key: string, value: string) => {
+      if (!isOld || !serverLabel.test(key)) return value;
+      return own[key] ?? (/port$/i.test(key) ? portOf(task, value) : value);
+    };
+    return Object.fromEntries([
+      ...Object.entries(task.container.Labels).filter(([key]) => !isTraefikLabel(key)),
+      ...shared.map(([key, value]) => [key, forTask(key, value)]),
+    ]);
+  };
+}
+
+/** Returns the value of a port label that an old task didn't have: the new port, unless it serves another. */
+function portOf({ status: { listeners } }: FilledTask, wanted: string): string {
+  const { open = [], served = [] } = listeners ?? {};
+  return open.includes(Number(wanted)) ? wanted : String(served[0] ?? wanted);
 }

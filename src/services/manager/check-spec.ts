@@ -1,10 +1,11 @@
 import { isGlobal, type ServiceSpec } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/index.ts";
-import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.ts";
+import { deepEqual, familyOf, parseAddress, parseDuration, WeftError } from "../../core/index.ts";
 import { checkHostname, checkName } from "../../network/cnm/index.ts";
 import { parseExposedRange } from "../../network/ports/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
 import { maxMounts } from "../model/protocol.ts";
+import { drainTimeLabel } from "../model/proxy-drain.ts";
 import { portsOverlap, publishedText, withCanonicalAddress } from "../scheduler/allocate-ports.ts";
 import { parseConstraint, parsePreference } from "../scheduler/constraints.ts";
 
@@ -32,6 +33,10 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
   for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
   for (const port of Container.ExposedPorts ?? []) parseExposedRange(port);
   checkHostname("domain name", Container.Domainname);
+  if (drainTimeLabel in spec.Labels)
+    reject(`${drainTimeLabel} must be a container label. In Compose, move it out of deploy`);
+  if (parseDuration(Container.Labels[drainTimeLabel] ?? "0s") === undefined)
+    reject(`invalid ${drainTimeLabel} ${Container.Labels[drainTimeLabel]}: expected a duration such as 30s`);
   if (Name !== previous.Name || isGlobal(spec) !== isGlobal(previous))
     reject(
       "cannot rename a service or switch it between replicated and global. Remove and recreate it instead",

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { type ClusterNode, nodeRoute } from "../../cluster/index.ts";
 import { canonicalName } from "../../containers/images/index.ts";
-import type { StoreReader } from "../../core/store/index.ts";
+import { IdText, type StoreReader } from "../../core/store/index.ts";
 import {
   LoginRequest,
   LoginResponse,
@@ -9,8 +9,10 @@ import {
   SecretResponse,
   TaskReports,
 } from "../model/protocol.ts";
+import { ProxyState } from "../model/proxy-drain.ts";
 import { serviceTable } from "../model/records.ts";
 import { reservedVolumes } from "../scheduler/volume-placement.ts";
+import { proxyStateOf } from "./proxy-views.ts";
 import { loginOfTask, secretOfTask } from "./service-secrets.ts";
 import { Services } from "./services.ts";
 
@@ -38,6 +40,14 @@ export const fetchLogin = nodeRoute({
   response: LoginResponse,
   run: ({ manager, node }, { Task }) =>
     manager.store.transact((transaction) => ({ AuthConfig: loginOfTask(transaction, node, Task) })),
+});
+
+/** Reports whether the proxies on this manager still send requests to one of the calling node's tasks. */
+export const checkProxies = nodeRoute({
+  name: "task-proxies",
+  body: z.object({ Task: IdText }),
+  response: z.object({ State: ProxyState }),
+  run: async ({ manager, node }, { Task }) => ({ State: proxyStateOf(manager, node, Task) }),
 });
 
 /** Reports whether any service's current or previous spec uses an image, given its canonical name. */

@@ -3,6 +3,7 @@
 import { isJob } from "../../api/index.ts";
 import { resolveCheck } from "../../containers/index.ts";
 import { isReleased } from "../model/jobs.ts";
+import { defaultDrainMs, drainTimeOf } from "../model/proxy-drain.ts";
 import {
   hasEnded,
   isBeingPrepared,
@@ -130,8 +131,9 @@ export function orphanUnstopped(slot: Slot): void {
   for (const task of slot.tasks) {
     if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
     const stopRequested = cluster.isReady(task.node) ? (task.status.stopRequested ?? cluster.now) : undefined;
-    const { StopTimeout } = cluster.templateOf(task).container;
-    const due = cluster.deadline(stopRequested, StopTimeout * 1000 + stopMarginMs);
+    const { StopTimeout, Labels } = cluster.templateOf(task).container;
+    const marginMs = Math.max(stopMarginMs, stopMarginMs - defaultDrainMs + drainTimeOf(Labels));
+    const due = cluster.deadline(stopRequested, StopTimeout * 1000 + marginMs);
     slot.requeueAt(due);
     if (task.status.state === "assigned")
       slot.requeueAt(cluster.deadline(task.status.changed, cluster.assignedMs)); // see isUnacked()

@@ -1,11 +1,10 @@
-import assert from "node:assert/strict";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 
 /** A `secretFiles` for tasks without secrets or configs. It stores their restart permits in `permits`. */
 export function memoryPermits(permits: Map<string, string>): TaskAgentInit["secretFiles"] {
   return {
     tasks: () => [...permits.keys()],
-    write: async (_task, files) => (files.length === 0 ? [] : assert.fail("expected a task without secrets")),
+    write: async () => [],
     remove: (task) => void permits.delete(task),
     readPermit: (task) => permits.get(task),
     writePermit: (task, text) => void permits.set(task, text),

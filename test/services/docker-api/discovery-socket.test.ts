@@ -10,10 +10,15 @@ import { test } from "node:test";
 import { discoverySocketPath } from "../../../src/core/index.ts";
 import { DiscoverySocket } from "../../../src/services/docker-api/index.ts";
 import { handleRequest } from "../../../src/services/docker-api/routes.ts";
-import { readSwarm } from "../../../src/services/docker-api/swarm.ts";
+import { readSwarm, type Swarm } from "../../../src/services/docker-api/swarm.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
+
+const sourcesOf = (swarm: Swarm) => ({
+  readSwarm: async () => swarm,
+  containers: { list: () => [], find: () => undefined },
+});
 
 /** Starts a cluster with `web` and `db` services and returns a helper to query its Docker API. */
 async function twoServices() {
@@ -26,7 +31,7 @@ async function twoServices() {
   await fixture.serve("db", { Mode: "global", EndpointMode: "dnsrr" });
   const swarm = await fixture.cluster.during(readSwarm(fixture.host(1).node));
   const call = async (url: string, method = "GET") =>
-    JSON.parse(JSON.stringify(await handleRequest({ method, url, headers: {} }, async () => swarm)));
+    JSON.parse(JSON.stringify(await handleRequest({ method, url, headers: {} }, sourcesOf(swarm))));
   return { fixture, swarm, ask: call };
 }
 
@@ -70,7 +75,10 @@ test("exposes services, tasks, networks and nodes, but not commands or environme
   for (const url of [
     "/secrets",
     "/configs",
-    "/containers/json",
+    "/containers",
+    "/containers/web/json",
+    "/containers/web/logs",
+    "/services/web/json",
     "/services/web/logs",
     "/services/none",
     "/info",
@@ -102,7 +110,7 @@ test("adds the label that makes Traefik route to a service's virtual IP", async 
     const services = [{ ...service, Spec: { ...service.Spec, Labels: { [label]: "false" } } }];
     const response = await handleRequest(
       { method: "GET", url: "/services", headers: { "user-agent": agent } },
-      async () => ({ ...swarm, services }),
+      sourcesOf({ ...swarm, services }),
     );
     assert.deepEqual(JSON.parse(JSON.stringify(response))[0].Spec.Labels, {
       [label]: "false",
@@ -117,7 +125,8 @@ test("rejects Docker API service queries on a worker node", async (t) => {
   const socket = new DiscoverySocket({
     run,
     node: fixture.host(2).node,
-    clock: { monotonic: () => 0 },
+    controller: fixture.host(2).controller,
+    clock: fixture.manager.clock,
     jobs: testJobs(),
   });
   t.after(() => {
@@ -142,9 +151,9 @@ test("rejects Docker API service queries on a worker node", async (t) => {
 });
 
 test("closes the oldest connection when the connection limit is reached", async (t) => {
-  const { node } = (await ServiceFixture.create(1)).host(1);
+  const { node, controller } = (await ServiceFixture.create(1)).host(1);
   const run = temporaryDir(t);
-  const socket = new DiscoverySocket({ run, node, clock: { monotonic: () => 0 }, jobs: testJobs() });
+  const socket = new DiscoverySocket({ run, node, controller, clock: node.manager.clock, jobs: testJobs() });
   t.after(() => socket.close());
   await socket.listen();
   const open = async () => {
