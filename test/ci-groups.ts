@@ -39,7 +39,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   /** Multi-node tests in a lab. */
   cluster: [
     "test/e2e/cluster/database/runtime.full.test.ts",
-    "test/e2e/cluster/expose.full.test.ts",
     "test/e2e/cluster/fast-path.full.test.ts",
     "test/e2e/cluster/faults.full.test.ts",
     "test/e2e/cluster/jobs.full.test.ts",
@@ -50,10 +49,10 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/names.full.test.ts",
     "test/cluster/plugins/plugins.full.test.ts",
     "test/e2e/cluster/policy/random.full.test.ts",
-    "test/e2e/cluster/service-removal.full.test.ts",
     "test/e2e/cluster/services.full.test.ts",
     "test/e2e/cluster/smoke.full.test.ts",
     "test/e2e/cluster/stack.full.test.ts",
+    "test/e2e/cluster/traefik.full.test.ts",
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
     "test/e2e/cluster/zero-downtime.full.test.ts",

@@ -1,6 +1,6 @@
 // Load generator. Fetches URLs round-robin until it reaches the request count or stdin closes, and prints a
-// LoadResult. Without keep-alive, each request has its own connection.
-import { Agent, get } from "node:http";
+// LoadResult. Without keep-alive, each request has its own connection. A URL that ends in #POST gets that method.
+import { Agent, request as send } from "node:http";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 
@@ -15,10 +15,10 @@ process.stdin.resume();
 async function request(url: string): Promise<void> {
   try {
     const body = await new Promise<string>((resolve, reject) => {
-      get(url, { agent, signal: AbortSignal.timeout(20_000) }, (response) => resolve(text(response))).on(
-        "error",
-        reject,
-      );
+      const method = url.endsWith("#POST") ? "POST" : "GET";
+      send(url, { agent, method, signal: AbortSignal.timeout(20_000) }, (response) => resolve(text(response)))
+        .on("error", reject)
+        .end();
     });
     responses[body.trim()] = (responses[body.trim()] ?? 0) + 1;
   } catch (error) {
