@@ -1,5 +1,5 @@
-# Traefik as an HTTPS reverse proxy for all stacks, with Let's Encrypt certificates. This is a standard Docker Swarm
-# stack file. Deploy it with:
+# Traefik as an HTTPS reverse proxy for all stacks, with Let's Encrypt certificates. This is a standard Compose
+# file. Deploy it with:
 #
 #   DOMAIN=shop.example.org EMAIL=you@example.org weft stack deploy --discovery-socket door
 #
@@ -8,8 +8,7 @@ services:
   traefik:
     image: traefik:v3.7
     command:
-      - --providers.swarm.exposedByDefault=false
-      - --providers.swarm.network=public
+      - --providers.docker.exposedByDefault=false
       - --entryPoints.http.address=:80
       - --entryPoints.http.http.redirections.entryPoint.to=https
       - --entryPoints.https.address=:443
@@ -23,9 +22,6 @@ services:
     volumes:
       - /var/run/docker.sock:/var/run/docker.sock:ro
       - certificates:/certificates
-    deploy:
-      placement:
-        constraints: [node.role==manager] # only managers can list all services
 
   site:
     image: nginx:1.27
@@ -33,12 +29,12 @@ services:
     healthcheck:
       test: [CMD-SHELL, "test -s /run/nginx.pid"]
       interval: 10s
+    labels:
+      traefik.enable: "true"
+      traefik.http.routers.site.rule: Host(`${DOMAIN:?set it to a domain that points to your nodes}`)
+      traefik.http.services.site.loadBalancer.server.port: "80"
     deploy:
       replicas: 3
-      labels:
-        traefik.enable: "true"
-        traefik.http.routers.site.rule: Host(`${DOMAIN:?set it to a domain that points to your nodes}`)
-        traefik.http.services.site.loadBalancer.server.port: "80"
 
 networks:
   public: { name: public }
