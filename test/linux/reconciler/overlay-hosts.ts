@@ -79,9 +79,14 @@ export async function onTwoHosts(
 
 /** Pings the second host over IPv4 and IPv6. Throws if there is no reply. */
 export function ping(host: TestNetns): void {
+  // The kernel finishes bringing up a link in the background, so the first packet can be lost.
   for (const [program, address] of [
     ["ping", "10.88.0.2"],
     ["ping6", "fd88::2"],
   ] as const)
-    host.exec("busybox", program, "-c", "1", "-W", "5", address);
+    host.exec(
+      "sh",
+      "-c",
+      `for _ in 1 2 3 4 5; do busybox ${program} -c 1 -W 1 ${address} && exit; done; false`,
+    );
 }
