@@ -17,7 +17,7 @@ interface ClashDeps {
   readonly engines: Pick<HostEngines, "dockerSocket" | "podmanSocket" | "isAdded">;
 }
 
-/** Reports what is in the way of the requested networks and ports on this node. Throws KernelError. */
+/** Reports what conflicts with the requested networks and ports on this node. Throws KernelError. */
 export async function findClashes(
   { controller, registry, engines }: ClashDeps,
   { stack, networks, ports }: ClashRequest,
