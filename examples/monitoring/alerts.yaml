@@ -50,6 +50,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Service {{ $labels.service }} has an unavailable published port. See weft service ps {{ $labels.service }}."
+      - alert: WeftScheduledJobFailing
+        expr: max by (service, result) (weft_scheduled_job_failing) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The latest run of {{ $labels.service }} has the result {{ $labels.result }}. See weft service ps {{ $labels.service }}."
       # Nodes that can reach a manager renew well before this threshold. Lower it if you use a short --cert-expiry.
       - alert: WeftCertificateExpiresSoon
         expr: weft_certificate_expiry_timestamp_seconds - time() < 7 * 86400

@@ -313,6 +313,8 @@ export interface ServiceOperations {
   rollbackService(reference: string, options?: DataOptions): Promise<ServiceChange>;
   /** Replaces a service's tasks with a rolling update, or runs a job again. */
   restartService(reference: string, options?: DataOptions): Promise<ServiceChange>;
+  /** Runs a scheduled job now. Throws JOB_RUNNING, or INVALID_REQUEST for any other kind of service. */
+  triggerService(reference: string, options?: DataOptions): Promise<ServiceChange>;
   /** Prepares a one-off task with a service's settings. It runs while a client is attached to it. */
   runService(reference: string, request: ServiceRun, signal: AbortSignal): Promise<ServiceRunTask>;
   removeService(reference: string): Promise<void>;

@@ -9,6 +9,7 @@ export { errorOfResponse } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
 export { type Bytes, serveTransfer, transfer } from "./client/transfer.ts";
 export { containerLabel } from "./container-label.ts";
+export { parseSchedule, type Timetable } from "./cron.ts";
 export type {
   CaptureQuery,
   ChannelOperations,
@@ -35,7 +36,6 @@ export type {
 export type { HttpOptions } from "./http/http-options.ts";
 export { check } from "./http/request-validation.ts";
 export { errorBody, statusOf } from "./http/responses.ts";
-
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp } from "./http/serve-http.ts";
 export { claimSocketPath, isSocketAlive, listenOnPath } from "./http/socket-file.ts";
@@ -69,4 +69,5 @@ export {
   nodeFinding,
   serviceFindings,
   serviceModes,
+  unresolvedRun,
 } from "./status/index.ts";

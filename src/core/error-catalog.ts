@@ -283,6 +283,7 @@ export const errorCatalog = {
   SERVICE_NOT_FOUND: entry("NotFound", "No service has this name or ID."),
   SERVICE_EXISTS: entry("Conflict", "A service with this name already exists."),
   SERVICE_CHANGED: entry("Conflict", "The service was modified concurrently. Try again."),
+  JOB_RUNNING: entry("Conflict", "The scheduled job is already running."),
   STACK_NOT_FOUND: entry("NotFound", "No services or networks belong to this stack."),
   NODE_NOT_FOUND: entry("NotFound", "No node has this name or ID."),
   NODE_IN_USE: entry(

@@ -289,8 +289,12 @@ export class HostServices implements ServiceOperations {
 
   async restartService(reference: string, { abandonData }: DataOptions = {}): Promise<ServiceChange> {
     const { storage } = await this.#surveyStorage([this.#services.find(reference).spec], abandonData);
-    const { id, version } = await this.#services.restart(reference, storage);
-    return { Id: id, Version: version, Warnings: [] };
+    return restartOf(await this.#services.restart(reference, storage));
+  }
+
+  async triggerService(reference: string, { abandonData }: DataOptions = {}): Promise<ServiceChange> {
+    const { storage } = await this.#surveyStorage([this.#services.find(reference).spec], abandonData);
+    return restartOf(await this.#services.trigger(reference, storage));
   }
 
   runService(reference: string, request: ServiceRun, signal: AbortSignal): Promise<ServiceRunTask> {
@@ -445,6 +449,7 @@ export class HostServices implements ServiceOperations {
       BoundNodes: boundNodes(manager.store, service),
       ...compact({
         Completed: service.completed,
+        ScheduleStatus: service.runs,
         FailedTask: service.failedTask,
         AllReplicasOn: service.crowding?.node,
         RebalanceTo: service.crowding?.rebalanceTo,
@@ -484,6 +489,10 @@ export function checkContainer(spec: ServiceSpec): string[] {
       `NET_ADMIN lets ${spec.Name} tasks running under Docker or Podman access every network on their node, unless the engine uses user namespaces. See SECURITY.md`,
     ];
   return checkCapabilities(config, config);
+}
+
+function restartOf({ id, version, schedule }: ServiceRecord): ServiceChange {
+  return { Id: id, Version: version, ...compact({ Run: schedule?.active?.id }), Warnings: [] };
 }
 
 const defaultAccess = RegistryAccess.parse({});

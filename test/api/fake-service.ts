@@ -489,6 +489,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     },
     updateService: async () => ({ Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] }),
     restartService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
+    triggerService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
     runService: async () => ({ Task: id }),
     rollbackService: async () => ({ Id: id, Version: sampleWebService.Version, Warnings: [] }),
     clusterVolumes: async () => [

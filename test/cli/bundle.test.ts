@@ -13,7 +13,7 @@ for (const bundle of ["program.cjs", "plugins.cjs"])
     assert.ok(sources.some((file) => file.endsWith("weft-client.ts")));
     assert.deepEqual(
       sources.filter((file) =>
-        /node_modules\/(zod|hono|age-encryption)\/|src\/api\/(http|schema)\//.test(file),
+        /node_modules\/(zod|hono|age-encryption|croner)\/|src\/api\/(http|schema)\//.test(file),
       ),
       [],
     );

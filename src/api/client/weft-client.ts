@@ -486,6 +486,15 @@ export class WeftClient extends BaseClient {
     },
   ): Promise<api.ServiceChange> =>
     this.json("POST", "/v1/services/{service}/restart", { reference: service, query });
+  /** Runs a scheduled job now, unless it is already running. */
+  readonly triggerService = (
+    service: string,
+    query?: {
+      /** Start replicas even if they would not get the data that they had. Nothing is deleted. */
+      readonly abandonData?: boolean | undefined;
+    },
+  ): Promise<api.ServiceChange> =>
+    this.json("POST", "/v1/services/{service}/trigger", { reference: service, query });
   /** Prepares a one-off task with a service's settings. It runs while a client is attached to it. */
   readonly runService = (
     service: string,

@@ -96,6 +96,10 @@ export const ServiceSpec = z
       .max(10_000, "a service can have at most 10000 replicas")
       .default(1)
       .meta({ description: "Applies only to replicated services." }),
+    Schedule: z.string().max(256).optional().meta({
+      description:
+        "When to run a job, as a cron expression such as 30 3 * * *. Times are in UTC, unless there is a prefix such as CRON_TZ=Europe/Berlin.",
+    }),
     Container: TaskContainer.prefault({}),
     Secrets: z.array(SecretReference).default([]),
     Configs: z.array(SecretReference).default([]),
@@ -148,7 +152,7 @@ export const ServiceSpec = z
           .int()
           .min(0)
           .default(0)
-          .meta({ description: "0 means no limit, or two restarts for a job." }),
+          .meta({ description: "0 means no limit, or the default for a job." }),
       })
       .prefault({})
       .meta({ description: "Restart policy for tasks that exit." }),
@@ -204,6 +208,37 @@ export const PortProblem = z.strictObject({
 });
 export type PortProblem = z.infer<typeof PortProblem>;
 
+export const RunResult = z.enum(["completed", "failed", "missed", "skipped"]).meta({
+  description: "missed: the run could not start in time. skipped: the previous run was still in progress.",
+});
+
+/** The result of a scheduled job's run, or of consecutive scheduled times that started none. */
+const PastRun = z
+  .strictObject({
+    Id: z.number().int().optional().meta({ description: "Unset if no run was started." }),
+    Time: Time.meta({ description: "When the run was scheduled or triggered." }),
+    Result: RunResult,
+    Count: z.number().int().meta({ description: "Number of runs. At most 1000 are counted per outage." }),
+    Message: z.string(),
+    FailedTask: z.string().optional(),
+  })
+  .meta({ id: "PastRun" });
+export type PastRun = z.infer<typeof PastRun>;
+
+const ScheduleStatus = z
+  .strictObject({
+    Next: Time.optional().meta({ description: "Unset while the job is scaled to 0." }),
+    IsClockBehind: z.literal(true).optional().meta({
+      description: "Set if the clock went back, so that the times before Next have already had their runs.",
+    }),
+    Active: z.strictObject({ Id: z.number().int(), Time }).optional(),
+    LastSuccess: Time.optional().meta({ description: "The Time of the last run that completed." }),
+    History: z.array(PastRun).meta({ description: "Recent results, newest first." }),
+    Totals: z.record(RunResult, z.number().int()).meta({ description: "Number of runs, by result." }),
+  })
+  .meta({ id: "ScheduleStatus" });
+export type ScheduleStatus = z.infer<typeof ScheduleStatus>;
+
 export const Service = z
   .strictObject({
     Id: z.string(),
@@ -225,7 +260,8 @@ export const Service = z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "Virtual IPs, keyed by network name." }),
     Converged: z.boolean().meta({
-      description: "Whether the latest change has been rolled out to all tasks. A job must have completed.",
+      description:
+        "Whether the latest change has been rolled out to all tasks. A job without a schedule must have completed.",
     }),
     Stable: z
       .boolean()
@@ -255,6 +291,7 @@ export const Service = z
       .array(PortProblem)
       .meta({ description: "Why published ports are unavailable on some nodes or tasks." }),
     UpdateStatus: UpdateStatus.optional(),
+    ScheduleStatus: ScheduleStatus.optional(),
   })
   .meta({ id: "Service" });
 export type Service = z.infer<typeof Service>;
@@ -265,7 +302,17 @@ export const Placement = z.string().optional().meta({
 
 /** Response to a service change. Match `Version` against `UpdateStatus` to track its rollout. */
 export const ServiceChange = z
-  .strictObject({ Id: z.string(), Version: z.number().int(), Warnings: z.array(z.string()), Placement })
+  .strictObject({
+    Id: z.string(),
+    Version: z.number().int(),
+    Run: z
+      .number()
+      .int()
+      .optional()
+      .meta({ description: "The ID of the scheduled job's run that this started." }),
+    Warnings: z.array(z.string()),
+    Placement,
+  })
   .meta({ id: "ServiceChange" });
 export type ServiceChange = z.infer<typeof ServiceChange>;
 

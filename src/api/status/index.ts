@@ -1,11 +1,13 @@
 // Status helpers shared by the daemon and its clients, so both describe nodes, services, tasks and flows the
 // same way. Clients import this file directly, because src/api/index.ts would load the schemas.
 
-import type { Finding, NodeState, PortProblem, Service, Task } from "../schema/index.ts";
+import type { Finding, NodeState, PortProblem, ScheduleStatus, Service, Task } from "../schema/index.ts";
 import { defineFindings } from "./findings.ts";
+import { scheduleFindings } from "./schedule.ts";
 
 export { isClusterCheck } from "./checks.ts";
 export { defineFindings, findingOf } from "./findings.ts";
+export { runText, runTimeText, unresolvedRun } from "./schedule.ts";
 export { isGlobal, isJob, serviceModes } from "./service-mode.ts";
 
 const finding = defineFindings({
@@ -45,7 +47,9 @@ export function hasEnded({ State }: Task): boolean {
 }
 
 /** Formats a service's task counts, such as `3/3` or `2/3 (1 unknown)`. `unit` follows the fraction. */
-export function replicasText({ Running, Desired, Unknown, Completed }: Service, unit = ""): string {
+export function replicasText(service: Service, unit = ""): string {
+  const { Running, Desired, Unknown, Completed, ScheduleStatus: schedule } = service;
+  if (schedule !== undefined && Running + Desired === 0) return schedule.Next ? "scheduled" : "paused";
   const completed = Completed === undefined ? "" : ` (${Completed}/${Desired} completed)`;
   return `${Running}/${Desired}${unit}${completed}${Unknown === undefined ? "" : ` (${Unknown} unknown)`}`;
 }
@@ -76,12 +80,13 @@ export function nodeFinding(hostname: string, state: NodeState, reason: string):
 export const listenAdvice =
   "configure the server to listen on that port on 0.0.0.0, or publish the port it actually uses";
 
-/** Builds doctor findings for missing tasks, paused updates, closed ports and unbalanced replicas. */
+/** Builds doctor findings for missing tasks, paused updates, scheduled runs, closed ports and unbalanced replicas. */
 export function serviceFindings({
   Spec: { Name },
   Problems,
   ClosedPorts,
   UpdateStatus,
+  ScheduleStatus,
   AllReplicasOn,
   RebalanceTo,
 }: {
@@ -89,6 +94,7 @@ export function serviceFindings({
   readonly AllReplicasOn?: string | undefined;
   readonly Spec: Pick<Service["Spec"], "Name">;
   readonly Problems: readonly string[];
+  readonly ScheduleStatus?: ScheduleStatus | undefined;
   readonly ClosedPorts: readonly PortProblem[];
   readonly UpdateStatus?: Omit<NonNullable<Service["UpdateStatus"]>, "Changed" | "Version"> | undefined;
 }): readonly Finding[] {
@@ -100,6 +106,7 @@ export function serviceFindings({
     ...Problems.slice(0, 1).map((message) =>
       finding("service/tasks-missing", Name, { service: Name, message, more: Problems.length - 1 }),
     ),
+    ...(ScheduleStatus === undefined ? [] : scheduleFindings(Name, ScheduleStatus)),
     ...ClosedPorts.slice(0, 1).map(({ Code, Message }) =>
       finding("service/port-closed", Name, { code: Code, message: Message, more: ClosedPorts.length - 1 }),
     ),

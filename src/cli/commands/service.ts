@@ -28,6 +28,7 @@ import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from ".
 import { serviceExecCommand } from "./exec.ts";
 import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 import { defineInspect } from "./inspect.ts";
+import { scheduleText, triggerCommand } from "./scheduled-jobs.ts";
 import { serviceRunCommand } from "./service-run.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
@@ -48,6 +49,7 @@ export function serviceCommand(command: WeftCommand, context: CliContext): void 
   logsCommand(command.command("logs"), context);
   serviceExecCommand(command.command("exec"), context);
   serviceRunCommand(command.command("run"), context);
+  triggerCommand(command.command("trigger"), context);
   scaleCommand(command.command("scale"), context);
   updateCommand(command.command("update"), context);
   restartCommand(command.command("restart"), context);
@@ -75,7 +77,7 @@ function createCommand(command: Command, context: CliContext): void {
   addServiceOptions(command, environment)
     .addHelpText("after", examples)
     .action(async (args: readonly string[], given: CreateValues) => {
-      const { name: Name, Mode = "replicated" } = given;
+      const { name: Name, Mode = given.Schedule ? "replicated-job" : "replicated" } = given;
       if (Name === undefined) throw new UsageError("--name is required to create a service");
       if (isGlobal({ Mode }) && given.Replicas !== undefined)
         throw new UsageError(`conflicting options: --replicas has no effect with --mode ${Mode}`);
@@ -137,6 +139,7 @@ Examples:
   weft service create --name web --replicas 3 --network app -p 8080:80 nginx:1.27
   weft service create --name db --network name=app,alias=sql --secret password postgres:17
   weft service create --name edge --mode global -p published=80,target=80,mode=host nginx
+  weft service create --name cleanup --schedule '30 3 * * *' myapp ./cleanup
   weft service create --name files -p 8081:80 --rootfs / busybox httpd -f
 
 Global services run one task per node. mode=host publishes a port only on nodes running a task.
@@ -192,7 +195,10 @@ function tasksCommand(command: Command, context: CliContext): void {
       const filters = withFilter(options, "service", names);
       await printListing(context, taskListing, options, () => context.client.clusterTasks({ filters }));
       for (const name of names) {
-        const { ClosedPorts, Warnings } = await context.client.service(name);
+        const service = await context.client.service(name);
+        const { ClosedPorts, Warnings } = service;
+        if (options.format === undefined && !options.quiet)
+          await context.print(scheduleText(service, context.environment.now()));
         await context.printWarnings([...ClosedPorts.map(({ Message }) => Message), ...Warnings]);
       }
     });
@@ -316,10 +322,10 @@ function restartCommand(command: Command, context: CliContext): void {
     .action(async (names: readonly string[], options: WaitOptions & DataOptions) => {
       const changes: PendingChange[] = [];
       await context.changeEach(names, async (name) => {
-        const { Version: version } = await context.client.restartService(name, {
+        const { Version: version, Run: run } = await context.client.restartService(name, {
           abandonData: options.abandonData,
         });
-        changes.push({ name, version });
+        changes.push({ name, version, run });
       });
       await waitForServices(context, changes, options);
     });

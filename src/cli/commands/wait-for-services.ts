@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Service, Task } from "../../api/index.ts";
-import { hasEnded } from "../../api/status/index.ts";
+import { hasEnded, runText, runTimeText } from "../../api/status/index.ts";
 import { type CliContext, write } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import { printable } from "../text/printable.ts";
@@ -23,6 +23,8 @@ export interface PendingChange {
   readonly name: string;
   /** The service's version after the change. */
   readonly version: number;
+  /** The run of a scheduled job that the change started. */
+  readonly run?: number | undefined;
   /** If set, only the service's problems are reported, and not its warnings. */
   readonly isUnchanged?: boolean;
   /** A possible cause to mention if a task fails. */
@@ -50,7 +52,10 @@ export async function waitForServices(
     context,
     changes.map(({ name }) => name),
   )) {
-    const outcomes = services.map((service, at) => rolloutState(service, changes[at]?.version ?? 0));
+    const outcomes = services.map((service, at) => {
+      const { version = 0, run } = changes[at] ?? {};
+      return run === undefined ? rolloutState(service, version) : runState(service, run);
+    });
     const failedAt = outcomes.findIndex(({ state }) => state === "failed");
     const at = failedAt >= 0 ? failedAt : outcomes.findIndex(({ state }) => state === "pending");
     const [service, outcome] = [services.at(at), outcomes[at]];
@@ -114,6 +119,16 @@ function compareTasks(a: Task, b: Task): number {
   return (
     a.Service.localeCompare(b.Service) || a.Slot - b.Slot || byNode || b.Created.localeCompare(a.Created)
   );
+}
+
+/** Reports whether a run of a scheduled job is pending, done or failed. */
+export function runState({ Spec: { Name }, ScheduleStatus: status }: Service, id: number): RolloutState {
+  const run = status?.History.find(({ Id }) => Id === id);
+  if (run?.Result === "completed") return { state: "done" };
+  if (run !== undefined)
+    return { state: "failed", message: `job ${Name}: ${runText(run)}`, task: run.FailedTask };
+  if (status?.Active?.Id === id) return { state: "pending" };
+  return { state: "failed", message: `job ${Name} no longer lists this run. See weft service ps ${Name}` };
 }
 
 /** Reports whether the rollout of `version` is pending, done or failed. */
@@ -186,7 +201,10 @@ function rowOf(task: Task): ProgressRow {
   return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message && `(${task.Message})`];
 }
 
-function summaryOf({ Converged, Stable, Spec, Running, Desired, Completed, UpdateStatus }: Service): string {
+function summaryOf(service: Service): string {
+  const { Converged, Stable, Spec, Running, Desired, Completed, UpdateStatus, ScheduleStatus } = service;
+  if (ScheduleStatus !== undefined && ScheduleStatus.Active === undefined)
+    return `job ${Spec.Name}: ${ScheduleStatus.Next ? `next run at ${runTimeText(ScheduleStatus.Next)}` : "paused"}`;
   if (Completed !== undefined) return `job ${Spec.Name}: ${Completed} of ${Desired} tasks completed`;
   const state = UpdateStatus?.State;
   const update = state === "updating" || state === "rolling-back" ? `, ${state}` : "";

@@ -34,7 +34,12 @@ export function dependenciesOf(
     const problem = services.has(dependency.on)
       ? cycleOf(dependency, accepted)
       : `service ${dependency.on} is not defined, or its profile is not enabled`;
-    if (problem === undefined) accepted.push(dependency);
+    const isScheduled = services.get(dependency.on)?.get("x-weft-schedule") !== undefined;
+    if (isScheduled && dependency.condition === "service_completed_successfully")
+      source.reject(
+        `a deploy can't wait for ${dependency.on} to complete, because it only runs on its schedule`,
+      );
+    else if (problem === undefined) accepted.push(dependency);
     else if (dependency.isRequired) source.reject(problem);
     else if (isShort) source.warn(`dependency ignored: ${problem}`);
   }

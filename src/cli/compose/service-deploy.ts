@@ -1,7 +1,7 @@
 // Compose service keys for replicas, placement, restarts and rolling updates (compose-spec, deploy.md).
 
-import type { ServiceSpecInput } from "../../api/index.ts";
-import { serviceModes } from "../../api/status/index.ts";
+import { parseSchedule, type ServiceSpecInput } from "../../api/index.ts";
+import { isGlobal, serviceModes } from "../../api/status/index.ts";
 import type { ComposeValue } from "./compose-value.ts";
 
 /** Reads a service's `deploy` section and its legacy equivalents. */
@@ -9,8 +9,13 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
   const deploy = service.get("deploy");
   const placement = deploy?.get("placement");
   const reservations = deploy?.get("resources")?.get("reservations");
+  const mode = deploy?.get("mode")?.oneOf(...serviceModes);
+  const schedule = service.get("x-weft-schedule");
+  schedule?.parse(parseSchedule);
+  const jobMode = isGlobal({ Mode: mode ?? "replicated" }) ? "global-job" : "replicated-job";
   return {
-    Mode: deploy?.get("mode")?.oneOf(...serviceModes),
+    Mode: schedule === undefined ? mode : jobMode,
+    Schedule: schedule?.text(),
     Replicas: firstDefined(deploy?.get("replicas"), service.get("scale"))?.count(),
     Labels: deploy?.get("labels")?.record(),
     EndpointMode: deploy?.get("endpoint_mode")?.oneOf("vip", "dnsrr"),

@@ -84,6 +84,11 @@ export const serviceOptions = {
     help: "Static virtual IP on one of the service's networks ('' to clear)",
     parse: (value: string, previous: string[] = []) => (value === "" ? [] : [...previous, value]),
   },
+  Schedule: {
+    flags: "--schedule <cron>",
+    help: "Run as a job on a schedule, such as '30 3 * * *' (UTC, or prefix CRON_TZ=ZONE)",
+    parse: String,
+  },
   Failover: choice("--failover <mode>", "Failover mode for tasks on unreachable nodes", ["auto", "manual"]),
   AllowMultipleWriters: multipleWritersOption,
   Balance: choice("--balance <method>", "Load balancing method", ["round-robin", "client", "local"]),

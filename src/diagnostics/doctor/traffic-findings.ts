@@ -36,12 +36,13 @@ export async function checkTraffic({
   const services = node.isManager ? Services.of(node.manager).status() : [];
   return [
     ...lossFindings(node.records, prober.losses()),
-    ...services.flatMap(({ spec, problems, closedPorts, update, crowding }) =>
+    ...services.flatMap(({ spec, problems, closedPorts, update, crowding, runs }) =>
       serviceFindings({
         Spec: spec,
         AllReplicasOn: crowding?.node,
         RebalanceTo: crowding?.rebalanceTo,
         Problems: problems,
+        ScheduleStatus: runs,
         ClosedPorts: closedPorts,
         UpdateStatus: update && { State: update.state, Message: update.message, IsRestart: update.isRestart },
       }),

@@ -1,5 +1,5 @@
 import { X509Certificate } from "node:crypto";
-import { NodeState } from "../../api/index.ts";
+import { NodeState, RunResult, type ScheduleStatus, unresolvedRun } from "../../api/index.ts";
 import { type ClusterNode, leaderOf } from "../../cluster/index.ts";
 import { Services } from "../../services/index.ts";
 import { portText } from "../probes/losses.ts";
@@ -85,7 +85,7 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
     ),
     ...Services.of(manager)
       .status()
-      .flatMap(({ spec, desired, completed = 0, running, unknown, update, closedPorts }) => {
+      .flatMap(({ spec, desired, completed = 0, running, unknown, update, closedPorts, runs }) => {
         const labels = { service: spec.Name };
         return [
           gauge("service_tasks_desired", "Desired number of tasks per service.", desired - completed, labels),
@@ -108,7 +108,31 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
             closedPorts.length,
             labels,
           ),
+          ...(runs === undefined ? [] : scheduleMetrics(spec.Name, runs)),
         ];
       }),
+  ];
+}
+
+function scheduleMetrics(service: string, status: ScheduleStatus): readonly MetricValue[] {
+  const { Totals, LastSuccess } = status;
+  return [
+    ...RunResult.options.map((result) =>
+      counter("scheduled_job_runs_total", "Number of runs, by result.", Totals[result], { service, result }),
+    ),
+    ...(["failed", "missed", "skipped"] as const).map((result) =>
+      gauge(
+        "scheduled_job_failing",
+        "1 if the job's latest run had this result.",
+        Number(unresolvedRun(status)?.Result === result),
+        { service, result },
+      ),
+    ),
+    gauge(
+      "scheduled_job_last_success_timestamp_seconds",
+      "Start of the last run that completed, in seconds since the Unix epoch, or 0.",
+      LastSuccess === undefined ? 0 : Date.parse(LastSuccess) / 1000,
+      { service },
+    ),
   ];
 }

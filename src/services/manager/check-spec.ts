@@ -1,4 +1,4 @@
-import { isGlobal, type ServiceSpec } from "../../api/index.ts";
+import { isGlobal, isJob, parseSchedule, type ServiceSpec } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, familyOf, parseAddress, parseDuration, WeftError } from "../../core/index.ts";
 import { checkHostname, checkName } from "../../network/cnm/index.ts";
@@ -22,8 +22,8 @@ export function checkServiceName(name: string): void {
 }
 
 /**
- * Validates a service spec, both on its own and as an update to `previous`. Throws INVALID_NAME, INVALID_PORT
- * or INVALID_REQUEST.
+ * Validates a service spec, both on its own and as an update to `previous`. Throws INVALID_NAME, INVALID_PORT,
+ * INVALID_OPTION or INVALID_REQUEST.
  */
 export function checkSpec(spec: ServiceSpec, previous = spec): void {
   const { Name, Constraints, Container } = spec;
@@ -45,6 +45,9 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
     reject("cannot set replicas on a global service, which runs one task per node");
   if (isGlobal(spec) && spec.MaxReplicasPerNode > 0)
     reject("cannot set max replicas per node on a global service, which runs one task per node");
+  if (spec.Schedule !== undefined) parseSchedule(spec.Schedule);
+  if (spec.Schedule !== undefined && !isJob(spec))
+    reject("only a job can have a schedule. Create it with mode replicated-job or global-job");
   checkCommand(spec);
   checkNetworks(spec);
   checkAddresses(spec);

@@ -1,4 +1,4 @@
-import { isGlobal, isJob, type ServiceSpec, type TaskContainer } from "../../api/index.ts";
+import { isGlobal, isJob, parseSchedule, type ServiceSpec, type TaskContainer } from "../../api/index.ts";
 import {
   type Abort,
   type ClusterNetwork,
@@ -17,6 +17,7 @@ import { gatewayNetworkOf, hasDefaultRoute } from "../model/gateway-network.ts";
 import { jobProgress } from "../model/jobs.ts";
 import { checkTaskHostname } from "../model/placeholders.ts";
 import {
+  nextVersion,
   type ServiceRecord,
   serviceTable,
   type TaskRecord,
@@ -26,9 +27,11 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
+import { endRun, withTimetable } from "../model/schedule.ts";
 import { proxyPortsOf } from "../model/served-ports.ts";
 import { allocatePorts } from "../scheduler/allocate-ports.ts";
 import { isEligible } from "../scheduler/constraints.ts";
+import { withNewRun } from "../scheduler/scheduled-jobs.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
 import { taskSettings } from "../scheduler/task-template.ts";
 import { loginTable, type SecretDeps } from "../secrets/index.ts";
@@ -107,10 +110,12 @@ export function putService(
     skipBackoff(transaction, deps.index, previous);
     return previous;
   }
-  const service =
+  const service = withSchedule(
     previous === undefined
       ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
-      : withNewSpec(previous, spec, now);
+      : withNewSpec(previous, spec, now),
+    previous?.spec,
+  );
   const tasks = deps.index.tasksOf(service.id);
   if (previous !== undefined) checkTargetPorts(service, previous, tasks);
   if (previous !== undefined) releaseStaticIps(transaction, previous, spec, deps.chosenAddresses);
@@ -157,6 +162,10 @@ export function rollbackService(
 
 /** Returns the record that replaces all of a service's tasks. The spec and the rollback target stay the same. */
 export function restarted(service: ServiceRecord, now: number): ServiceRecord {
+  if (service.schedule !== undefined) {
+    const schedule = endRun(service.schedule, { result: "failed", message: "replaced by a restart" });
+    return withNewRun(service, schedule, now);
+  }
   const next = withNewSpec(service, service.spec, now);
   // Restarting an unfinished update resumes it, and it can still be rolled back.
   const update =
@@ -193,7 +202,7 @@ function isUnfinished(service: ServiceRecord): boolean {
 
 /** Gives a job's failed slots a new set of attempts. Returns whether there were any. */
 function retryFailedSlots(transaction: Transaction, index: TaskIndex, service: ServiceRecord): boolean {
-  if (!isJob(service.spec)) return false;
+  if (!isJob(service.spec) || service.schedule !== undefined) return false;
   const failed = [...index.slotsOf(service.id).values()]
     .map((tasks) => jobProgress(service, tasks))
     .flatMap((progress) => (progress.state === "failed" ? progress.task : []));
@@ -229,14 +238,25 @@ function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {
   );
 }
 
+/** Starts, changes or ends a job's schedule if it differs from the one in `previous`. */
+function withSchedule(service: ServiceRecord, previous: ServiceSpec | undefined): ServiceRecord {
+  const { schedule, ...rest } = service;
+  const { Schedule } = service.spec;
+  if (Schedule === previous?.Schedule) return service;
+  if (Schedule === undefined) return rest;
+  return { ...rest, schedule: withTimetable(schedule, parseSchedule(Schedule), service.updated) };
+}
+
 function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): ServiceRecord {
-  const version = service.version + 1;
+  const version = nextVersion(service);
   const update = { state: "updating", message: "", since: version, changed: now } as const;
   const next = { ...service, version, updated: now, spec };
   if (isJob(spec)) {
-    // A job has no rolling update and no rollback target. New task settings start a new run.
+    // A job has no rolling update and no rollback target. New task settings start a new run, except that
+    // a scheduled job finishes its run and uses them for the next one.
     const { update: _, previous: __, ...job } = next;
-    return haveSameTasks(spec, service.spec) ? job : { ...job, taskVersion: version };
+    const staysScheduled = spec.Schedule !== undefined && service.schedule !== undefined;
+    return staysScheduled || haveSameTasks(spec, service.spec) ? job : { ...job, taskVersion: version };
   }
   // Repeating a request resumes a paused update.
   const isRestart = service.update?.isRestart;

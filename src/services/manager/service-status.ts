@@ -1,9 +1,9 @@
-import { isGlobal, isJob, type PortProblem } from "../../api/index.ts";
+import { isGlobal, isJob, type PortProblem, type ScheduleStatus } from "../../api/index.ts";
 import { type NodeRecord, uniqueNameOf } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
-import { isReleased, type JobProgress, jobProgress } from "../model/jobs.ts";
+import { isReleased, isRunOpen, type JobProgress } from "../model/jobs.ts";
 import type { ClosedPort } from "../model/protocol.ts";
 import {
   awaitsCheck,
@@ -24,10 +24,12 @@ import { statefulSlots } from "../model/storage.ts";
 import { acceptsTasks, mayRunOn } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
 import { isMovable } from "../scheduler/rebalance.ts";
+import { jobFailure, runProgress } from "../scheduler/scheduled-jobs.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
 import { exitZeroHint, isUpdating, messageWithHint } from "../scheduler/update.ts";
 import { proxyPortWarnings } from "./proxy-warnings.ts";
+import { scheduleStatus } from "./schedule-status.ts";
 
 /** A service record plus the status derived from task and node reports. */
 export interface ServiceStatus extends ServiceRecord {
@@ -37,6 +39,8 @@ export interface ServiceStatus extends ServiceRecord {
   readonly desired: number;
   /** For a job, the number of slots that have completed the current run. */
   readonly completed?: number;
+  /** Set for a scheduled job. */
+  readonly runs?: ScheduleStatus;
   /** Tasks that were last seen running but whose state is now unknown. Not included in `running`. */
   readonly unknown: number;
   /** Whether all tasks have converged on the latest spec. */
@@ -179,24 +183,21 @@ function statusOfService(
         ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]
         : problems,
     closedPorts: [...new Map(ports).values(), ...unreachableTasks(spec.Name, running)],
-    ...(isJob(spec) && statusOfJob(service, index, nodes, now)),
+    ...(isJob(spec) && statusOfJob(service, index, now)),
   };
 }
 
 /** Returns the status fields that differ for a job. A failed attempt is only a problem if it was the last. */
-function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView, now: number) {
+function statusOfJob(service: ServiceRecord, index: TaskIndex, now: number) {
   const { spec } = service;
-  const slots = index.slotsOf(service.id);
-  const progressAt = (key: SlotKey) => jobProgress(service, slots.get(key) ?? []);
-  const takesPart = (node: NodeRecord) =>
-    (nodes.ready.has(node.id) && acceptsTasks(service, node)) ||
-    !["due", "retrying"].includes(progressAt(node.id).state);
-  const progress = isGlobal(spec)
-    ? nodes.all.filter(takesPart).map(({ id }) => progressAt(id))
-    : Array.from({ length: spec.Replicas }, (_, at) => progressAt(at + 1));
+  const progress = isRunOpen(service) ? runProgress(service, index, index.slotsOf(service.id)) : [];
   const tasksIn = (state: JobProgress["state"]) =>
     progress.flatMap((slot) => (slot.state === state && "task" in slot ? slot.task : []));
   const [active, failed, completed] = [tasksIn("active"), tasksIn("failed"), tasksIn("completed").length];
+  const common = { desired: progress.length, completed, isStable: true, crowding: undefined };
+  // A deploy doesn't run a scheduled job, so it neither waits for a run nor fails because of one.
+  const runs = scheduleStatus(service, now);
+  if (runs !== undefined) return { ...common, runs, isSettled: true, failedTask: undefined, problems: [] };
 
   // As long as other tasks make progress, a blocked task may just be waiting for their capacity.
   const hasJustEnded = (task: TaskRecord) =>
@@ -205,21 +206,16 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView,
     !index.tasksOf(service.id).some(hasJustEnded) &&
     active.every(({ status }) => status.blockedVersion === service.version);
   const problems = [
-    ...failed.map(
-      ({ name, status }) => `task ${name} failed: ${status.message || "stopped before it completed"}`,
-    ),
+    ...failed.map(jobFailure),
     ...(isBlocked ? active.map(({ name, status }) => `task ${name} is not running: ${status.message}`) : []),
   ];
   if (isGlobal(spec) && progress.length === 0)
     problems.push(`job ${spec.Name} has no tasks: no ready node satisfies the placement constraints`);
   const isStopping = index.tasksOf(service.id).some((task) => isReleased(task) && !hasEnded(task));
   return {
-    desired: progress.length,
-    completed,
+    ...common,
     isSettled: completed === progress.length && problems.length === 0 && !isStopping,
-    isStable: true,
     failedTask: failed[0]?.name,
-    crowding: undefined,
     problems,
   };
 }

@@ -43,6 +43,7 @@ import {
   taskTable,
 } from "../model/records.ts";
 import { claimTable, dataTable, putClaims, recoveryTable, volumeBindingTable } from "../model/storage.ts";
+import { checkTrigger } from "../scheduler/scheduled-jobs.ts";
 import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { putOneOff } from "./put-one-off.ts";
@@ -185,8 +186,22 @@ export class Services {
 
   /** Starts a rolling restart, or a new run of a job. Throws SERVICE_NOT_FOUND. */
   restart(reference: string, storage = noSurvey): Promise<ServiceRecord> {
+    return this.#restart(reference, storage);
+  }
+
+  /** Runs a scheduled job now. Throws SERVICE_NOT_FOUND or {@link checkTrigger} errors. */
+  trigger(reference: string, storage = noSurvey): Promise<ServiceRecord> {
+    return this.#restart(reference, storage, (service) => checkTrigger(service, this.index));
+  }
+
+  #restart(
+    reference: string,
+    storage: StorageRequest,
+    check?: (service: ServiceRecord) => void,
+  ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       const previous = findIn(transaction, reference);
+      check?.(previous);
       const service = restarted(previous, this.#deps.clock.now());
       serviceTable.put(transaction, service.id, service);
       this.#checkStorage(transaction, storage, service, previous);

@@ -28,6 +28,7 @@ export function writeBoard(transaction: Transaction, board: TaskBoard, deps: Ser
   }
   for (const [service, update] of board.endedUpdates) writeUpdate(transaction, deps, service, update);
   for (const service of board.expired) deleteService(transaction, service);
+  for (const service of board.scheduled) serviceTable.put(transaction, service.id, service);
   for (const binding of board.bindings) putBinding(transaction, binding);
   for (const data of board.data) dataTable.put(transaction, dataKey(data), data);
   if (!deepEqual(board.rebalance, latestRebalance(transaction)))

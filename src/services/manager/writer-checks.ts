@@ -229,6 +229,7 @@ function asWriter(
   if (spec.AllowMultipleWriters && (active === undefined || active.spec.sharing === "anyone"))
     return undefined;
   if (hasExited && !isInFile && (isJob(spec) || spec.Restart.Condition !== "any")) return undefined;
+  if (active === undefined && !isInFile && spec.Schedule !== undefined) return undefined; // the node checks each run
 
   const relation = (): OtherWriter["relation"] => {
     if (isInFile) return "same-stack";

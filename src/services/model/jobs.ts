@@ -24,7 +24,7 @@ export function jobProgress({ spec, taskVersion }: ServiceRecord, slot: readonly
   if (active !== undefined) return { state: "active", task: active };
   const task = tasks.at(-1);
   if (task === undefined || task.spec.isRetryRequested) return { state: "due" };
-  return { state: task.spec.failures < maxRestarts(spec.Restart) ? "retrying" : "failed", task };
+  return { state: task.spec.failures < maxRestarts(spec) ? "retrying" : "failed", task };
 }
 
 /** Whether a job's task has been allowed to start. */
@@ -36,8 +36,15 @@ function isCanceled(task: TaskRecord): boolean {
   return task.spec.desiredState === "shutdown" && !isReleased(task) && !hasFailed(task);
 }
 
-function maxRestarts({ Condition, MaxAttempts }: ServiceSpec["Restart"]): number {
-  return Condition === "none" ? 0 : MaxAttempts || defaultRestarts;
+function maxRestarts({ Schedule, Restart: { Condition, MaxAttempts } }: ServiceSpec): number {
+  if (Condition === "none") return 0;
+  // As with cron, a scheduled job is only retried if its restart policy asks for that.
+  return MaxAttempts || (Schedule !== undefined && Condition === "any" ? 0 : defaultRestarts);
+}
+
+/** Whether a job may start tasks. A scheduled job may not between its runs. */
+export function isRunOpen({ schedule }: ServiceRecord): boolean {
+  return schedule === undefined || schedule.active !== undefined;
 }
 
 /** Whether this is the temporary job of `weft service run`, which listings and deploys ignore. */

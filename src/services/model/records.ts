@@ -14,6 +14,7 @@ import { arrayOf, IdText, mapOf, recordOf } from "../../core/store/index.ts";
 import { targetPortOf, VirtualService } from "../../network/load-balancer/index.ts";
 import { SecretFile } from "../secrets/index.ts";
 import { ClosedPort, ProxyReason, StorageKind, type TaskReport } from "./protocol.ts";
+import { ScheduleState } from "./schedule.ts";
 
 /** The progress of a rolling update or rollback. */
 const UpdateProgress = recordOf({
@@ -35,19 +36,29 @@ const ServiceRecord = recordOf({
   /** Creation and last update times, in Unix ms. */
   created: z.number(),
   updated: z.number(),
-  /** Incremented on every change. */
+  /** Increases on every change. */
   version: z.number(),
-  /** The last version that changed the task settings. Tasks of other versions get replaced. */
+  /**
+   * The last version that changed the task settings, or the ID of a scheduled job's latest run. Tasks of other
+   * versions get replaced.
+   */
   taskVersion: z.number(),
   spec: ServiceSpec,
   /** The rollback target. */
   previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
   /** Unset until the first rolling update. */
   update: UpdateProgress.optional(),
+  /** Set if and only if the spec has a schedule. */
+  schedule: ScheduleState.optional(),
   /** Set on the temporary job of `weft service run`: the source service's name. */
   oneOff: recordOf({ service: z.string() }).optional(),
 });
 export type ServiceRecord = z.infer<typeof ServiceRecord>;
+
+/** Returns the number for a service's next version or scheduled run. They share one sequence. */
+export function nextVersion({ version, taskVersion }: ServiceRecord): number {
+  return Math.max(version, taskVersion) + 1;
+}
 
 /** Services, keyed by ID. The name index is lowercase because DNS is case-insensitive. */
 export const serviceTable = new ClusterTable({

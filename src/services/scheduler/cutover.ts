@@ -15,6 +15,7 @@ import {
   isWriter,
   mayBeRunning,
   mayReturn,
+  type ServiceRecord,
   type TaskRecord,
   taskTable,
   writesSharedStorage,
@@ -129,7 +130,7 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
     kind: "blocked",
     message: `task ${old.name} may still be running on node ${node.hostname}, which ${advice}`,
   });
-  const { presumedEnd, storage = [] } = old.status;
+  const { presumedEnd } = old.status;
   if (state === "ready")
     return presumedEnd?.cause === "timeout"
       ? blocked("failed to stop it. Run weft doctor on that node")
@@ -141,13 +142,16 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
     status.runningSince !== undefined;
   if (hasEnded(old) && slot.tasks.some(hasTakenOver)) return { kind: "clear" };
 
-  const { Replicas, Failover } = service.spec;
-  const failover = Failover ?? (Replicas === 1 && storage.includes("network") ? "manual" : "auto");
   const mayOverlap = !writesSharedStorage(old) && !isJob(service.spec);
-  if (failover === "auto" && (isUnreachable || mayOverlap)) return { kind: "clear" };
+  if (failoverOf(service, old) === "auto" && (isUnreachable || mayOverlap)) return { kind: "clear" };
   return blocked(
     `is ${state} (${reason}). Bring the node back, or power it off and run weft node rm --force ${node.hostname}`,
   );
+}
+
+/** Returns whether a task on an unreachable host is replaced automatically. */
+export function failoverOf({ spec }: ServiceRecord, { status }: TaskRecord): "auto" | "manual" {
+  return spec.Failover ?? (spec.Replicas === 1 && status.storage?.includes("network") ? "manual" : "auto");
 }
 
 /**

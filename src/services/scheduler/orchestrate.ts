@@ -1,5 +1,5 @@
 import { isGlobal, isJob } from "../../api/index.ts";
-import { isReleased, jobProgress } from "../model/jobs.ts";
+import { isReleased, isRunOpen, jobProgress } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
 import { failuresAfter, restartDelayMs } from "../model/restart-policy.ts";
 import { acceptsTasks, isEligible, matches, mayRunOn } from "./constraints.ts";
@@ -7,6 +7,7 @@ import { cutOver, isExclusive } from "./cutover.ts";
 import { stopFenced } from "./move-fence.ts";
 import { place } from "./placement.ts";
 import { finishMove, startMove } from "./rebalance.ts";
+import { advanceSchedule } from "./scheduled-jobs.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { markOrphans, orphanUnstopped, rejectUnstarted, settleOrphans } from "./unresponsive-nodes.ts";
@@ -57,6 +58,7 @@ export function orchestrate(board: TaskBoard): void {
     pruneHistory(slot);
     if (slot.service.oneOff) expireOneOff(board, slot);
   }
+  for (const service of board.completeServices) advanceSchedule(board, service);
 }
 
 /** Moves tasks off drained or ineligible nodes. The old task keeps serving until it is replaced. */
@@ -133,12 +135,14 @@ function cancelJobTasks(slot: ServiceSlot): void {
     const isObsolete = task.spec.version !== service.taskVersion || !slotExists(slot);
     const isRedundant = progress.state === "completed" && task.id !== progress.task.id;
     const isMisplaced = node === undefined ? !needsTask(slot) : !mayRunOn(service, node);
-    if (isObsolete || isRedundant || (isMisplaced && !isReleased(task))) slot.stop(task);
+    const mayNotStart = isMisplaced || !isRunOpen(service);
+    if (isObsolete || isRedundant || (mayNotStart && !isReleased(task))) slot.stop(task);
   }
 }
 
 /** Adds a job's first attempt, or the next one after a failure. */
 function startJobTask(slot: ServiceSlot): void {
+  if (!isRunOpen(slot.service)) return;
   const progress = jobProgress(slot.service, slot.tasks);
   if (progress.state !== "due" && progress.state !== "retrying") return;
   for (const task of slot.wanted) slot.stop(task);
@@ -191,12 +195,15 @@ function stopRemoved(slot: Slot): void {
     else slot.stop(task);
 }
 
-/** Deletes finished tasks, keeping recent history for slots that still exist. */
+/** Deletes finished tasks, keeping recent history for slots that still exist and for recent scheduled runs. */
 function pruneHistory(slot: ServiceSlot): void {
   const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
   for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
   const ended = stopped.filter((task) => isPrunable(slot, task));
-  for (const task of slotExists(slot) ? ended.slice(0, -historyLimit) : ended) slot.remove(task);
+  const { active, history = [] } = slot.service.schedule ?? {};
+  const isListedRun = ({ spec }: TaskRecord) => [active, ...history].some((run) => run?.id === spec.version);
+  for (const task of slotExists(slot) ? ended.slice(0, -historyLimit) : ended)
+    if (!isListedRun(task)) slot.remove(task);
 }
 
 /**

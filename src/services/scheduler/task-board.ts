@@ -27,6 +27,8 @@ export class TaskBoard extends ClusterView {
   readonly endedUpdates = new Map<Id, UpdateProgress>();
   /** One-off jobs that are due for removal. */
   readonly expired: ServiceRecord[] = [];
+  /** Scheduled jobs whose state changes in this pass, as they are afterward. */
+  readonly scheduled: ServiceRecord[] = [];
   /** Volume bindings created in this pass. */
   readonly bindings: VolumeBinding[] = [];
   /** Where the tasks released in this pass will write. */

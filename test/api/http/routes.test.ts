@@ -504,6 +504,11 @@ const cases: readonly Case[] = [
     call: ["restartService", "web", { abandonData: true }],
   },
   {
+    operation: "triggerService",
+    ask: (client) => client.triggerService("web", { abandonData: true }),
+    call: ["triggerService", "web", { abandonData: true }],
+  },
+  {
     operation: "runService",
     ask: (client) => client.runService("web", { Args: ["ls"] }),
     call: ["runService", "web", { Args: ["ls"], Env: [] }],

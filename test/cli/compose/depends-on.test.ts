@@ -68,3 +68,10 @@ test("replaces the dots in a service's name, except in its DNS alias", async () 
   assert.deepEqual([...builds.keys()], ["s_a-test"]);
   assert.deepEqual([dependencies[0]?.service, dependencies[0]?.on], ["s_b-test", "s_a-test"]);
 });
+
+test("a deploy can't wait for a scheduled job to complete", async () => {
+  const schedule = 'x-weft-schedule: "@daily"';
+  const { errors } = await read("depends_on: { b: { condition: service_completed_successfully } }", schedule);
+  assert.match(errors.join(), /^stdin:2: .*only runs on its schedule/);
+  assert.deepEqual((await read("depends_on: [b]", schedule)).errors, []);
+});

@@ -58,3 +58,21 @@ test("every node exports its own metrics, and managers add node and service metr
   await cluster.during(two.node.leave({ force: true }));
   assert.deepEqual(linesOf(two), []);
 });
+
+test("reports a scheduled job's missed runs, and no missing tasks between runs", async () => {
+  const cluster = new MemoryCluster("metrics");
+  const { node } = await cluster.add();
+  const job = { Name: "backup", Mode: "replicated-job", Schedule: "@yearly", Constraints: ["node.id==x"] };
+  const services = Services.of(node.manager);
+  await cluster.during(
+    services.create(ServiceSpec.parse({ ...job, Container: { Command: { Args: ["dump"] } } })),
+  );
+  await cluster.during(services.trigger("backup"));
+  await cluster.time.run(70_000);
+  assert.deepEqual(
+    clusterMetrics(node, { peers: new Map(), losses: () => [] })
+      .filter(({ labels, value }) => labels?.service === "backup" && value !== 0)
+      .map(({ name, labels, value }) => `${name} ${labels?.result} ${value}`),
+    ["scheduled_job_runs_total missed 1", "scheduled_job_failing missed 1"],
+  );
+});

@@ -20,6 +20,21 @@ clusterTest("waits for a job and reports its result", async ({ nodes: [one] }) =
   assert.match(await one.ok("service", "ls"), /0\/1 \(1\/1 completed\)/);
 });
 
+clusterTest("runs a job on its schedule, and reports a failed run", async ({ nodes: [one] }) => {
+  const job = ["--name", "tick", "--schedule", "*/2 * * * * *", "-e", "CODE=3"];
+  await one.ok(...create, ...job, "sh", "-c", "echo tick $CODE; exit $CODE");
+  await until("a run fails", async () => (await one.weft("status")).stdout.includes("exited with code 3"));
+  await one.ok("service", "update", "--schedule", "@yearly", "-e", "CODE=0", "tick");
+  await until("no run is left", async () => (await one.ok("service", "ls")).includes("scheduled"));
+  await one.ok("service", "trigger", "tick");
+  assert.match(
+    await one.ok("service", "ps", "tick"),
+    /next run in .*\nRUN .*\n.* completed.*\n(.*\n)*.* failed /,
+  );
+  assert.match(await one.ok("service", "logs", "tick"), /tick 3(.*\n)*.*tick 0/);
+  assert.doesNotMatch((await one.weft("status")).stdout, /the run of/);
+});
+
 clusterTest("service run attaches to a task on another node and cleans up", async ({ nodes: [one] }) => {
   await one.ok(...create, ..."--name web --replicas 0 --stop-grace-period 0s -e A=1 -e B=2 env".split(" "));
   assert.match(await one.ok("service", "run", "web"), /^B=2$/m);

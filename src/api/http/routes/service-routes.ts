@@ -137,6 +137,15 @@ export const serviceRoutes: readonly AnyRoute[] = [
   }),
   route({
     method: "POST",
+    path: "/v1/services/{service}/trigger",
+    operation: "triggerService",
+    summary: "Runs a scheduled job now, unless it is already running.",
+    query: DataQuery,
+    response: { kind: "json", status: 200, schema: ServiceChange },
+    run: ({ services }, { reference, query }) => services.triggerService(reference, query),
+  }),
+  route({
+    method: "POST",
     path: "/v1/services/{service}/run",
     operation: "runService",
     summary: "Prepares a one-off task with a service's settings. It runs while a client is attached to it.",

@@ -1,0 +1,52 @@
+import type { Finding, PastRun, ScheduleStatus } from "../schema/index.ts";
+import { defineFindings } from "./findings.ts";
+
+const finding = defineFindings({
+  "service/run-failed": (a: { service: string; message: string }) => [
+    "problem",
+    a.message,
+    `see \`weft service logs ${a.service}\`, fix the cause and run \`weft service trigger ${a.service}\``,
+  ],
+  "service/run-missed": (a: { service: string; message: string }) => [
+    "problem",
+    a.message,
+    `to run the job now, use \`weft service trigger ${a.service}\``,
+  ],
+  "service/run-skipped": (a: { service: string; message: string }) => [
+    "warning",
+    a.message,
+    `see \`weft service ps ${a.service}\`. If the run is stuck, replace it with \`weft service restart ${a.service}\``,
+  ],
+  "service/clock-behind": (a: { service: string; next: string }) => [
+    "warning",
+    `the clock is behind the job's last run, so the job won't run again until ${a.next}`,
+    `check the managers' clocks. To run the job now, use \`weft service trigger ${a.service}\``,
+  ],
+});
+
+/** Returns a job's latest result unless it was a success, or the job is paused. */
+export function unresolvedRun({ Next, History: [last] }: ScheduleStatus) {
+  if (Next === undefined || last === undefined || last.Result === "completed") return undefined;
+  return { ...last, Result: last.Result };
+}
+
+/** Builds doctor findings for a job that has failed, missed a run or overrun its next one. */
+export function scheduleFindings(service: string, status: ScheduleStatus): readonly Finding[] {
+  const run = unresolvedRun(status);
+  const next = status.IsClockBehind && status.Next;
+  return [
+    ...(run ? [finding(`service/run-${run.Result}`, service, { service, message: runText(run) })] : []),
+    ...(next ? [finding("service/clock-behind", service, { service, next: runTimeText(next) })] : []),
+  ];
+}
+
+/** Describes a run that did not complete, as in `the run of 2027-01-05 03:00:00 UTC failed: …`. */
+export function runText({ Time, Result, Count, Message }: PastRun): string {
+  const subject = Count === 1 ? `the run of ${runTimeText(Time)}` : `${Count} runs from ${runTimeText(Time)}`;
+  return `${subject} ${Result === "failed" ? "" : Count === 1 ? "was " : "were "}${Result}: ${Message}`;
+}
+
+/** Formats an RFC 3339 time as `2027-01-05 03:00:00 UTC`. */
+export function runTimeText(time: string): string {
+  return `${time.slice(0, 19).replace("T", " ")} UTC`;
+}
