@@ -46,10 +46,12 @@ export interface LogLine {
   readonly stream: "stdout" | "stderr";
   /** Raw output. Ends with a newline unless the line is partial. */
   readonly text: Uint8Array;
+  /** Set if this is not container output, but weft's notice that log rotation discarded output here. */
+  readonly isGap?: true;
 }
 
 const newline = 0x0a;
-const format = /^(\S+) (stdout|stderr) ([FP])\S* /;
+const format = /^(\S+) (stdout|stderr) ([FP])(\S*) /;
 
 /** Parses the CRI log format. Lines may span chunks. Throws INVALID_RESPONSE on a malformed line. */
 export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<LogLine> {
@@ -67,8 +69,9 @@ export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGener
 }
 
 function parseLogLine(line: Buffer): LogLine {
-  const [head = "", time = "", stream, part] = format.exec(line.toString("latin1", 0, 80)) ?? [];
+  const [head = "", time = "", stream, part, tags] = format.exec(line.toString("latin1", 0, 80)) ?? [];
   if (stream !== "stdout" && stream !== "stderr")
     throw new WeftError("INVALID_RESPONSE", "the daemon returned an invalid log line");
-  return { time, stream, text: line.subarray(head.length, part === "P" ? -1 : undefined) };
+  const text = line.subarray(head.length, part === "P" ? -1 : undefined);
+  return tags === ":gap" ? { time, stream, text, isGap: true } : { time, stream, text };
 }

@@ -19,6 +19,15 @@ export interface LogOptions {
   readonly signal?: AbortSignal;
 }
 
+interface LogFile {
+  readonly file: FileHandle;
+  /** If the preceding file is missing, the log entry that says so. */
+  readonly gap: Buffer | undefined;
+}
+
+/** The streams that are in the middle of a line. */
+type OpenLines = Set<string>;
+
 const chunkBytes = 65_536;
 const newline = 0x0a;
 
@@ -27,54 +36,65 @@ const newline = 0x0a;
  * marks a partial line and F the final part (kubernetes:
  * staging/src/k8s.io/cri-api/pkg/apis/runtime/v1/constants.go).
  *
- * Yields whole lines, starting with the oldest rotated file, and follows the log across rotations. Throws
- * ENOENT if there is no log.
+ * Yields whole entries, starting with the oldest rotated file, and follows the log across rotations. Inserts an
+ * entry tagged `F:gap` where a file is missing. Throws ENOENT if there is no log.
  * @experimental
  */
 export async function* readLog(path: string, options: LogOptions = {}): AsyncGenerator<Buffer, void> {
-  const { tail, since, until, follow = false, signal } = options;
-  const files: FileHandle[] = [];
+  const { tail, until, follow = false, signal } = options;
+  const files: LogFile[] = [];
   let changes: LogWatcher | undefined;
   try {
     let generation = await openNewer(path, 0, files);
     if (follow) changes = new LogWatcher(path, options);
-    let offset = tail === undefined ? 0 : await skipToTail(files, tail);
-    for (let file = files[0]; file !== undefined; file = files[0]) {
+    const start = tail === undefined ? undefined : await skipToTail(files, tail);
+    const skipped: OpenLines = new Set(start?.open);
+    let offset = start?.at ?? 0;
+    for (let file = files[0]?.file; file !== undefined; file = files[0]?.file) {
       // Check for the end before reading, so that the container's final lines aren't missed.
       const isLast = changes === undefined || changes.ended;
       const change = changes?.next();
       const isReplaced = files.length > 1 || (await isRotated(file, path));
-      for await (const { lines, end } of wholeLines(file, offset)) {
+      for await (const { lines, end } of wholeEntries(file, offset)) {
         if (signal?.aborted) return;
         offset = end;
-        const wanted = filterByTime(lines, since, until);
+        const wanted = selectLines(lines, options, skipped);
         if (wanted.length > 0) yield wanted;
         if (until !== undefined && wanted.length === 0 && isPast(lines, until)) return;
       }
       if (isReplaced) {
         if (files.length === 1) generation = await openNewer(path, generation, files);
-        await files.shift()?.close();
+        await files.shift()?.file.close();
         offset = 0;
+        const gap = files[0]?.gap && selectLines(files[0].gap, options, new Set());
+        if (gap?.length) yield gap;
       } else if (isLast) return;
       else await change;
     }
   } finally {
     changes?.close();
-    for (const file of files) await file.close();
+    for (const { file } of files) await file.close();
   }
 }
 
 /** Opens each rotated file `path.N` with N > `after`, then the live log. Returns the highest N. */
-async function openNewer(path: string, after: number, files: FileHandle[]): Promise<number> {
+async function openNewer(path: string, after: number, files: LogFile[]): Promise<number> {
   const generations = logGenerations(path).filter((generation) => generation > after);
+  // Whether rotation has deleted a file that a slow follower had yet to open.
+  let isOvertaken = after > 0 && (generations[0] ?? 0) > after + 1;
   for (const name of [...generations.map((generation) => `${path}.${generation}`), path]) {
-    const previous = await files.at(-1)?.stat();
+    const previous = await files.at(-1)?.file.stat();
     const file = await open(name, "r").catch((error: NodeJS.ErrnoException) => {
       if (name === path || error.code !== "ENOENT") throw error; // rotation may have just deleted an old file
     });
     if (file === undefined) continue;
-    if ((await file.stat()).ino === previous?.ino) await file.close();
-    else files.push(file);
+    const { ino, birthtimeMs, birthtime } = await file.stat();
+    // Replacing a file updates its ctime, so a file that was created later is not its direct successor.
+    const isAfterGap = previous !== undefined && (isOvertaken || birthtimeMs > previous.ctimeMs);
+    const notice = `${birthtime.toISOString()} stderr F:gap weft: log rotation discarded some output here\n`;
+    if (ino === previous?.ino) await file.close();
+    else files.push({ file, gap: isAfterGap ? Buffer.from(notice) : undefined });
+    isOvertaken = false;
   }
   return generations.at(-1) ?? after;
 }
@@ -86,7 +106,7 @@ async function isRotated(file: FileHandle, path: string): Promise<boolean> {
 }
 
 /** Yields blocks of whole lines, starting at `offset`. `end` is the offset after the block. */
-async function* wholeLines(file: FileHandle, offset: number) {
+async function* wholeEntries(file: FileHandle, offset: number) {
   let rest = Buffer.alloc(0);
   for (let at = offset; ; ) {
     const chunk = Buffer.allocUnsafe(chunkBytes);
@@ -100,32 +120,39 @@ async function* wholeLines(file: FileHandle, offset: number) {
   }
 }
 
-/** Skips to the last `count` lines. Drops older files and returns the byte offset in `files[0]`. */
-async function skipToTail(files: FileHandle[], count: number): Promise<number> {
-  const starts: { readonly index: number; readonly at: number }[] = [];
-  let [at, isNew] = [0, true];
-  for (const [index, file] of files.entries()) {
+/** Skips to the last `count` lines. Drops older files, and returns the offset and open lines in `files[0]`. */
+async function skipToTail(files: LogFile[], count: number) {
+  const starts: { readonly index: number; readonly at: number; readonly open: readonly string[] }[] = [];
+  const open: OpenLines = new Set();
+  let at = 0;
+  for (const [index, { file }] of files.entries()) {
     at = 0;
-    for await (const { lines } of wholeLines(file, 0)) {
+    for await (const { lines } of wholeEntries(file, 0)) {
       for (const line of eachLine(lines)) {
-        if (isNew) starts.push({ index, at });
-        isNew = isFull(line);
+        const { stream, isFull } = headerOf(line);
+        if (!open.has(stream)) starts.push({ index, at, open: [...open] });
+        if (isFull) open.delete(stream);
+        else open.add(stream);
         at += line.length;
       }
       starts.splice(0, starts.length - count);
     }
   }
-  const start = starts[0] ?? { index: files.length - 1, at };
-  for (const older of files.splice(0, start.index)) await older.close();
-  return start.at;
+  const start = starts[0] ?? { index: files.length - 1, at, open: [...open] };
+  for (const { file } of files.splice(0, start.index)) await file.close();
+  return start;
 }
 
-function filterByTime(lines: Buffer, since: number | undefined, until: number | undefined): Buffer {
-  if (since === undefined && until === undefined) return lines;
+/** Filters entries by time, and drops the rest of each line whose beginning was `skipped`. */
+function selectLines(lines: Buffer, { since, until }: LogOptions, skipped: OpenLines): Buffer {
+  if (since === undefined && until === undefined && skipped.size === 0) return lines;
   return Buffer.concat(
     [...eachLine(lines)].filter((line) => {
-      const time = timeOf(line);
-      return (since === undefined || time >= since) && (until === undefined || time < until);
+      const [time, { stream, isFull }] = [timeOf(line), headerOf(line)];
+      const isInRange = (since === undefined || time >= since) && (until === undefined || time < until);
+      const isWanted = !skipped.delete(stream) && isInRange;
+      if (!isWanted && !isFull) skipped.add(stream);
+      return isWanted;
     }),
   );
 }
@@ -150,9 +177,10 @@ function timeOf(line: Buffer): number {
   return Date.parse(line.toString("latin1", 0, line.indexOf(0x20)));
 }
 
-/** Whether the log entry completes an output line (tag F). */
-function isFull(line: Buffer): boolean {
-  return line.toString("latin1", 0, 64).split(" ", 3)[2] === "F";
+/** Returns a log entry's stream, and whether the entry completes an output line (tag F). */
+function headerOf(line: Buffer): { readonly stream: string; readonly isFull: boolean } {
+  const [, stream = "", tag] = line.toString("latin1", 0, 64).split(" ", 3);
+  return { stream, isFull: tag !== "P" };
 }
 
 /** Wakes the reader when the log may have changed or when it should stop following. */

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { appendFileSync, linkSync, renameSync, writeFileSync } from "node:fs";
+import { appendFileSync, linkSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { suite, type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
@@ -47,6 +47,23 @@ suite("reading container logs", () => {
       [99, ["F one", "P tw", "P o", "F !", "F ", "P thr", "F ee"]],
     ];
     for (const [tail, texts] of tails) assert.deepEqual(await read(path, { tail }), texts, `tail=${tail}`);
+  });
+
+  test("--tail and --since never start in the middle of a line, even if streams alternate", async (t) => {
+    const path = logOf(t, []);
+    const entries = [
+      "stdout P o",
+      "stderr F two",
+      "stdout F ne",
+      "stderr P thr",
+      "stdout F four",
+      "stderr F ee",
+    ];
+    writeFileSync(path, entries.map((entry, at) => `2026-01-01T00:00:0${at}Z ${entry}\n`).join(""));
+    const lastThree = ["F two", "P thr", "F four", "F ee"];
+    assert.deepEqual(await read(path, { tail: 1 }), ["F four"]);
+    assert.deepEqual(await read(path, { tail: 3 }), lastThree);
+    assert.deepEqual(await read(path, { since: firstSecond + 1000 }), lastThree);
   });
 
   test("filters entries by since and until", async (t) => {
@@ -190,6 +207,31 @@ suite("rotated container logs", () => {
     assert.deepEqual(await read(path), all);
     assert.deepEqual(await read(path, { tail: 0 }), []);
     for (let tail = 1; tail <= 6; tail++) assert.deepEqual(await read(path, { tail }), all.slice(-tail));
+  });
+
+  const gap = "F:gap weft: log rotation discarded some output here";
+
+  test("marks the gap where a file was replaced before the daemon could retain it", async (t) => {
+    const path = logOf(t, []);
+    rotate(path, 1, ["F before"]);
+    do {
+      writeFileSync(`${path}.tmp`, linesOf(["F after"]));
+      renameSync(`${path}.tmp`, path);
+    } while (statSync(path).birthtimeMs <= statSync(`${path}.1`).ctimeMs); // file times advance in ticks
+    assert.deepEqual(await read(path), ["F before", gap, "F after"]);
+    assert.deepEqual(await read(path, { tail: 1 }), ["F after"]);
+  });
+
+  test("marks the gap when rotation overtakes a follower", async (t) => {
+    const path = logOf(t, []);
+    rotate(path, 1, ["F a"]);
+    const follower = new Follower(path);
+    assert.deepEqual(await follower.next(), ["F a"]);
+    rotate(path, 2, ["F b"]);
+    rotate(path, 3, ["F c"]);
+    for (const generation of [1, 2]) rmSync(`${path}.${generation}`);
+    follower.end();
+    for (const expected of [[gap], ["F c"], undefined]) assert.deepEqual(await follower.next(), expected);
   });
 
   test("a slow reader gets every line exactly once across log rotations", async (t) => {

@@ -125,7 +125,7 @@ export const containerRoutes: readonly AnyRoute[] = [
     path: "/v1/containers/{container}/logs",
     operation: "logs",
     summary:
-      "Returns container logs in CRI format: `TIME stdout|stderr F|P TEXT`. P marks a partial line, and F marks the end of a line.",
+      "Returns container logs in CRI format: `TIME stdout|stderr F|P TEXT`. P marks a partial line, F the end of a line, and F:gap a notice that output was lost.",
     query: z.strictObject({
       tail: Tail,
       since: LogTime,
