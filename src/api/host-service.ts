@@ -308,7 +308,7 @@ export interface ServiceOperations {
   rebalance(signal: AbortSignal): AsyncIterable<MoveProgress>;
   /** `version` is the service version that the update is based on. */
   updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange>;
-  /** Streams the logs of a service's tasks from all nodes. `tail` applies per task. */
+  /** Streams the logs of a task, or of comma-separated services, in time order. `tail` applies per task. */
   serviceLogs(reference: string, query: Omit<LogQuery, "until">): AsyncIterable<TaskOutput>;
   rollbackService(reference: string, options?: DataOptions): Promise<ServiceChange>;
   /** Replaces a service's tasks with a rolling update, or runs a job again. */

@@ -187,19 +187,20 @@ export class HostServices implements ServiceOperations {
     const services = this.#services;
     const isService = services.all().some(({ spec }) => spec.Name === reference);
     const [task] = isService ? [] : matchTasks(services.tasks(), reference);
+    const ids = task
+      ? [task.service]
+      : [...new Set(reference.split(",").map((one) => services.find(one).id))];
     const request = {
-      service: task?.service ?? services.find(reference).id,
+      services: ids,
       follow,
       tail,
       since: since === undefined ? undefined : parseTime("since", since, this.#clock.now()),
     };
-    const tasks = services.index.tasksOf(request.service);
-    for await (const line of serviceLogs(this.#node.manager, tasks, this.#node.nodeRpc, request, signal)) {
-      // The reference can name a task or a replica such as `web.2`, which also matches its future tasks.
-      const isWanted =
-        task === undefined || line.Task === task.name || `${line.Task}.`.startsWith(`${reference}.`);
-      if (isWanted) yield line;
-    }
+    // The reference can name a task or a replica such as `web.2`, which also matches its future tasks.
+    const isWanted = (name: string) =>
+      task === undefined || name === task.name || `${name}.`.startsWith(`${reference}.`);
+    const tasks = ids.flatMap((id) => services.index.tasksOf(id));
+    yield* serviceLogs(this.#node.manager, { tasks, isWanted }, this.#node.nodeRpc, request, signal);
   }
 
   async updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange> {

@@ -6,13 +6,14 @@
 
 export { findClashes } from "./agent/clash-survey.ts";
 export { EngineExecutor } from "./agent/engine-executor.ts";
-export { outputLines } from "./agent/engine-messages.ts";
+export { logPieces } from "./agent/engine-messages.ts";
 export { type Executors, executorFor } from "./agent/executor.ts";
 export { localTask, localTasks } from "./agent/local-tasks.ts";
 export { shutdownDrainMs } from "./agent/proxy-drain.ts";
 export { type AttachDeps, attachProcess } from "./agent/runtime-attach.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
+export { type OutputLine, wholeLines } from "./agent/whole-lines.ts";
 export { volumesLeftBehind } from "./cluster-volumes.ts";
 export { bypassRpc } from "./firewall-warnings.ts";
 export { HostServices } from "./host-services.ts";

@@ -388,7 +388,7 @@ export const TaskOutput = z
     Stream: z.enum(["stdout", "stderr"]),
     Text: z
       .string()
-      .meta({ description: "Log line without the trailing newline. Very long lines are split." }),
+      .meta({ description: "Log line without the trailing newline. Lines over 1 MiB are split." }),
   })
   .meta({ id: "TaskOutput" });
 export type TaskOutput = z.infer<typeof TaskOutput>;

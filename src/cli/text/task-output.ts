@@ -22,7 +22,8 @@ export function taskOutputLine(
 ): string {
   const time = timestamps ? `${rfc3339.test(Time) ? Time : "invalid-time"} ` : "";
   const line = Text.replace(/\r$/, ""); // some programs end their lines with CR LF
-  const text = isTerminal ? printable(line, "\t") : line.replace(lineEnds, (end) => printable(end));
+  const escaped = isRaw ? /\n/g : lineEnds; // raw output has no prefix to forge
+  const text = isTerminal ? printable(line, "\t") : line.replace(escaped, (end) => printable(end));
   const source = isRaw ? "" : `${printable(`${Task}@${Node}`)} | `;
   return `${time}${source}${text}\n`;
 }

@@ -14,6 +14,8 @@ export interface NodeMethod<Body, Item> {
   readonly body: z.ZodType<Body>;
   /** It must set size limits, because nodes are untrusted. */
   readonly item: z.ZodType<Item>;
+  /** The maximum size of an item as JSON. Default: 512 KiB. */
+  readonly maxItemBytes?: number;
   /** For endless calls, returns the request that continues after `item` if the connection is lost. */
   resume?(body: Body, item: Item): Body;
 }
@@ -39,7 +41,6 @@ export interface ResponseLimits {
   readonly bytes: number;
 }
 
-const maxItemBytes = 512 * 1024;
 const ResponseLine = z.object({ item: z.unknown().optional(), failure: z.string().optional() });
 
 /** Runs a handler and writes its response to `stream`. Never rejects. */
@@ -64,7 +65,7 @@ export async function writeResponse<Body, Item>(
 /** Yields a response's items. Throws if the handler or the stream fails, or if the response is invalid. */
 export async function* readResponse<Item>(
   stream: Duplex,
-  schema: z.ZodType<Item>,
+  { item: schema, maxItemBytes = 512 * 1024 }: Pick<NodeMethod<unknown, Item>, "item" | "maxItemBytes">,
   limits: ResponseLimits | undefined,
 ): AsyncIterable<Item> {
   const size = { items: 0, bytes: 0 };

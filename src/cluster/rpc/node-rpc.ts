@@ -46,6 +46,8 @@ export interface NodeRpcInit {
 
 export interface CallOptions {
   readonly nodes: readonly Id[] | "all" | "others";
+  /** Nodes to leave out. */
+  readonly except?: readonly Id[];
   /**
    * A node fails if it sends nothing for this many ms. Infinity makes the call endless: it resumes after a
    * lost connection, and includes nodes that join later.
@@ -131,7 +133,7 @@ export class NodeRpc {
     const parts = new PassThrough({ objectMode: true, highWaterMark: 2 }).setMaxListeners(0);
     const closed = closeSignal(parts);
     setMaxListeners(0, closed); // one per node
-    const called = new Set<Id>();
+    const called = new Set<Id>(options.except);
     let running = 0;
     const end = () => void parts.end();
     const endIfDone = () => running === 0 && !(isEndless && nodes === "others") && end();
@@ -248,7 +250,7 @@ export class NodeRpc {
       try {
         const stream = await this.#open({ node, name: method.name, body }, timer, signal);
         isOutageReported = false;
-        for await (const item of readResponse(stream, method.item, limits)) {
+        for await (const item of readResponse(stream, method, limits)) {
           body = method.resume?.(body, item) ?? body;
           if (limits === undefined) timer.since = paused; // a slow reader is not the node's fault
           yield { node, items: [item], isLast: false };

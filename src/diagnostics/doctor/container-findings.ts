@@ -1,8 +1,9 @@
 import { stripVTControlCharacters } from "node:util";
-import { defineFindings, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding, logLinesOf } from "../../api/index.ts";
 import { type ContainerRecord, crashLoopOf, type HealthWatch } from "../../containers/index.ts";
 import { type Launcher, readLog } from "../../containers/runtime/index.ts";
 import { type Clock, systemCodeOf, taskLabel } from "../../core/index.ts";
+import { wholeLines } from "../../services/index.ts";
 
 const finding = defineFindings({
   "container/crash-loop": (a: { name: string; exitCode: number | undefined; logLine: string }) => [
@@ -50,9 +51,8 @@ export async function containerFindings(
 async function lastLogLine(path: string, exitedAt: number): Promise<string> {
   let last = "";
   try {
-    for await (const lines of readLog(path, { tail: 100, until: exitedAt + 1 }))
-      for (const line of lines.toString().split("\n"))
-        last = stripVTControlCharacters(line.replace(/^\S+ \S+ \S+/, "")).trim() || last; // drops the CRI prefix
+    for await (const { Text } of wholeLines(logLinesOf(readLog(path, { tail: 100, until: exitedAt + 1 }))))
+      last = stripVTControlCharacters(Text).trim() || last;
   } catch (error) {
     if (systemCodeOf(error) !== "ENOENT") throw error; // the container was just removed
   }

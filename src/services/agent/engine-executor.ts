@@ -36,7 +36,7 @@ import type { Controller, Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig } from "../model/protocol.ts";
 import { engineAttach, engineExec } from "./engine-exec.ts";
-import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
+import { containerConfig, InspectedContainer, logPieces } from "./engine-messages.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
 
 /** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
@@ -249,9 +249,12 @@ export class EngineExecutor implements TaskExecutor {
       },
       execAttached: (request, terminal) => engineExec(api, listed.Id, request, terminal),
       async *output({ tail = "all", since = 0, follow }, signal) {
-        const query = `stdout=1&stderr=1&timestamps=1&tail=${tail}&since=${since / 1000}&follow=${follow}`;
-        const chunks = await api.open(`${path}/logs?${query}`, signal);
-        if (chunks !== undefined) yield* outputLines(chunks, Config.Tty);
+        const logs = `${path}/logs?stdout=1&stderr=1&timestamps=1&follow=${follow}`;
+        // Podman garbles lines when it applies `tail` or `since`. Its own API frames pieces even with a TTY.
+        const isDocker = api.name === "Docker";
+        const url = isDocker ? `${logs}&tail=${tail}&since=${since / 1000}` : `/v4.0.0/libpod${logs}`;
+        const chunks = await api.open(url, signal);
+        if (chunks !== undefined) yield* logPieces(chunks, isDocker && Config.Tty);
       },
       async start() {
         await api.post(`${path}/start`, undefined, AbortSignal.timeout(startTimeoutMs));

@@ -2,13 +2,12 @@
 // Podman also implements.
 
 import { z } from "zod";
-import type { Mount, TaskContainer } from "../../api/index.ts";
+import type { LogPiece, Mount, TaskContainer } from "../../api/index.ts";
 import { engineImageName, shippedIdOf } from "../../containers/images/index.ts";
 import { supportedLimits } from "../../containers/runtime/index.ts";
 import { imageLabel, type OutputChunk } from "../../core/index.ts";
 import { withRetryOption } from "../../network/dns/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import type { TaskLogLine } from "./executor.ts";
 
 /** Builds the POST /containers/create body. Docker 24 and earlier accept only one network here. */
 export function containerConfig({ container, ports }: FilledTask) {
@@ -152,25 +151,34 @@ export type InspectedContainer = z.infer<typeof InspectedContainer>;
 /** Size of a multiplexed frame header: the stream number, three zero bytes, and a 4-byte length. */
 const headerBytes = 8;
 
-/** Parses a timestamped GET /containers/ID/logs response: plain lines with a TTY, otherwise frames. */
-export async function* outputLines(
+/** Parses a timestamped GET /containers/ID/logs response: plain text with a TTY, otherwise one piece per frame. */
+export async function* logPieces(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
-): AsyncIterable<TaskLogLine> {
+): AsyncIterable<LogPiece> {
+  for await (const { stream, text } of isTerminal ? terminalPieces(chunks) : outputChunks(chunks, false)) {
+    const space = text.indexOf(0x20);
+    yield { time: Buffer.from(text.subarray(0, space)).toString(), stream, text: text.subarray(space + 1) };
+  }
+}
+
+/** Without frames, a piece ends with a newline, or where Docker repeats the timestamp within a long line. */
+async function* terminalPieces(chunks: AsyncIterable<Buffer>): AsyncIterable<OutputChunk> {
   let rest = Buffer.alloc(0);
   const endOfNext = () => {
-    if (isTerminal) return rest.indexOf("\n") + 1;
-    return rest.length < headerBytes ? 0 : headerBytes + rest.readUInt32BE(4);
+    const endOfLine = rest.indexOf("\n") + 1;
+    const timestamp = rest.subarray(0, rest.indexOf(" ") + 1);
+    const repeat = timestamp.length > 0 ? rest.subarray(0, endOfLine || undefined).indexOf(timestamp, 1) : -1;
+    return repeat > 0 ? repeat : endOfLine;
   };
   for await (const chunk of chunks) {
     rest = Buffer.concat([rest, chunk]);
-    for (let end = endOfNext(); end > 0 && end <= rest.length; end = endOfNext()) {
-      const [, Time = "", Text = ""] =
-        /^(\S*) ?(.*?)\r?\n?$/s.exec(rest.toString("utf8", isTerminal ? 0 : headerBytes, end)) ?? [];
-      yield { Time, Stream: !isTerminal && rest[0] === 2 ? "stderr" : "stdout", Text };
+    for (let end = endOfNext(); end > 0; end = endOfNext()) {
+      yield { stream: "stdout", text: rest.subarray(0, end) };
       rest = rest.subarray(end);
     }
   }
+  if (rest.length > 0) yield { stream: "stdout", text: rest };
 }
 
 /** Reads the output of an exec process, demultiplexing stdout and stderr if there is no TTY. */

@@ -1,11 +1,11 @@
-import type { AuthConfig, ExecCreate, HealthCheck, VolumeCreate } from "../../api/index.ts";
+import type { AuthConfig, ExecCreate, HealthCheck, LogPiece, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { ImageArchive, UnusedImage } from "../../containers/images/index.ts";
 import type { CheckTarget } from "../../containers/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import type { ImageConfig, LogLine, LogRequest, NodeVolume } from "../model/protocol.ts";
+import type { ImageConfig, LogRequest, NodeVolume } from "../model/protocol.ts";
 import { localTasks } from "./local-tasks.ts";
 
 /** Runs task containers. Each container is labeled with its task ID, so executors keep no state. */
@@ -63,7 +63,7 @@ export interface ExecutorContainer extends CheckTarget {
   wasOomKilled(): Promise<boolean>;
   /** Starts an exec process in the container, with a TTY if `terminal` is set. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
-  output(request: LogRequest, signal: AbortSignal): AsyncIterable<TaskLogLine>;
+  output(range: LogRange, signal: AbortSignal): AsyncIterable<LogPiece>;
   /** Starts the container again after it has exited. Look it up again afterward. */
   start(): Promise<void>;
   /** Sends the stop signal, then SIGKILL after the grace period. Does nothing if already exited. */
@@ -71,7 +71,8 @@ export interface ExecutorContainer extends CheckTarget {
   remove(): Promise<void>;
 }
 
-export type TaskLogLine = Omit<LogLine, "Task">;
+/** The part of a log to read. An engine may return more, and may count pieces instead of lines for `tail`. */
+export type LogRange = Pick<LogRequest, "tail" | "since" | "follow">;
 
 /** A host's executors. `runtime` runs tasks like `weft run`; `engine` delegates to Docker or Podman. */
 export interface Executors {

@@ -140,18 +140,8 @@ export class RuntimeExecutor implements TaskExecutor {
       wasOomKilled: async () => launcher.wasOomKilled(id),
       exec: async (...check) => checkRunner(launcher, id, requireProcess(record))(...check),
       execAttached: async (request, terminal) => execAttached(execCall(launcher, record, request), terminal),
-      async *output({ tail, since, follow }, signal) {
-        const chunks = host.logs(id, {
-          tail,
-          since: since === undefined ? undefined : String(since / 1000),
-          follow,
-          signal,
-        });
-        for await (const { time, stream, text } of logLinesOf(chunks)) {
-          const line = Buffer.from(text).toString();
-          yield { Time: time, Stream: stream, Text: line.replace(/\r?\n$/, "") };
-        }
-      },
+      // Omits `since`, which would drop a line that began earlier and ended later.
+      output: ({ tail, follow }, signal) => logLinesOf(host.logs(id, { tail, follow, signal })),
       start: () => manager.startContainer(id),
       stop: () => manager.stopContainer(id, { timeout: undefined }),
       remove: () => manager.removeContainer(id, { force: true }),

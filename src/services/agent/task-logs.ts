@@ -1,11 +1,13 @@
 import { setMaxListeners } from "node:events";
 import type { MethodHandler, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
+import { endOfBacklog, type Log, mergeLogs } from "../model/merge-logs.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import { type LogItem, type LogLine, type LogRequest, maxLineLength } from "../model/protocol.ts";
+import type { LogItem, LogLine, LogRequest } from "../model/protocol.ts";
 import { isBeingPrepared } from "../model/records.ts";
-import { type Executors, executorFor } from "./executor.ts";
+import { type ExecutorContainer, type Executors, executorFor, type LogRange } from "./executor.ts";
 import { localTasks } from "./local-tasks.ts";
+import { wholeLines } from "./whole-lines.ts";
 
 export interface TaskLogsDeps {
   readonly records: NodeRecords;
@@ -19,47 +21,84 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem>
   return async (request, signal, send) => {
     setMaxListeners(0, signal);
     if (request.follow && request.tail !== undefined) await send({ Started: deps.clock.now() });
-    const sending = new Map<string, Promise<void>>();
-    const sendOutput = async (task: FilledTask) => {
-      const cursor = request.cursors?.[task.id];
-      const range = cursor === undefined ? request : { ...request, since: cursor.since, tail: undefined };
-      let skip = cursor?.skip ?? 0;
-      for await (const line of linesOf(deps, range, task, signal)) {
-        if (skip > 0 && Date.parse(line.Time) === cursor?.since) skip--;
-        else await send(line);
-      }
+    const seen = new Set<string>(request.omittedTasks);
+    const newLogs = () => {
+      const tasks = localTasks(records)
+        .filter(({ id, service }) => request.services.includes(service) && !seen.has(id))
+        .filter((task) => !(request.follow && isBeingPrepared(task)));
+      for (const { id } of tasks) seen.add(id);
+      return tasks.map((task) => logOf(deps, request, task, signal));
     };
-    const streamNewTasks = () => {
-      for (const task of localTasks(records)) {
-        const isEarly = request.follow && isBeingPrepared(task);
-        if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
-        sending.set(
-          task.id,
-          sendOutput(task).catch(() => {}), // client or manager disconnected
-        );
-      }
+    const sendAll = async (log: Log<LogLine>) => {
+      for await (const item of log) await send(item);
     };
-    streamNewTasks();
-    if (request.follow)
-      await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(streamNewTasks));
-    await Promise.all(sending.values());
+    const sendNewLogs = () => {
+      for (const log of newLogs()) sendAll(log).catch(() => {}); // client or manager disconnected
+    };
+    if (!request.follow) await sendAll(mergeLogs(newLogs()));
+    else {
+      sendAll(mergeLogs(newLogs())).catch(() => {}); // as above
+      await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(sendNewLogs));
+    }
     return [];
   };
 }
 
-async function* linesOf(
+async function* logOf(
   { executors, clock }: TaskLogsDeps,
   request: LogRequest,
   task: FilledTask,
   signal: AbortSignal,
-): AsyncIterable<LogLine> {
+): Log<LogLine> {
+  const cursor = request.cursors?.[task.id];
+  const range = cursor === undefined ? request : { ...request, since: cursor.since, tail: undefined };
+  const { follow, since = 0, tail = Number.POSITIVE_INFINITY } = range;
+  let repeated = cursor?.skip ?? 0;
   try {
     const container = await executorFor(executors, task).find(task.id);
-    for await (const line of container?.output(request, signal) ?? [])
-      for (let at = 0; at === 0 || at < line.Text.length; at += maxLineLength)
-        yield { ...line, Task: task.id, Text: line.Text.slice(at, at + maxLineLength) };
+    if (container === undefined) return;
+    const startedAt = clock.now();
+    const backlog = await measureBacklog(container, range, signal);
+    if (backlog.lines === 0 && follow) yield endOfBacklog;
+    const pieces = container.output({ ...range, tail: backlog.tail }, signal);
+    let [count, isInBacklog] = [0, backlog.lines > 0];
+    for await (const line of wholeLines(pieces, follow || container.pid === undefined)) {
+      const time = Date.parse(line.Time);
+      const isInRange = ++count > backlog.lines - tail && !(time < since);
+      if (isInRange && repeated > 0 && time === since) repeated--;
+      else if (isInRange) yield { ...line, Task: task.id };
+      if (!follow && count === backlog.lines) return;
+      // The count may never be reached if the log has changed since it was measured.
+      if (follow && isInBacklog && (count === backlog.lines || time > startedAt)) {
+        isInBacklog = false;
+        yield endOfBacklog;
+      }
+    }
   } catch (error) {
     const Time = new Date(clock.now()).toISOString();
     yield { Task: task.id, Time, Stream: "stderr", Text: `weft: cannot read logs: ${messageOf(error)}` };
+  }
+}
+
+/**
+ * Returns the `tail` to request from the engine, and how many lines that yields so far. Docker counts pieces,
+ * so this increases `tail` until it yields a spare line, which is the one that may lack its beginning.
+ */
+async function measureBacklog(
+  container: ExecutorContainer,
+  { tail: wanted, since, follow }: LogRange,
+  signal: AbortSignal,
+): Promise<{ readonly tail?: number | undefined; readonly lines: number }> {
+  if (wanted === undefined && !follow) return { lines: 0 }; // the whole log is sent, so its length is irrelevant
+  for (let tail = wanted === undefined ? undefined : wanted + 1; ; tail *= 4) {
+    let [pieces, lines] = [0, 0];
+    const counted = async function* () {
+      for await (const piece of container.output({ tail, since, follow: false }, signal)) {
+        pieces++;
+        yield piece;
+      }
+    };
+    for await (const _ of wholeLines(counted(), container.pid === undefined)) lines++;
+    if (tail === undefined || pieces < tail || lines > (wanted ?? 0)) return { tail, lines };
   }
 }

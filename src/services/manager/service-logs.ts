@@ -1,38 +1,83 @@
+import { setMaxListeners } from "node:events";
 import type { TaskOutput } from "../../api/index.ts";
 import type { ManagerDeps, NodeRpc } from "../../cluster/index.ts";
+import { groupBy, type Id } from "../../core/index.ts";
+import { endOfBacklog, type Log, mergeLogs } from "../model/merge-logs.ts";
 import { type LogRequest, logsRpc } from "../model/protocol.ts";
-import { type TaskRecord, taskKey, taskTable } from "../model/records.ts";
+import { hasEnded, hasFailed, slotKey, type TaskRecord, taskKey, taskTable } from "../model/records.ts";
 
-/** How long to wait for an unresponsive node when not following the logs. */
-const waitForNodeMs = 10_000;
+/** How long a node may search its logs without sending a line, when not following them. */
+const waitForNodeMs = 30_000;
 
-/** Streams the logs of `tasks`. With `follow`, includes future tasks and runs until aborted. */
+export interface LogSelection {
+  /** All tasks of the requested services. */
+  readonly tasks: readonly TaskRecord[];
+  /** Selects current and future tasks by name. */
+  readonly isWanted: (name: string) => boolean;
+}
+
+/** Streams the logs of tasks in time order. With `follow`, includes future tasks and runs until aborted. */
 export async function* serviceLogs(
   { store, clock }: Pick<ManagerDeps, "store" | "clock">,
-  tasks: readonly TaskRecord[],
-  nodeRpc: Pick<NodeRpc, "stream" | "hostnameOf">,
+  { tasks, isWanted }: LogSelection,
+  nodeRpc: Pick<NodeRpc, "stream" | "hostnameOf" | "own">,
   request: LogRequest,
   signal: AbortSignal,
 ): AsyncIterable<TaskOutput> {
-  const known = new Map(tasks.map((task) => [taskKey(task), task]));
-  const targets = request.follow
-    ? ({ nodes: "all", idleMs: Number.POSITIVE_INFINITY } as const)
-    : { nodes: tasks.flatMap(({ node }) => node ?? []), idleMs: waitForNodeMs };
-  for await (const { node, items, outage, failure = outage } of nodeRpc.stream(logsRpc, request, {
-    ...targets,
-    signal,
-  })) {
-    const Node = nodeRpc.hostnameOf(node);
-    for (const { Task: id, ...line } of items.filter((item) => "Task" in item)) {
-      // Only accept logs for the node's own tasks.
-      const task = known.get(taskKey({ id, node })) ?? taskTable.get(store, taskKey({ id, node }));
-      if (task?.service === request.service) yield { ...line, Task: task.name, Node };
+  const wanted = tasks.filter(({ name }) => isWanted(name));
+  const replaced = request.tail === undefined ? [] : replacedTasks(wanted);
+  const omitted = new Set(
+    [...tasks.filter(({ name }) => !isWanted(name)), ...replaced.flat()].map(({ id }) => id),
+  );
+  const shown = new Map(wanted.filter(({ id }) => !omitted.has(id)).map((task) => [taskKey(task), task]));
+  const isShown = ({ id, name, service }: TaskRecord) =>
+    request.services.includes(service) && isWanted(name) && !omitted.has(id);
+  const notice = ({ name, node }: TaskRecord, text: string): TaskOutput => {
+    const [Node, Time] = [node ? nodeRpc.hostnameOf(node) : "", new Date(clock.now()).toISOString()];
+    return { Task: name, Node, Time, Stream: "stderr", Text: `weft: ${text}` };
+  };
+  // A node with a backlog gets a separate stream, so that it waits while other nodes have older lines.
+  const taskNodes = [...shown.values()].flatMap(({ node }) => node ?? []);
+  const separate = [...new Set(request.follow ? [...taskNodes, nodeRpc.own] : taskNodes)];
+
+  async function* logOf(nodes: readonly Id[] | "others"): Log<TaskOutput> {
+    if (nodes === "others") yield endOfBacklog;
+    const idleMs = request.follow ? Number.POSITIVE_INFINITY : waitForNodeMs;
+    const options = { nodes, except: nodes === "others" ? separate : [], idleMs, signal };
+    const parts = nodeRpc.stream(logsRpc, { ...request, omittedTasks: [...omitted] }, options);
+    for await (const { node, items, outage, failure = outage } of parts) {
+      for (const item of items) {
+        if (item === endOfBacklog) yield item;
+        else if ("Task" in item) {
+          // Only accept logs for the node's own tasks.
+          const key = taskKey({ id: item.Task, node });
+          const task = shown.get(key) ?? taskTable.get(store, key);
+          if (task && isShown(task)) yield { ...item, Task: task.name, Node: nodeRpc.hostnameOf(node) };
+        }
+      }
+      if (failure === undefined) continue;
+      const current = outage === undefined ? tasks : taskTable.list(store, `${node}/`);
+      for (const task of current.filter((one) => one.node === node && isShown(one)))
+        yield notice(task, `logs are incomplete because the node is not responding: ${failure}`);
+      yield endOfBacklog;
     }
-    if (failure === undefined) continue;
-    const Time = new Date(clock.now()).toISOString();
-    const Text = `weft: logs are incomplete because the node is not responding: ${failure}`;
-    const current = outage === undefined ? tasks : taskTable.list(store, `${node}/`);
-    for (const { name } of current.filter((task) => task.node === node && task.service === request.service))
-      yield { Task: name, Node, Time, Stream: "stderr", Text };
   }
+
+  for (const [last] of replaced)
+    if (last && hasFailed(last))
+      yield notice(last, `this earlier task failed. To see its logs, run: weft service logs ${last.name}`);
+  setMaxListeners(0, signal);
+  const logs = [...separate.map((node) => logOf([node])), ...(request.follow ? [logOf("others")] : [])];
+  for await (const item of mergeLogs(logs)) if (item !== endOfBacklog) yield item;
+}
+
+/**
+ * Returns the exited tasks that `tail` omits for each replica, newest first. A replica that isn't running
+ * keeps its last task, which shows why it crashed or what its job did.
+ */
+function replacedTasks(tasks: readonly TaskRecord[]): readonly (readonly TaskRecord[])[] {
+  return [...groupBy(tasks, (task) => `${task.service}/${slotKey(task)}`).values()].map((replica) => {
+    const ended = replica.filter(hasEnded).sort((a, b) => b.sequence - a.sequence);
+    return replica.some(({ status }) => status.state === "running") ? ended : ended.slice(1);
+  });
 }

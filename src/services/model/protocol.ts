@@ -5,6 +5,7 @@ import { AuthConfig, TaskContainer, TaskOutput, TaskState } from "../../api/inde
 import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
 import { IdText } from "../../core/store/index.ts";
 import { ComposeProject } from "./clashes.ts";
+import { endOfBacklog } from "./merge-logs.ts";
 
 /** Maximum length of each list of ports in a task report. */
 export const maxListedPorts = 32;
@@ -91,7 +92,8 @@ export const LoginResponse = z.object({ AuthConfig: AuthConfig.optional() });
 
 /** The request that `weft service logs` sends to nodes. */
 const LogRequest = z.object({
-  service: IdText,
+  services: z.array(IdText),
+  omittedTasks: z.array(IdText).optional(),
   /** Number of lines to return from the end of each task's log. */
   tail: z.number().optional(),
   /** In Unix ms. */
@@ -103,7 +105,7 @@ const LogRequest = z.object({
 export type LogRequest = z.infer<typeof LogRequest>;
 
 /** Maximum characters in one {@link LogLine}. */
-export const maxLineLength = 8192;
+export const maxLineLength = 1024 * 1024;
 
 /** One line of a task's log. `Task` is the task ID. */
 const LogLine = z.object({
@@ -115,15 +117,17 @@ const LogLine = z.object({
 export type LogLine = z.infer<typeof LogLine>;
 
 /** In follow mode, a node first sends its current time in Unix ms, so that `tail` isn't reapplied on resume. */
-const LogItem = z.union([LogLine, z.object({ Started: z.number() })]);
+const LogItem = z.union([LogLine, z.object({ Started: z.number() }), z.literal(endOfBacklog)]);
 export type LogItem = z.infer<typeof LogItem>;
 
-/** RPC that streams the logs of a service's tasks from a node. */
+/** RPC that streams the logs of services from a node, in time order. */
 export const logsRpc = nodeMethod({
   name: "logs",
   body: LogRequest,
   item: LogItem,
+  maxItemBytes: 6 * maxLineLength + 1024, // JSON escapes a control character as six
   resume(request, item) {
+    if (item === endOfBacklog) return request;
     if ("Started" in item)
       return { ...request, tail: undefined, since: Math.max(item.Started, request.since ?? 0) };
     const { Task, Time } = item;

@@ -97,6 +97,8 @@ class ScriptedContainer {
   backend: Backend | undefined;
   backendError: Error | undefined;
   lines: readonly string[] = [];
+  /** Replaces `lines`. */
+  output: ExecutorContainer["output"] | undefined;
   #exited = new AbortController();
 
   /** Fails the agent's pending `wait` calls, simulating an engine restart. */
@@ -125,7 +127,7 @@ class ScriptedContainer {
         log(backend.isStarting ? "peer" : `weight ${backend.weight}`);
       },
     };
-    const { lines } = this;
+    const { lines, output } = this;
     return {
       pid: this.status === undefined ? 4_194_304 : undefined, // an unused PID
       endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses only these members
@@ -136,10 +138,13 @@ class ScriptedContainer {
       wasOomKilled: async () => this.isOomKilled,
       exec: async () => this.healthStatus,
       execAttached: () => assert.fail("unexpected attached exec"),
-      async *output({ since = 0, tail = lines.length }) {
+      async *output(range, signal) {
+        if (output) return yield* output(range, signal);
+        const { since = 0, tail = lines.length } = range;
         for (const [index, Text] of [...lines.entries()].slice(-tail)) {
           const time = Math.floor(index / 2); // pairs of lines share a timestamp
-          if (time >= since) yield { Time: new Date(time).toISOString(), Stream: "stdout", Text };
+          const text = Buffer.from(`${Text}\n`);
+          if (time >= since) yield { time: new Date(time).toISOString(), stream: "stdout", text };
         }
       },
       start: async () => {

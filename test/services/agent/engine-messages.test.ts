@@ -3,7 +3,8 @@ import { Readable } from "node:stream";
 import { test } from "node:test";
 import type { z } from "zod";
 import type { CommandConfig, ServiceSpecInput } from "../../../src/api/index.ts";
-import { containerConfig, outputLines } from "../../../src/services/agent/engine-messages.ts";
+import { containerConfig, logPieces } from "../../../src/services/agent/engine-messages.ts";
+import { wholeLines } from "../../../src/services/agent/whole-lines.ts";
 import { taskRecord } from "./agent-fixture.ts";
 
 function configOf(spec: Partial<ServiceSpecInput>) {
@@ -70,7 +71,7 @@ test("parses log output regardless of chunk boundaries", async () => {
   ] as const)
     for (let at = 0; at < bytes.length; at++) {
       const chunks = Readable.from([bytes.subarray(0, at), bytes.subarray(at)]);
-      assert.deepEqual(await Readable.from(outputLines(chunks, isTerminal)).toArray(), [
+      assert.deepEqual(await Readable.from(wholeLines(logPieces(chunks, isTerminal))).toArray(), [
         { Time: "T1", Stream: "stdout", Text: "größe 1" },
         { Time: "T2", Stream: second, Text: "" },
       ]);

@@ -117,7 +117,7 @@ test("supports exec, logs and stop on a running Podman container", async (t) => 
     "POST /containers/c1/exec": { Id: "e1" },
     "POST /exec/e1/start": "\x02\0\0\0\0\0\0\x04sick",
     "GET /exec/e1/json": { Running: false, Pid: 0, ExitCode: 7 },
-    "GET /containers/c1/logs": "T1 one\n",
+    "GET /v4.0.0/libpod/containers/c1/logs": "\x01\0\0\0\0\0\0\x07T1 one\n",
   });
   const container = (await executor.find(task.id)) ?? assert.fail();
   assert.ok(requests[0]?.includes(`"weft.task=${task.id}"`));
@@ -139,13 +139,13 @@ test("supports exec, logs and stop on a running Podman container", async (t) => 
     follow: true,
   };
   assert.deepEqual(await Readable.from(container.output(request, signal)).toArray(), [
-    { Time: "T1", Stream: "stdout", Text: "one" },
+    { time: "T1", stream: "stdout", text: Buffer.from("one\n") },
   ]);
   await container.stop(signal);
   await container.remove();
   assert.deepEqual(requests.slice(-4), [
     "GET /exec/e1/json",
-    "GET /containers/c1/logs?stdout=1&stderr=1&timestamps=1&tail=5&since=1.5&follow=true",
+    "GET /v4.0.0/libpod/containers/c1/logs?stdout=1&stderr=1&timestamps=1&follow=true",
     "POST /containers/c1/stop",
     "DELETE /containers/c1?force=1&v=1",
   ]);

@@ -68,8 +68,8 @@ containerTest(
     assert.deepEqual(
       [lines, queries],
       [
-        [{ Time: "2026-01-01T00:00:00Z", Stream: "stderr", Text: "one" }],
-        [{ tail: 5, since: "1.5", follow: true }],
+        [{ time: "2026-01-01T00:00:00Z", stream: "stderr", text: Buffer.from("one\n") }],
+        [{ tail: 5, since: undefined, follow: true }],
       ],
     );
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newId, systemRandom } from "../../../src/core/index.ts";
+import { endOfBacklog } from "../../../src/services/model/merge-logs.ts";
 import { type LogRequest, logsRpc, maxLineLength } from "../../../src/services/model/protocol.ts";
 import { AgentFixture, ids, taskRecord } from "./agent-fixture.ts";
 
@@ -16,10 +17,13 @@ async function withOutput(lines: readonly string[]) {
   const read = async (request: LogRequest) => {
     const options = { nodes: [ids.node], idleMs: Number.POSITIVE_INFINITY, signal: reader.signal };
     for await (const { items, isLast } of fixture.nodeRpc.stream(logsRpc, request, options))
-      texts.push(...items.flatMap((item) => ("Text" in item ? item.Text : [])), ...(isLast ? ["(end)"] : []));
+      texts.push(
+        ...items.flatMap((item) => (item !== endOfBacklog && "Text" in item ? item.Text : [])),
+        ...(isLast ? ["(end)"] : []),
+      );
   };
   const ask = async (fields: Partial<LogRequest> = {}) => {
-    void read({ service: ids.service, follow: false, ...fields });
+    void read({ services: [ids.service], follow: false, ...fields });
     await fixture.after(0);
   };
   return { fixture, task, ask, texts, reader };
@@ -33,9 +37,17 @@ test("splits log lines that exceed the maximum length", async () => {
   assert.deepEqual(texts, ["one", "", "x".repeat(maxLineLength), "x", "(end)"]);
 });
 
+test("sends a line of the maximum length even if JSON has to escape all of it", async () => {
+  const line = "\x01".repeat(maxLineLength);
+  const { fixture, ask, texts } = await withOutput([line]);
+  await ask();
+  await fixture.after(1000);
+  assert.deepEqual(texts, [line, "(end)"]);
+});
+
 test("does not send logs from other services", async () => {
   const { ask, texts } = await withOutput(["secret"]);
-  await ask({ service: newId(systemRandom) });
+  await ask({ services: [newId(systemRandom)] });
   assert.deepEqual(texts, ["(end)"]);
 });
 
@@ -60,7 +72,7 @@ test("follow mode resumes after every line without losing or repeating any", asy
   const container = fixture.containers.get(task.id) ?? assert.fail();
   container.lines = ["old", "old", "same", "same", `${long}y`, "z"];
   const texts: string[] = [];
-  let request: LogRequest = { service: ids.service, follow: true, tail: 4 };
+  let request: LogRequest = { services: [ids.service], follow: true, tail: 4 };
   const readOneLine = async () => {
     for await (const {
       items: [line],
@@ -68,7 +80,7 @@ test("follow mode resumes after every line without losing or repeating any", asy
       if (line === undefined) return;
       request = logsRpc.resume?.(request, line) ?? assert.fail();
       assert.equal(request.tail, undefined); // even before the first line
-      if (!("Text" in line)) continue;
+      if (line === endOfBacklog || !("Text" in line)) continue;
       texts.push(line.Text);
       return;
     }

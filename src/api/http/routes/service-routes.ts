@@ -92,7 +92,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     method: "GET",
     path: "/v1/services/{service}/logs",
     operation: "serviceLogs",
-    summary: "Returns the logs of a service across all nodes, or of a single task.",
+    summary: "Returns the logs of a task, a service, or several comma-separated services, in time order.",
     query: z.strictObject({
       tail: Tail,
       since: LogTime,

@@ -2,11 +2,11 @@
 
 import { stripVTControlCharacters } from "node:util";
 import { z } from "zod";
-import { type HostOperations, logLinesOf } from "../../../api/index.ts";
+import { type HostOperations, type LogPiece, logLinesOf } from "../../../api/index.ts";
 import { type ContainerRegistry, isEngineOwned } from "../../../containers/index.ts";
 import { composeServiceLabel } from "../../../core/index.ts";
 import type { EngineApi } from "../../../engines/index.ts";
-import { outputLines } from "../../../services/index.ts";
+import { logPieces, type OutputLine, wholeLines } from "../../../services/index.ts";
 import { limits } from "../evidence.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import type { ContainerState } from "./rpcs.ts";
@@ -57,7 +57,7 @@ async function runtimeState(
   const { Status, Health } = (await host.container(record.id)).State;
   const { ending, startedAt } = record;
   const query = { tail: logTail, follow: false, signal: AbortSignal.timeout(timeoutMs) };
-  const lines = startedAt === undefined ? [] : await wholeLines(logLinesOf(host.logs(record.id, query)));
+  const lines = startedAt === undefined ? [] : await readLines(logLinesOf(host.logs(record.id, query)));
   return {
     container: record.name,
     engine: "weft",
@@ -69,17 +69,9 @@ async function runtimeState(
   };
 }
 
-/** Joins the pieces of lines that were written bit by bit, as curl does. */
-export async function wholeLines(pieces: ReturnType<typeof logLinesOf>): Promise<readonly LogLine[]> {
-  const lines: { Time: string; Text: string }[] = [];
-  const unfinished = new Map<string, (typeof lines)[number]>();
-  for await (const { time, stream, text } of pieces) {
-    const line = unfinished.get(stream) ?? { Time: time, Text: "" };
-    if (!unfinished.has(stream)) lines.push(line);
-    line.Text += Buffer.from(text).toString();
-    if (line.Text.endsWith("\n")) unfinished.delete(stream);
-    else unfinished.set(stream, line);
-  }
+async function readLines(pieces: AsyncIterable<LogPiece>): Promise<readonly OutputLine[]> {
+  const lines: OutputLine[] = [];
+  for await (const line of wholeLines(pieces)) lines.push(line);
   return lines;
 }
 
@@ -114,10 +106,9 @@ async function engineState({ clock }: Deps, api: EngineApi, name: string): Promi
   const inspected = listed && (await api.find(`/containers/${listed.Id}/json`, Inspected, signal));
   if (listed === undefined || inspected === undefined) return undefined;
   const { Status, ExitCode, OOMKilled, FinishedAt, Health } = inspected.State;
-  const lines: LogLine[] = [];
   const logs = `/containers/${listed.Id}/logs?stdout=1&stderr=1&timestamps=1&tail=${logTail}`;
   const chunks = await api.open(logs, signal).catch(() => undefined); // some log drivers can't be read
-  for await (const line of chunks ? outputLines(chunks, inspected.Config.Tty) : []) lines.push(line);
+  const lines = chunks ? await readLines(logPieces(chunks, inspected.Config.Tty)) : [];
   const sinceMs = Math.max(0, clock.now() - Date.parse(FinishedAt));
   return {
     container: inspected.Name.replace(/^\//, ""),
@@ -137,11 +128,7 @@ function healthOf(status: string | undefined, output = ""): ContainerState["heal
   return { status, output: output.trim().slice(-maxLineLength) };
 }
 
-/** A line of output. `Time` is in RFC 3339 format. */
-interface LogLine {
-  readonly Time: string;
-  readonly Text: string;
-}
+type LogLine = Pick<OutputLine, "Time" | "Text">;
 
 /** How programs commonly mark an error. This only chooses a line to quote, and never decides a trace's result. */
 const errorWords =

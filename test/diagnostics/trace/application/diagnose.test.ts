@@ -2,14 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { logLinesOf, TraceRequest } from "../../../../src/api/index.ts";
+import { TraceRequest } from "../../../../src/api/index.ts";
 import { parseAddress } from "../../../../src/core/index.ts";
-import { excerptOf, wholeLines } from "../../../../src/diagnostics/trace/application/container-state.ts";
+import { excerptOf } from "../../../../src/diagnostics/trace/application/container-state.ts";
 import { diagnose } from "../../../../src/diagnostics/trace/application/diagnose.ts";
 import { backendHint } from "../../../../src/diagnostics/trace/application/follow-request.ts";
 import { attemptsRpc } from "../../../../src/diagnostics/trace/application/rpcs.ts";
 import type { FailedAttempt } from "../../../../src/policy/index.ts";
-import { toAsync } from "../../../api/fake-service.ts";
 import { type Network, simulate } from "../simulated-nodes.ts";
 import { summaryOf } from "../trace-lab.ts";
 
@@ -175,14 +174,4 @@ test("never repeats a slow request, which could tie up the server's workers", as
     assert.match(trace.Verdict, /That server does not respond to the request in time/);
     assert.equal(sent.filter(({ request }) => request?.Path === "/report").length, 1);
   }
-});
-
-test("joins a log line that was written in pieces", async () => {
-  const records = ["stderr P c", "stdout F hello", "stderr P url: ", "stderr F failed"];
-  const log = records.map((record) => Buffer.from(`1970-01-01T00:00:01Z ${record}\n`));
-  const lines = await wholeLines(logLinesOf(toAsync(log)));
-  assert.deepEqual(
-    lines.map(({ Text }) => Text),
-    ["curl: failed\n", "hello\n"],
-  );
 });
