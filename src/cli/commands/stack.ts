@@ -205,9 +205,18 @@ function logsCommand(command: Command, context: CliContext): void {
   addTaskLogOptions(command)
     .description("Show stack logs from all nodes")
     .argument("<stack>", "Name")
-    .action(async (name: string, options: TaskLogOptions) => {
-      const services = (await servicesOf(context, name)).map(({ Spec }) => Spec.Name);
-      await printTaskLogs(context, services, options);
+    .argument("[service...]", "Services to show, as named in the Compose file (default: all)")
+    .action(async (stack: string, wanted: readonly string[], options: TaskLogOptions) => {
+      const all = (await servicesOf(context, stack)).map(({ Spec }) => Spec.Name);
+      const selected = wanted.map((name) => {
+        const service = [`${stack}_${name}`, name].find((one) => all.includes(one));
+        if (service !== undefined) return service;
+        throw new ExitError(
+          1,
+          `no such service in stack ${stack}: ${name}. See weft stack services ${stack}`,
+        );
+      });
+      await printTaskLogs(context, wanted.length > 0 ? selected : all, options);
     });
 }
 

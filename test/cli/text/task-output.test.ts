@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TaskOutput } from "../../../src/api/index.ts";
+import { sampleWebService } from "../../api/fake-service.ts";
 import { weft } from "../cli-fixture.ts";
 
 const Time = "2026-11-21T16:07:06.123456789Z";
@@ -42,4 +43,16 @@ test("escapes control sequences on a TTY but passes them through to files and pi
     assert.equal(await shown({ Text, Stream }, Stream), `${Time} web.1@east | \\x1b[2K\\u009b1G\n`);
     assert.equal(await shown({ Text, Stream }), `${Time} web.1@east | ${Text}\n`);
   }
+});
+
+test("stack logs accepts short service names, and requests them as one stream", async () => {
+  const services = async () =>
+    ["shop_web", "shop_db", "shop_cache"].map((Name) => ({
+      ...sampleWebService,
+      Spec: { ...sampleWebService.Spec, Name },
+    }));
+  const run = (...names: string[]) => weft(["stack", "logs", "shop", ...names], { service: { services } });
+  assert.equal((await run()).calls.at(-1)?.[1], "shop_web,shop_db,shop_cache");
+  assert.equal((await run("db", "shop_web")).calls.at(-1)?.[1], "shop_db,shop_web");
+  assert.match((await run("api")).stderr, /no such service in stack shop: api/);
 });
