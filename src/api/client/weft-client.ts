@@ -215,7 +215,7 @@ export class WeftClient extends BaseClient {
   /** Lists the processes running in a container. */
   readonly containerProcesses = (container: string): Promise<readonly api.ContainerProcess[]> =>
     this.json("GET", "/v1/containers/{container}/processes", { reference: container });
-  /** Returns container logs in CRI format: `TIME stdout|stderr F|P TEXT`. P marks a partial line, and F marks the end of a line. */
+  /** Returns container logs in CRI format: `TIME stdout|stderr F|P TEXT`. P marks a partial line, F the end of a line, and F:gap a notice that output was lost. */
   readonly logs = (
     container: string,
     query?: {
@@ -445,7 +445,7 @@ export class WeftClient extends BaseClient {
     this.lines("GET", "/v1/nodes/{node}/drain-progress", { reference: node });
   /** Spreads stateless servers over the nodes, and streams the moves. They continue if the client disconnects. */
   readonly rebalance = (): AsyncGenerator<api.MoveProgress> => this.lines("POST", "/v1/rebalance");
-  /** Returns the logs of a service across all nodes, or of a single task. */
+  /** Returns the logs of a task, a service, or several comma-separated services, in time order. */
   readonly serviceLogs = (
     service: string,
     query?: {
