@@ -69,6 +69,7 @@ import type {
   ServiceRun,
   ServiceRunTask,
   StackChange,
+  StackRollback,
   StackSpec,
   Task,
   TaskOutput,
@@ -320,6 +321,8 @@ export interface ServiceOperations {
   removeService(reference: string): Promise<void>;
   /** Atomically creates or updates a stack's networks and services. */
   deployStack(name: string, spec: StackSpec, signal?: AbortSignal): Promise<readonly StackChange[]>;
+  /** Undoes a stack's last deploy. Throws STACK_NOT_FOUND, or INVALID_REQUEST if it was the first. */
+  rollbackStack(name: string, request: StackRollback, signal?: AbortSignal): Promise<readonly StackChange[]>;
   /** Resolves once the stack's tasks have stopped and its networks are removed. */
   removeStack(name: string, signal: AbortSignal): Promise<readonly StackChange[]>;
   /** Lists volumes on all nodes. Filters: `name`, `label`, `dangling`. */

@@ -13,6 +13,7 @@ import type {
   ServiceRunTask,
   ServiceSpec,
   StackChange,
+  StackRollback,
   StackSpec,
   Task,
   TaskOutput,
@@ -50,6 +51,7 @@ import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
 import { StackProblems } from "./manager/stack-problems.ts";
+import { planRollback } from "./manager/stack-rollback.ts";
 import { volumeNotices } from "./manager/volume-checks.ts";
 import { sharingNotices } from "./manager/writer-checks.ts";
 import { exampleContainer } from "./model/placeholders.ts";
@@ -306,10 +308,20 @@ export class HostServices implements ServiceOperations {
     return this.#services.remove(reference);
   }
 
+  async rollbackStack(
+    name: string,
+    request: StackRollback,
+    signal?: AbortSignal,
+  ): Promise<readonly StackChange[]> {
+    const { deploy, jobs } = planRollback(this.#node.manager.store, name, request);
+    return [...(await this.deployStack(name, deploy, signal, { isRollback: true })), ...jobs];
+  }
+
   async deployStack(
     name: string,
     stack: StackSpec,
     signal: AbortSignal = new AbortController().signal,
+    { isRollback = false } = {},
   ): Promise<readonly StackChange[]> {
     this.#node.requireKernel("deploying a stack");
     const { Networks, Secrets, Policies: put, Registries = defaultAccess, Prune } = stack;
@@ -349,7 +361,8 @@ export class HostServices implements ServiceOperations {
     const request = {
       policies: { put, survey },
       name,
-      origin: this.#node.records.own,
+      isRollback,
+      origin: isRollback ? undefined : this.#node.records.own, // a rollback brings no files
       networks: ownNetworks,
       secrets: Secrets,
       configs: Configs,

@@ -11,6 +11,7 @@ import {
   reportTasks,
 } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
+import { lastDeployTable } from "./model/last-deploy.ts";
 import { rebalanceTable } from "./model/rebalance.ts";
 import {
   backendTable,
@@ -51,6 +52,7 @@ export const serviceFeature: ClusterFeature = {
     recoveryTable,
     sharingTable,
     pendingServiceTable,
+    lastDeployTable,
     moveTable,
     rebalanceTable,
   ],

@@ -524,6 +524,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     releaseVolume: async () => ({ Node: "node2", Copies: [], ReleasedCopies: ["node2"] }),
     removeService: async () => {},
     deployStack: async () => [{ Kind: "service", Name: "app_web", Action: "created", Version: 1 }],
+    rollbackStack: async () => [],
     removeStack: async () => [{ Kind: "service", Name: "app_web", Action: "removed" }],
     engines: async () => [
       { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },

@@ -80,6 +80,12 @@ export const StackSpec = z
 export type StackSpec = z.infer<typeof StackSpec>;
 export type StackSpecInput = z.input<typeof StackSpec>;
 
+/** Body of POST /v1/stacks/NAME/rollback. */
+export const StackRollback = StackSpec.pick({ AbandonData: true, DryRun: true, Step: true }).meta({
+  id: "StackRollback",
+});
+export type StackRollback = z.infer<typeof StackRollback>;
+
 /** What happened to one resource when a stack was deployed or removed. */
 export const StackChange = z
   .strictObject({

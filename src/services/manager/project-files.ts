@@ -6,6 +6,7 @@ import { relative, resolve } from "node:path";
 import { bundleLabel, type SecretCreate, type ServiceSpec, type StackChange } from "../../api/index.ts";
 import { stackLabel, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
+import { retainedSpecs } from "../model/last-deploy.ts";
 import { serviceTable } from "../model/records.ts";
 import { projectOf, type VolumeBinding, volumeBindingKey, volumeBindingTable } from "../model/storage.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
@@ -82,9 +83,7 @@ export function pruneBundles(
   stack: string,
   wanted: readonly SecretCreate[],
 ): readonly StackChange[] {
-  const used = serviceTable
-    .list(transaction)
-    .flatMap(({ spec, previous }) => [...spec.Configs, ...(previous?.spec.Configs ?? [])]);
+  const used = retainedSpecs(transaction).flatMap(({ Configs }) => Configs);
   const kept = new Set([...wanted, ...used].map(({ Name }) => Name));
   const stale = latestSecrets(transaction, "config").filter(
     ({ name, labels }) => labels[stackLabel] === stack && bundleLabel in labels && !kept.has(name),

@@ -196,8 +196,15 @@ function hasFailedUpdate({ update }: ServiceRecord): boolean {
   return update?.state === "paused" || (update?.state === "completed" && update.failure !== undefined);
 }
 
-function isUnfinished(service: ServiceRecord): boolean {
+/** Whether the current spec is only partially rolled out. */
+export function isUnfinished(service: ServiceRecord): boolean {
   return service.update?.state === "updating" || hasFailedUpdate(service);
+}
+
+/** Returns the rollback target for a service's next update, which is never a partially rolled-out spec. */
+export function lastGoodVersion(service: ServiceRecord): NonNullable<ServiceRecord["previous"]> {
+  const { spec, taskVersion, previous, update } = service;
+  return (isUnfinished(service) && !update?.isRestart && previous) || { spec, taskVersion };
 }
 
 /** Gives a job's failed slots a new set of attempts. Returns whether there were any. */
@@ -261,11 +268,7 @@ function withNewSpec(service: ServiceRecord, spec: ServiceSpec, now: number): Se
   // Repeating a request resumes a paused update.
   const isRestart = service.update?.isRestart;
   if (deepEqual(spec, service.spec)) return { ...next, update: { ...update, ...compact({ isRestart }) } };
-  // Never make a partially rolled-out spec the rollback target.
-  const previous = (isUnfinished(service) && !isRestart && service.previous) || {
-    spec: service.spec,
-    taskVersion: service.taskVersion,
-  };
+  const previous = lastGoodVersion(service);
   if (!haveSameTasks(spec, service.spec)) {
     // Redeploying the last good spec keeps the tasks that are still running it.
     const taskVersion = haveSameTasks(spec, previous.spec) ? previous.taskVersion : version;

@@ -4,7 +4,6 @@ import { compact, deepEqual, lengthOf, stackLabel, WeftError } from "../../core/
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
-import { isOneOff } from "../model/jobs.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import type { VolumeBinding } from "../model/storage.ts";
@@ -18,8 +17,9 @@ import { releaseStaticIps } from "./service-addresses.ts";
 import { diffServices } from "./service-diff.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
-import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
+import { policiesInStack, putStackPolicies, type StackPolicies } from "./stack-policies.ts";
 import type { StackProblems } from "./stack-problems.ts";
+import { recordDeploy, servicesInStack } from "./stack-rollback.ts";
 import { putPendingServices, reservePendingAddresses, takesOver, yieldPorts } from "./stack-steps.ts";
 import type { StorageChange, StorageRequest } from "./storage-change.ts";
 import { checkStorage } from "./volume-checks.ts";
@@ -41,6 +41,8 @@ export interface StackRequest {
   readonly prune: boolean;
   /** If omitted, all services are deployed together. */
   readonly step?: StackSpec["Step"];
+  /** Whether the request undoes the last deploy, and so must not become the one to undo. */
+  readonly isRollback?: boolean;
   /** The new ports that nodes are already using. */
   readonly clashes?: readonly PortClash[];
   /** What was found wrong with the stack before the transaction. */
@@ -71,12 +73,14 @@ export function putStack(
   const names = stack.services.map(({ Name }) => Name);
   if (new Set(names).size < names.length)
     throw new WeftError("INVALID_REQUEST", "the stack defines the same service more than once");
-  const deployed = serviceTable
-    .list(transaction)
-    .filter((service) => service.spec.Labels[stackLabel] === stack.name && !isOneOff(service));
+  const before = {
+    services: servicesInStack(transaction, stack.name),
+    policies: policiesInStack(transaction, stack.name),
+  };
+  const deployed = [...before.services.values()];
   const stays = ({ spec }: ServiceRecord) => names.includes(spec.Name);
 
-  const deployedAs = (name: string) => deployed.find(({ spec }) => spec.Name === name);
+  const deployedAs = (name: string) => before.services.get(name);
 
   const step = stack.step ?? { Services: names, Pending: [] };
   const selected = stack.services.filter(({ Name }) => step.Services.includes(Name));
@@ -85,7 +89,7 @@ export function putStack(
   putPendingServices(transaction, stack.name, pending, deps.newId);
 
   // The previous version may need its obsolete services and policies until the last step replaces it.
-  const isLastStep = pending.length === 0;
+  const isLastStep = step.Pending.length === 0;
   const isInTheWay = (obsolete: ServiceRecord) =>
     selected.some((spec) => takesOver(transaction, obsolete, spec, deployedAs(spec.Name)?.spec));
   const removed = deployed.filter(
@@ -148,6 +152,9 @@ export function putStack(
   checkStorage(transaction, changes, problems);
   // After the storage rules, which decide where a service with host-mode ports can run.
   for (const { service } of changes) checkPortClashes(transaction, service, stack.clashes ?? [], problems);
+  const changesPolicies = policies.some(({ Action }) => Action !== "unchanged");
+  const { name, isRollback = false } = stack;
+  recordDeploy(transaction, deps, { ...before, stack: name, changesPolicies, isLastStep, isRollback });
   return [
     ...removed.flatMap(({ spec }) => apply("service", spec.Name, () => "removed")),
     ...networks,

@@ -2,6 +2,7 @@ import { z } from "zod";
 import { type ClusterNode, nodeRoute } from "../../cluster/index.ts";
 import { canonicalName } from "../../containers/images/index.ts";
 import { IdText, type StoreReader } from "../../core/store/index.ts";
+import { retainedSpecs } from "../model/last-deploy.ts";
 import {
   LoginRequest,
   LoginResponse,
@@ -10,7 +11,6 @@ import {
   TaskReports,
 } from "../model/protocol.ts";
 import { ProxyState } from "../model/proxy-drain.ts";
-import { serviceTable } from "../model/records.ts";
 import { reservedVolumes } from "../scheduler/volume-placement.ts";
 import { proxyStateOf } from "./proxy-views.ts";
 import { loginOfTask, secretOfTask } from "./service-secrets.ts";
@@ -50,7 +50,7 @@ export const checkProxies = nodeRoute({
   run: async ({ manager, node }, { Task }) => ({ State: proxyStateOf(manager, node, Task) }),
 });
 
-/** Reports whether any service's current or previous spec uses an image, given its canonical name. */
+/** Reports whether any service uses or can roll back to an image, given its canonical name. */
 export const isImageRetained = nodeRoute({
   name: "task-images",
   body: z.object({ Name: z.string().max(512) }),
@@ -76,8 +76,7 @@ export async function boundVolumes(node: ClusterNode): Promise<ReadonlyMap<strin
   return new Map(node.member && Object.entries((await node.managers.call(listBoundVolumes)).Services));
 }
 
-/** Lists the images in all services' current and previous specs. */
+/** Lists the images that services use or can roll back to. */
 export function retainedImages(reader: StoreReader): readonly string[] {
-  const specs = serviceTable.list(reader).flatMap(({ spec, previous }) => [spec, previous?.spec]);
-  return specs.flatMap((spec) => spec?.Container.Command.Image ?? []);
+  return retainedSpecs(reader).flatMap((spec) => spec.Container.Command.Image ?? []);
 }

@@ -5,6 +5,7 @@ import type { AuthConfig, ServiceSpec } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { retainedSpecs } from "../model/last-deploy.ts";
 import {
   hasEnded,
   type ServiceRecord,
@@ -53,9 +54,7 @@ export function servicesWith(
 /** Deletes old secret and config versions that no service uses or can roll back to. */
 export function pruneUnusedVersions(transaction: Transaction): void {
   pruneOldVersions(transaction, () => {
-    const specs = serviceTable
-      .list(transaction)
-      .flatMap(({ spec, previous }) => [spec, previous?.spec ?? spec]);
+    const specs = retainedSpecs(transaction);
     return new Set(specs.flatMap(({ Secrets, Configs }) => [...Secrets, ...Configs]).map(({ Id }) => Id));
   });
 }

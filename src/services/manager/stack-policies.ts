@@ -18,14 +18,18 @@ export interface StackPolicies {
   readonly survey: PolicySurvey;
 }
 
+export function policiesInStack(reader: StoreReader, stack: string): readonly Policy[] {
+  return policyTable.list(reader).flatMap((record) => (record.stack === stack ? record.policy : []));
+}
+
 /** Returns the names of a stack's policies that are not in `kept`. */
 export function otherPolicies(
   reader: StoreReader,
   stack: string,
   kept: readonly Policy[] = [],
 ): readonly string[] {
-  const own = policyTable.list(reader).filter((record) => record.stack === stack);
-  return own.map(({ policy }) => policy.name).filter((name) => !kept.some((policy) => policy.name === name));
+  const own = policiesInStack(reader, stack).map(({ name }) => name);
+  return own.filter((name) => !kept.some((policy) => policy.name === name));
 }
 
 /**

@@ -569,6 +569,12 @@ const cases: readonly Case[] = [
     response: FlowReport,
   },
   {
+    operation: "rollbackStack",
+    ask: (client) => client.rollbackStack("app", { DryRun: true }),
+    call: ["rollbackStack", "app", { DryRun: true }],
+    response: StackChange.array(),
+  },
+  {
     operation: "removeStack",
     ask: (client) => client.removeStack("app"),
     call: ["removeStack", "app"],

@@ -142,6 +142,8 @@ test("redeploying with new secret data updates the tasks and keeps the old data 
   assert.equal(read(), "two");
   assert.equal(await deploy("three"), "unchanged,updated,unchanged");
   await world.services.remove("db");
+  assert.equal(versions(), "three,two"); // the stack can still roll back
+  await world.services.deploy({ name: "app", networks: [], services: [], prune: true });
   assert.equal(versions(), "three");
 });
 

@@ -1,4 +1,4 @@
-import { StackChange, StackSpec } from "../../schema/index.ts";
+import { StackChange, StackRollback, StackSpec } from "../../schema/index.ts";
 import { type AnyRoute, route } from "../route.ts";
 
 /** There is no list route: clients find a stack's services and networks by label. */
@@ -13,6 +13,15 @@ export const stackRoutes: readonly AnyRoute[] = [
     bodyBytes: 16 * 1024 * 1024, // includes secret and config data
     response: { kind: "list", item: StackChange },
     run: ({ services }, { reference, body, signal }) => services.deployStack(reference, body, signal),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/stacks/{stack}/rollback",
+    operation: "rollbackStack",
+    summary: "Returns a stack's services and policies to its previous deploy, without running jobs.",
+    body: StackRollback,
+    response: { kind: "list", item: StackChange },
+    run: ({ services }, { reference, body, signal }) => services.rollbackStack(reference, body, signal),
   }),
   route({
     method: "DELETE",
