@@ -510,6 +510,12 @@ export class WeftClient extends BaseClient {
     body: z.input<typeof api.StackSpec>,
   ): Promise<readonly api.StackChange[]> =>
     this.json("POST", "/v1/stacks/{stack}", { reference: stack, body });
+  /** Returns a stack's services and policies to its previous deploy, without running jobs. */
+  readonly rollbackStack = (
+    stack: string,
+    body: z.input<typeof api.StackRollback>,
+  ): Promise<readonly api.StackChange[]> =>
+    this.json("POST", "/v1/stacks/{stack}/rollback", { reference: stack, body });
   /** Removes a stack's services, waits for their tasks to stop, then removes its remaining resources. */
   readonly removeStack = (stack: string): Promise<readonly api.StackChange[]> =>
     this.json("DELETE", "/v1/stacks/{stack}", { reference: stack });
