@@ -127,7 +127,6 @@ const hintsByCommand: Readonly<Record<string, Hints>> = {
     "--no-resolve --no-task-ids --no-trunc --details":
       "lines are prefixed with the task and node name. Use --raw to omit the prefix",
   },
-  "weft stack": { rollback: "deploy the previous Compose file, or use weft service rollback SERVICE" },
   "weft stack config": { "--skip-interpolation": unsupportedOption },
   "weft image": { "build history push save": noBuilds },
   "weft image pull": {

@@ -5,6 +5,7 @@ import type {
   Service,
   ServiceSpecInput,
   StackChange,
+  StackRollback,
   StackSpecInput,
 } from "../../api/index.ts";
 import { isWeftError, stackLabel } from "../../core/index.ts";
@@ -14,6 +15,7 @@ import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
 import { withDiscoverySocket } from "../deploy/discovery-socket.ts";
 import { mountNotes } from "../deploy/mount-notes.ts";
 import { withReplicaCounts } from "../deploy/replica-counts.ts";
+import { rollBackInOrder, withRollbackAdvice } from "../deploy/roll-back.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { abandonDataOption } from "../options/service-options.ts";
@@ -37,6 +39,7 @@ import { addWaitOptions, type WaitOptions } from "./wait-for-services.ts";
 
 export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);
+  rollbackCommand(command.command("rollback"), context);
   configCommand(command.command("config"), context);
   listCommand(command.command("ls").alias("list"), context);
   servicesCommand(command.command("services"), context);
@@ -101,7 +104,24 @@ function deployCommand(command: Command, context: CliContext): void {
       if (options.dryRun) return printPlan(await send({ ...request, DryRun: true }));
       const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
       const warn = (changes: readonly StackChange[]) => printWarnings(context, changes, locations);
-      await deployInOrder(context, { stack: request, dependencies, send, print, warn }, options);
+      await deployInOrder(context, { stack: request, dependencies, send, print, warn }, options).catch(
+        async (error: unknown) => Promise.reject(await withRollbackAdvice(context, name, error)),
+      );
+    });
+}
+
+function rollbackCommand(command: Command, context: CliContext): void {
+  addWaitOptions(command)
+    .description("Return a stack to its previous deploy (jobs and data are not rolled back)")
+    .argument("<stack>", "Name")
+    .option("--dry-run", "Show what would be created, changed, restarted and removed")
+    .option(...abandonDataOption)
+    .action(async (name: string, options: WaitOptions & DataOptions & Pick<DeployOptions, "dryRun">) => {
+      const send = (request: StackRollback) =>
+        context.client.rollbackStack(name, { ...request, AbandonData: options.abandonData });
+      if (options.dryRun)
+        return printChanges(context, await send({ DryRun: true }), new Map(), describePlanned);
+      await rollBackInOrder(context, send, (changes) => printChanges(context, changes), options);
     });
 }
 

@@ -43,18 +43,18 @@ const logLines = 10;
 export async function waitForServices(
   context: CliContext,
   changes: readonly PendingChange[],
-  { detach = false, quiet = false, isBrief = false }: WaitOptions & { readonly isBrief?: boolean },
+  { detach = false, quiet = false, isStack = false }: WaitOptions & { readonly isStack?: boolean },
   printedWarnings: readonly string[] = [],
 ): Promise<void> {
   if (detach || changes.length === 0) return;
-  const showProgress = quiet ? async () => {} : progressOf(context, isBrief);
+  const showProgress = quiet ? async () => {} : progressOf(context, isStack);
   for await (const { services, tasks } of follow(
     context,
     changes.map(({ name }) => name),
   )) {
     const outcomes = services.map((service, at) => {
       const { version = 0, run } = changes[at] ?? {};
-      return run === undefined ? rolloutState(service, version) : runState(service, run);
+      return run === undefined ? rolloutState(service, version, isStack) : runState(service, run);
     });
     const failedAt = outcomes.findIndex(({ state }) => state === "failed");
     const at = failedAt >= 0 ? failedAt : outcomes.findIndex(({ state }) => state === "pending");
@@ -122,7 +122,7 @@ function compareTasks(a: Task, b: Task): number {
 }
 
 /** Reports whether a run of a scheduled job is pending, done or failed. */
-export function runState({ Spec: { Name }, ScheduleStatus: status }: Service, id: number): RolloutState {
+function runState({ Spec: { Name }, ScheduleStatus: status }: Service, id: number): RolloutState {
   const run = status?.History.find(({ Id }) => Id === id);
   if (run?.Result === "completed") return { state: "done" };
   if (run !== undefined)
@@ -131,8 +131,8 @@ export function runState({ Spec: { Name }, ScheduleStatus: status }: Service, id
   return { state: "failed", message: `job ${Name} no longer lists this run. See weft service ps ${Name}` };
 }
 
-/** Reports whether the rollout of `version` is pending, done or failed. */
-export function rolloutState(service: Service, version: number): RolloutState {
+/** Reports whether the rollout of `version` is pending, done or failed. A stack has its own rollback advice. */
+export function rolloutState(service: Service, version: number, isStack = false): RolloutState {
   const {
     Converged,
     Stable,
@@ -142,7 +142,7 @@ export function rolloutState(service: Service, version: number): RolloutState {
   } = service;
   const failed = (reason: string, task?: string): RolloutState => {
     const undo =
-      update?.State === "paused" && !update.IsRollback && !update.IsRestart
+      update?.State === "paused" && !update.IsRollback && !update.IsRestart && !isStack
         ? `, or undo the update with weft service rollback ${Name}`
         : "";
     const pending = update?.State === "updating" ? " The update continues in the background." : "";

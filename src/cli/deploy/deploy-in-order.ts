@@ -62,7 +62,7 @@ export async function deployInOrder(
   if (unchanged > 0)
     await context.print(`${unchanged} ${unchanged === 1 ? "service" : "services"} unchanged\n`);
   const printed = plan?.flatMap(({ Warnings = [] }) => Warnings);
-  await waitForServices(context, rolloutsOf(applied), { ...options, isBrief: true }, printed);
+  await waitForServices(context, rolloutsOf(applied), { ...options, isStack: true }, printed);
 }
 
 /** A user who has edited local files needs to know why nothing changed. */
@@ -78,7 +78,7 @@ export function conditionState(
   version: number,
 ): RolloutState {
   // Tasks only count as running once they are healthy. The final wait checks that they stay up.
-  const rollout = rolloutState({ ...service, Stable: true }, version);
+  const rollout = rolloutState({ ...service, Stable: true }, version, true);
   if (condition !== "service_started") return rollout;
   if (service.Version < version || service.UpdateStatus?.State === "updating") return rollout;
   const hasStarted = tasks.some(
@@ -151,14 +151,14 @@ function relativeToPlan(change: StackChange, plan: readonly StackChange[]): Stac
   };
 }
 
-function findChange(
+export function findChange(
   changes: readonly StackChange[],
   { Kind, Name }: Pick<StackChange, "Kind" | "Name">,
 ): StackChange | undefined {
   return changes.find((change) => change.Kind === Kind && change.Name === Name);
 }
 
-function rolloutsOf(changes: readonly StackChange[]): readonly PendingChange[] {
+export function rolloutsOf(changes: readonly StackChange[]): readonly PendingChange[] {
   return changes.flatMap((change) => {
     const { Name, Version, Action } = change;
     if (Version === undefined) return [];
