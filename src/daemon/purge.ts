@@ -2,6 +2,7 @@ import { join } from "node:path";
 import { type Engine, serveHttp } from "../api/index.ts";
 import { type Dirs, isWeftError, listDir, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
 import { disconnectUsers, networkLossWarnings } from "../engines/index.ts";
+import { peerUid } from "../linux/kernel/index.ts";
 import type { EngineExecutor } from "../services/index.ts";
 import { openForPurge, type PurgedHost } from "./open-host.ts";
 import { assertNoForeignFiles, removeDir } from "./operations/offline-operations.ts";
@@ -40,7 +41,12 @@ export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<stri
     const engines = await service.engines.engines();
     await options.confirm(await networkLossWarnings(engines, service.host.containers({}, { all: true })));
     // Podman's network plugin calls the API to disconnect a container.
-    const server = await serveHttp(service, { socketPath: socketPath(dirs.run), group: config.group, log });
+    const server = await serveHttp(service, {
+      socketPath: socketPath(dirs.run),
+      group: config.group,
+      log,
+      peerUid,
+    });
     await removeWorkloads(host, engines, options).finally(() => server.close(0));
     if (options.volumes)
       for (const { Name } of service.volumes.volumes({})) await host.executors.runtime.removeVolume(Name);

@@ -2,6 +2,7 @@ import { access } from "node:fs/promises";
 import { setFlagsFromString } from "node:v8";
 import { serveHttp } from "../api/index.ts";
 import { type Dirs, socketPath, weftVersion } from "../core/index.ts";
+import { peerUid } from "../linux/kernel/index.ts";
 import { openHost } from "./open-host.ts";
 
 /** Daemon options. The daemon manages the network namespace that it was started in. */
@@ -58,6 +59,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
       socketPath: socketPath(options.run),
       group: config.group,
       log,
+      peerUid,
       observe: (...operation) => metrics.observe(...operation),
       ...(metricsPort === undefined ? {} : { metricsPort: Number(metricsPort) }),
     });

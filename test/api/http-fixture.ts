@@ -6,9 +6,10 @@ import os from "node:os";
 import path from "node:path";
 import { WeftClient } from "../../src/api/client/index.ts";
 import { type HostService, type HttpOptions, type HttpServer, serveHttp } from "../../src/api/index.ts";
+import { peerUid } from "../../src/linux/kernel/index.ts";
 
 export interface LogLine {
-  readonly level: "debug" | "error";
+  readonly level: "debug" | "info" | "error";
   readonly fields: Readonly<Record<string, unknown>>;
   readonly message: string;
 }
@@ -36,7 +37,7 @@ export async function withServer(
   await withDir(async (dir) => {
     const socketPath = path.join(dir, "weft.sock");
     const log: LogLine[] = [];
-    const server = await serveHttp(service, { socketPath, log: logTo(log), ...options });
+    const server = await serveHttp(service, { socketPath, log: logTo(log), peerUid, ...options });
     try {
       await test({ socketPath, server, client: new WeftClient({ socketPath }), log });
     } finally {
@@ -58,7 +59,7 @@ export async function withDir(test: (dir: string) => Promise<void>): Promise<voi
 export function logTo(lines: LogLine[]): HttpOptions["log"] {
   const write = (level: LogLine["level"]) => (fields: LogLine["fields"], message: string) =>
     void lines.push({ level, fields, message });
-  return { debug: write("debug"), error: write("error") };
+  return { debug: write("debug"), info: write("info"), error: write("error") };
 }
 
 /** Sends a request with arbitrary headers and body using node:http. */

@@ -7,16 +7,18 @@ import { isWeftError, WeftError } from "../../core/index.ts";
 import type { DryRunService, HostService, UpgradeHandler } from "../host-service.ts";
 import type { PlanRequest } from "../schema/index.ts";
 import { type ConnectionGuard, lingerIfUnread } from "./connection-guard.ts";
-import type { HttpLimits, HttpLog, Observe } from "./http-options.ts";
+import type { HttpLimits, HttpLog, HttpOptions, Observe } from "./http-options.ts";
 import { check, type HttpExchange, hasBody, readJson } from "./request-validation.ts";
 import { errorBody, jsonText, prefetch, sendBytes, sendLines, sendList, statusOf } from "./responses.ts";
 import type { AnyRoute, ResponseShape, RouteInput } from "./route.ts";
+import { outcomeLogger } from "./sensitive-requests.ts";
 import { checkUpgrade, responseToUpgrade, switchProtocols } from "./upgrade.ts";
 
 export interface ServeDeps {
   readonly service: HostService;
   readonly limits: HttpLimits;
   readonly log: HttpLog;
+  readonly peerUid: HttpOptions["peerUid"];
   readonly observe: Observe | undefined;
   /** Fires when the server closes. */
   readonly stop: AbortSignal;
@@ -39,10 +41,7 @@ export class Application {
     for (const route of routes)
       this.#app.on(route.method, route.path.replace(/\{(\w+)\}/, ":$1"), async (context) => {
         if (!isSupported(context, route)) throw noSuchRoute(context, methodsOf);
-        checkUpgrade(context.env.exchange, route.response);
-        const input = await parseInput(context, route);
-        const result = await run(route, input, context.env);
-        return sendResponse(context, route.response, result);
+        return sendResponse(context, route.response, await accept(context, route));
       });
     this.#app.notFound((context) => sendError(context, noSuchRoute(context, methodsOf), methodsOf));
     this.#app.onError((error, context) => sendError(context, error, methodsOf));
@@ -87,7 +86,7 @@ export class Application {
     return { Status: response.status, Response: text === "" ? null : JSON.parse(text) };
   }
 
-  #handle(exchange: HttpExchange, { service, log, observe, stop }: ServeDeps): void {
+  #handle(exchange: HttpExchange, { service, log, peerUid, observe, stop }: ServeDeps): void {
     const { incoming, outgoing } = exchange;
     const start = performance.now();
     const controller = new AbortController();
@@ -99,7 +98,7 @@ export class Application {
       if (stop.aborted) incoming.socket.destroySoon();
       logRequest(log, exchange, performance.now() - start);
     });
-    const bindings: Bindings = { service, signal: controller.signal, log, observe, exchange };
+    const bindings: Bindings = { service, signal: controller.signal, log, peerUid, observe, exchange };
     const listener = getRequestListener((request) => this.#app.fetch(request, bindings), {
       hostname: "localhost",
       overrideGlobalObjects: false,
@@ -131,6 +130,7 @@ interface Bindings {
   /** Fires when the client disconnects or the server closes. */
   readonly signal: AbortSignal;
   readonly log?: HttpLog;
+  readonly peerUid?: HttpOptions["peerUid"];
   readonly observe?: Observe | undefined;
   /** Undefined for in-memory requests. */
   readonly exchange?: HttpExchange;
@@ -157,14 +157,44 @@ function isSupported(context: AppContext, { method, path, response, canDryRun }:
   return !isStream || context.req.method !== "HEAD";
 }
 
+/** Validates and runs a request, and logs it if it is sensitive. Returns the result to send. */
+async function accept(context: AppContext, route: AnyRoute): Promise<unknown> {
+  const { exchange, log, peerUid } = context.env;
+  // Read the UID first, since a caller that disconnects must not escape the log.
+  const uid = route.sensitive && exchange && peerUid?.(exchange.incoming.socket);
+  const reference = Object.values(context.req.param())[0] ?? "";
+  const logOutcome = log && uid !== undefined ? outcomeLogger(log, route, uid, reference) : undefined;
+  let input: RouteInput<unknown, unknown> | undefined;
+  try {
+    checkUpgrade(exchange, route.response);
+    input = await parseInput(context, route, reference);
+    const result = await startStream(route.response, await run(route, input, context.env), exchange);
+    const isStream = ["lines", "bytes", "upgrade"].includes(route.response.kind);
+    logOutcome?.(isStream ? "started" : "ok", input, result);
+    return result;
+  } catch (error) {
+    logOutcome?.(errorBody(error).code, input); // not the message, which may quote the request
+    throw error;
+  }
+}
+
+/** Throws if a stream fails before its first item. Other results are returned unchanged. */
+async function startStream({ kind }: ResponseShape, result: unknown, exchange: HttpExchange | undefined) {
+  if (exchange === undefined || (kind !== "lines" && kind !== "bytes")) return result;
+  return prefetch(result as AsyncIterable<unknown>, exchange.limits.firstItemMs); // guaranteed by the route's type
+}
+
 /**
  * Parses a request with its route's schemas. Throws INVALID_REQUEST, UNSUPPORTED_MEDIA_TYPE and
  * BODY_TOO_LARGE.
  */
-async function parseInput({ req, env }: AppContext, route: AnyRoute): Promise<RouteInput<unknown, unknown>> {
+async function parseInput(
+  { req, env }: AppContext,
+  route: AnyRoute,
+  reference: string,
+): Promise<RouteInput<unknown, unknown>> {
   const { exchange, signal } = env;
   const query = parseQuery(new URL(req.url).searchParams, route);
-  const reference = Object.values(req.param())[0] ?? "";
   if (route.body !== undefined) {
     const body = exchange === undefined ? env.body : await readJson(exchange, route.bodyBytes);
     return { reference, query, body: check(route.body, body, "body"), signal };
@@ -210,8 +240,8 @@ async function run(
 }
 
 /**
- * Sends the handler's result. Throws if a stream fails before its first item. A later failure closes the
- * connection without terminating the body, so the client can tell that the response is truncated.
+ * Sends the handler's result. If a stream fails, closes the connection without terminating the body, so the
+ * client can tell that the response is truncated.
  */
 async function sendResponse(
   context: AppContext,
@@ -238,11 +268,11 @@ async function sendResponse(
     case "list":
       return finishResponse(context, exchange, sendList(outgoing, result as readonly unknown[]));
     case "lines": {
-      const stream = await prefetch(result as AsyncIterable<unknown>, limits.firstItemMs);
+      const stream = result as AsyncIterable<unknown>;
       return finishResponse(context, exchange, sendLines(outgoing, stream, limits.heartbeatMs));
     }
     case "bytes": {
-      const stream = await prefetch(result as AsyncIterable<Uint8Array>, limits.firstItemMs);
+      const stream = result as AsyncIterable<Uint8Array>;
       return finishResponse(context, exchange, sendBytes(outgoing, stream, response.contentType));
     }
   }

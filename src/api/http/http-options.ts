@@ -1,3 +1,5 @@
+import type { Socket } from "node:net";
+
 export interface HttpOptions {
   readonly socketPath: string;
   /**
@@ -9,6 +11,8 @@ export interface HttpOptions {
   /** Metrics-only TCP port on 127.0.0.1; 0 picks a free port. Disabled by default. */
   readonly metricsPort?: number | undefined;
   readonly log: HttpLog;
+  /** Asks the kernel for a client's UID. Injected because clients load this module on any platform. */
+  readonly peerUid: (socket: Socket) => number;
   readonly observe?: Observe;
   readonly limits?: Partial<HttpLimits>;
 }
@@ -16,6 +20,7 @@ export interface HttpOptions {
 /** The part of a pino logger that the server uses. */
 export interface HttpLog {
   debug(fields: Readonly<Record<string, unknown>>, message: string): void;
+  info(fields: Readonly<Record<string, unknown>>, message: string): void;
   error(fields: Readonly<Record<string, unknown>>, message: string): void;
 }
 

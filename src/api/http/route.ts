@@ -45,6 +45,9 @@ export interface RouteInput<Query, Body> {
   readonly signal: AbortSignal;
 }
 
+/** Fields for a sensitive request's log line: names, never data. `target` defaults to the path's parameter. */
+type LoggedNames = { readonly target?: string } & Readonly<Record<string, unknown>>;
+
 /** Defines one HTTP endpoint. The OpenAPI document and the client are generated from these. */
 export interface HttpRoute<
   Service,
@@ -66,6 +69,16 @@ export interface HttpRoute<
   readonly response: Shape;
   /** Excludes the route from latency metrics. Used for trivial and long-polling routes. */
   readonly notMeasured?: true;
+  /**
+   * Logs each request with the caller's UID. A function adds fields, or returns undefined if this request is
+   * not sensitive. It gets no `result` if the request failed.
+   */
+  readonly sensitive?:
+    | true
+    | ((
+        input: RouteInput<z.output<Query>, z.output<Body>>,
+        result?: ResultOf<Shape>,
+      ) => LoggedNames | undefined);
   run(
     service: Service,
     input: RouteInput<z.output<Query>, z.output<Body>>,
@@ -73,7 +86,10 @@ export interface HttpRoute<
 }
 
 /** A route with its schema types erased after {@link route} has checked them. */
-export type AnyRoute = Omit<HttpRoute<HostService>, "run"> & {
+export type AnyRoute = Omit<HttpRoute<HostService>, "run" | "sensitive"> & {
+  readonly sensitive?:
+    | true
+    | ((input: RouteInput<unknown, unknown>, result: unknown) => LoggedNames | undefined);
   /** Set only by {@link dryRunRoute}. */
   readonly canDryRun?: true;
   run(service: HostService, input: RouteInput<unknown, unknown>): unknown;

@@ -36,7 +36,7 @@ const backlog = 4096;
  * listening, INVALID_SOCKET_PATH, or a system error.
  */
 export async function serveHttp(service: HostService, options: HttpOptions): Promise<HttpServer> {
-  const { socketPath, log, observe, metricsPort } = options;
+  const { socketPath, log, peerUid, observe, metricsPort } = options;
   const { group = "weft", groupFile = "/etc/group" } = options;
   const limits = { ...defaultLimits, ...options.limits };
   await claimSocketPath(socketPath);
@@ -47,6 +47,7 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
     service,
     limits,
     log,
+    peerUid,
     observe,
     stop: stop.signal,
     guard: main.guard,

@@ -36,7 +36,7 @@ export * from "./netns.ts";
 export * from "./objects.ts";
 export { type CapturedPacket, PacketCapture, snapLength } from "./packet-capture.ts";
 export { canPing, findPathMtu, internetChecksum, type ProbePath } from "./path-mtu.ts";
-export { peerNetns } from "./peer-credentials.ts";
+export { peerNetns, peerUid } from "./peer-credentials.ts";
 export { openPseudoTerminal, setTerminalSize } from "./pseudo-terminal.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";

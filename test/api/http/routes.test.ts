@@ -796,7 +796,7 @@ describe("API routes", () => {
       await client.joinCluster({ Token: sampleToken, Manager: "192.0.2.1" });
       await client.joinToken({ role: "worker" });
     });
-    const paths = logs.flat().map(({ fields }) => fields.path);
+    const paths = logs.flat().flatMap(({ fields }) => fields.path ?? []);
     assert.deepEqual(paths, ["/v1/cluster/join", "/v1/cluster/join-token"]);
     assert.ok(!JSON.stringify(logs).includes(sampleToken));
   });

@@ -9,11 +9,12 @@ import { setImmediate as turn } from "node:timers/promises";
 import { logLinesOf, WeftClient } from "../../../src/api/client/index.ts";
 import { type HttpOptions, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
+import { peerUid } from "../../../src/linux/kernel/index.ts";
 import { fakeService } from "../fake-service.ts";
 import { connectTo, type LogLine, logTo, readToEnd, withDir, withServer } from "../http-fixture.ts";
 
 function serve(socketPath: string, options: Partial<HttpOptions> = {}) {
-  return serveHttp(fakeService().service, { socketPath, log: logTo([]), ...options });
+  return serveHttp(fakeService().service, { socketPath, log: logTo([]), peerUid, ...options });
 }
 
 describe("API socket", () => {

@@ -5,6 +5,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { WeftClient } from "../../../src/api/client/index.ts";
 import { type Event, type EventQuery, type Network, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
+import { peerUid } from "../../../src/linux/kernel/index.ts";
 import { collectAll, fakeService, sampleEvent, sampleNetwork } from "../fake-service.ts";
 import { logTo, rawRequest, withServer } from "../http-fixture.ts";
 
@@ -70,7 +71,7 @@ describe("event stream", () => {
       await lost;
       journal.append();
 
-      const next = await serveHttp(service, { socketPath, log: logTo([]) });
+      const next = await serveHttp(service, { socketPath, log: logTo([]), peerUid });
       try {
         for await (const { Id } of client.events({ since: seen.at(-1) })) {
           seen.push(Id);

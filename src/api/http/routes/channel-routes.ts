@@ -8,6 +8,7 @@ export const channelRoutes: readonly AnyRoute[] = [
     operation: "containerStream",
     summary: "Opens a stream to a container for attach, exec, and port forwarding.",
     response: { kind: "upgrade" },
+    sensitive: (_input, result) => ({ peer: result?.peer }),
     run: ({ channels }, { reference }) => channels.containerStream(reference),
   }),
   route({
@@ -17,6 +18,7 @@ export const channelRoutes: readonly AnyRoute[] = [
     summary:
       "Opens a stream to a task on any node for exec and port forwarding. Pass a service name to use one of its running tasks.",
     response: { kind: "upgrade" },
+    sensitive: (_input, result) => ({ peer: result?.peer }),
     run: ({ channels }, { reference, signal }) => channels.taskStream(reference, signal),
   }),
 ];

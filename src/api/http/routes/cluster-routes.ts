@@ -77,6 +77,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
       }),
     }),
     response: { kind: "json", status: 200, schema: JoinToken },
+    sensitive: ({ query }) => ({ target: query.role, rotate: query.rotate }),
     run: ({ cluster }, { query: { role, ...options } }) => cluster.joinToken(role, options),
   }),
   route({
@@ -93,6 +94,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "rotateClusterKeys",
     summary: "Starts rotating the encryption keys without interrupting traffic between nodes.",
     response: { kind: "nothing" },
+    sensitive: true,
     run: ({ cluster }) => cluster.rotateKeys(),
   }),
   route({
@@ -101,6 +103,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "rotateClusterCa",
     summary: "Starts rotating the CA, all node certificates, and the join tokens.",
     response: { kind: "nothing" },
+    sensitive: true,
     run: ({ cluster }) => cluster.rotateCa(),
   }),
   route({
@@ -109,6 +112,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "backupCluster",
     summary: "Returns a backup of the cluster state, including secrets.",
     response: { kind: "bytes", contentType: "application/octet-stream" },
+    sensitive: true,
     run: ({ cluster }) => cluster.backupCluster(),
   }),
   route({
@@ -119,6 +123,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     body: ClusterRestore,
     bodyBytes: 1.5 * maxBackupBytes,
     response: { kind: "json", status: 200, schema: ClusterMembership },
+    sensitive: true,
     run: ({ cluster }, { body }) => cluster.restoreCluster(body),
   }),
   route({

@@ -110,6 +110,7 @@ export const containerRoutes: readonly AnyRoute[] = [
     operation: "attachContainer",
     summary: "Returns the connection details that a local client needs to attach to a container.",
     response: { kind: "json", status: 200, schema: ContainerConsole },
+    sensitive: true,
     run: ({ host }, { reference }) => host.attachContainer(reference),
   }),
   route({

@@ -57,6 +57,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     query: z.strictObject({ port: Port }),
     response: { kind: "bytes", contentType: "application/x-pcapng" },
     notMeasured: true,
+    sensitive: true,
     run: ({ explain }, { reference, query, signal }) => explain.capture(reference, { ...query, signal }),
   }),
   route({

@@ -99,6 +99,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     operation: "backup",
     summary: "Returns a consistent copy of the store.",
     response: { kind: "bytes", contentType: "application/octet-stream" },
+    sensitive: true,
     run: ({ host }, { signal }) => host.backup(signal),
   }),
   route({

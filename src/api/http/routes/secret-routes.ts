@@ -15,6 +15,9 @@ export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
       body: SecretCreate,
       bodyBytes: 2 * 1024 * 1024,
       response: { kind: "json", status: 201, schema: Created },
+      ...(kind === "secret" && {
+        sensitive: ({ body }: { readonly body: SecretCreate }) => ({ target: body.Name }),
+      }),
       run: (service, { body }) => service[plural].create(body),
     }),
     route({
@@ -40,6 +43,7 @@ export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
       operation: `remove${capitalized}`,
       summary: `Removes all versions of a ${kind}. Fails if a service is using it.`,
       response: { kind: "nothing" },
+      ...(kind === "secret" && { sensitive: true }),
       run: (service, { reference }) => service[plural].remove(reference),
     }),
   ];

@@ -24,6 +24,8 @@ export const serviceRoutes: readonly AnyRoute[] = [
     summary: "Creates a service. Its tasks start asynchronously.",
     body: ServiceRequest,
     response: { kind: "json", status: 201, schema: ServiceChange },
+    sensitive: ({ body }) =>
+      body.Registries?.WithRegistryAuth ? { target: body.Name, registryAuth: true } : undefined,
     run: ({ services }, { body }) => services.createService(body),
   }),
   route({
@@ -115,6 +117,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     }),
     body: ServiceRequest,
     response: { kind: "json", status: 200, schema: ServiceChange },
+    sensitive: ({ body }) => (body.Registries?.WithRegistryAuth ? { registryAuth: true } : undefined),
     run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
   }),
   route({
@@ -151,6 +154,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     summary: "Prepares a one-off task with a service's settings. It runs while a client is attached to it.",
     body: ServiceRun,
     response: { kind: "json", status: 201, schema: ServiceRunTask },
+    sensitive: true,
     run: ({ services }, { reference, body, signal }) => services.runService(reference, body, signal),
   }),
   route({

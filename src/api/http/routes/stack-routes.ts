@@ -12,6 +12,10 @@ export const stackRoutes: readonly AnyRoute[] = [
     body: StackSpec,
     bodyBytes: 16 * 1024 * 1024, // includes secret and config data
     response: { kind: "list", item: StackChange },
+    sensitive: ({ body }, changes) =>
+      body.DryRun
+        ? undefined
+        : { secrets: changedSecrets(changes), registryAuth: body.Registries?.WithRegistryAuth },
     run: ({ services }, { reference, body, signal }) => services.deployStack(reference, body, signal),
   }),
   route({
@@ -30,6 +34,13 @@ export const stackRoutes: readonly AnyRoute[] = [
     summary:
       "Removes a stack's services, waits for their tasks to stop, then removes its remaining resources.",
     response: { kind: "list", item: StackChange },
+    sensitive: (_input, changes) => ({ secrets: changedSecrets(changes) }),
     run: ({ services }, { reference, signal }) => services.removeStack(reference, signal),
   }),
 ];
+
+function changedSecrets(changes: readonly StackChange[] = []): readonly string[] {
+  return changes
+    .filter(({ Kind, Action }) => Kind === "secret" && Action !== "unchanged")
+    .map(({ Name }) => Name);
+}

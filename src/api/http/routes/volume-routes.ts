@@ -93,6 +93,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
     summary: "Opens a stream that sends a volume as a framed tar archive.",
     query: nodeQuery("the node that has the volume"),
     response: { kind: "upgrade", isRaw: true },
+    sensitive: (_input, result) => ({ peer: result?.peer }),
     run: ({ volumeData }, { reference, query }) => volumeData.exportVolume(reference, query.node),
   }),
   route({
@@ -103,6 +104,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
       "Opens a stream that fills a new or empty volume from a framed tar archive. The response is the name of the node.",
     query: nodeQuery("the node that the volume is bound to, or else this host"),
     response: { kind: "upgrade", isRaw: true },
+    sensitive: (_input, result) => ({ peer: result?.peer }),
     run: ({ volumeData }, { reference, query }) => volumeData.importVolume(reference, query.node),
   }),
   route({
@@ -122,6 +124,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
     summary: "Moves a volume and its tasks to a node. The move continues if the client disconnects.",
     body: VolumeMoveRequest,
     response: { kind: "lines", item: VolumeMoveProgress },
+    sensitive: true,
     run: ({ volumeData }, { reference, body, signal }) => volumeData.moveVolume(reference, body.Node, signal),
   }),
   route({
