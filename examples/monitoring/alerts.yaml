@@ -62,6 +62,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate for {{ $labels.instance }} expires within a week. Run weft doctor on that node."
+      # The disk rules use the same thresholds as weft status.
+      - alert: WeftDiskFilling
+        expr: weft_disk_used_bytes / (weft_disk_used_bytes + weft_disk_available_bytes) >= 0.9 and weft_disk_available_bytes < 50e9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk that holds {{ $labels.path }} on {{ $labels.instance }} is {{ $value | humanizePercentage }} full. See weft status."
+      - alert: WeftDiskLowOnInodes
+        expr: weft_disk_used_inodes / (weft_disk_used_inodes + weft_disk_available_inodes) >= 0.9 and weft_disk_available_inodes < 1e6
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk that holds {{ $labels.path }} on {{ $labels.instance }} has used {{ $value | humanizePercentage }} of its inodes. See weft status."
       - alert: WeftJobFailing
         expr: weft_jobs_failing > 0
         for: 5m

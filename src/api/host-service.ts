@@ -4,6 +4,7 @@ import type {
   AttachResult,
   AuthConfig,
   BundlePart,
+  Capacity,
   Cluster,
   ClusterInit,
   ClusterJoin,
@@ -393,6 +394,7 @@ export interface ExplainOperations {
   clusterDoctor(): Promise<readonly NodeList<Finding>[]>;
   clusterBundle(): Promise<readonly NodeList<BundlePart>[]>;
   clusterEngines(): Promise<readonly NodeList<Engine>[]>;
+  clusterCapacity(): Promise<readonly NodeList<Capacity>[]>;
   clusterStats(): Promise<readonly NodeList<ContainerStats>[]>;
   clusterContainers(
     filters: Filters,
@@ -404,6 +406,7 @@ export interface ExplainOperations {
 export interface HostOperations {
   version(): Version;
   info(): Info;
+  capacity(): Promise<Capacity>;
 
   /** Lists running containers, newest first. `all` includes those that are not running. */
   containers(filters: Filters, options: { readonly all: boolean }): readonly ContainerSummary[];

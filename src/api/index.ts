@@ -67,6 +67,7 @@ export {
   isJob,
   listenAdvice,
   nodeFinding,
+  percentUsed,
   serviceFindings,
   serviceModes,
   unresolvedRun,

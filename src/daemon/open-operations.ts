@@ -11,6 +11,7 @@ import {
   clusterMetrics,
   DaemonMetrics,
   HostExplain,
+  hostCapacity,
   hostMetrics,
   type NodeProber,
   networkState,
@@ -225,8 +226,9 @@ function openLocalOperations(
   });
   undo.push(() => engines.close());
   const attempts = new AttemptMonitor({ controller, clock, jobs: jobs.group(closing, "diagnostics") });
+  const capacity = async () => hostCapacity([root, ...(await engines.dataDirs())]);
   const metrics = new DaemonMetrics(async () => [
-    ...(await hostMetrics({ controller, registry, node, jobs, attempts })),
+    ...(await hostMetrics({ controller, registry, node, jobs, attempts, capacity })),
     ...clusterMetrics(node, prober),
   ]);
   const deps = {
@@ -244,6 +246,7 @@ function openLocalOperations(
     version: weftVersion,
     launcher,
     health,
+    capacity,
     metrics: () => metrics.text(),
     engines: () => engines.engines(),
   };

@@ -3,6 +3,7 @@ import {
   BundlePart,
   type BundleSources,
   bundleParts,
+  Capacity,
   type CaptureQuery,
   ContainerStats,
   ContainerSummary,
@@ -41,7 +42,7 @@ import { truncateSummary } from "./truncate-summary.ts";
 
 export interface HostExplainInit extends TraceDeps, ContainerSources {
   readonly registry: ContainerRegistry;
-  readonly host: Pick<HostOperations, "doctor" | "containers" | "container" | "logs">;
+  readonly host: Pick<HostOperations, "doctor" | "capacity" | "containers" | "container" | "logs">;
   readonly engines: () => Promise<readonly Engine[]>;
   readonly events: EventLog;
   readonly prober: NodeProber;
@@ -51,6 +52,7 @@ export interface HostExplainInit extends TraceDeps, ContainerSources {
 const doctorRpc = nodeMethod({ name: "doctor", body: z.null(), item: Finding });
 const bundleRpc = nodeMethod({ name: "bundle", body: z.null(), item: BundlePart });
 const enginesRpc = nodeMethod({ name: "engines", body: z.null(), item: Engine });
+const capacityRpc = nodeMethod({ name: "capacity", body: z.null(), item: Capacity });
 const statsRpc = nodeMethod({ name: "stats", body: z.null(), item: ContainerStats });
 const containersRpc = nodeMethod({
   name: "containers",
@@ -80,6 +82,7 @@ export class HostExplain implements ExplainOperations {
       return [];
     });
     node.nodeRpc.handle(enginesRpc, () => init.engines());
+    node.nodeRpc.handle(capacityRpc, async () => [await host.capacity()]);
     node.nodeRpc.handle(statsRpc, () => this.stats());
     node.nodeRpc.handle(containersRpc, ({ filters, all }) =>
       host.containers(filters, { all }).map(truncateSummary),
@@ -143,6 +146,10 @@ export class HostExplain implements ExplainOperations {
 
   clusterEngines(): Promise<readonly NodeList<Engine>[]> {
     return this.#callAll(enginesRpc, null, timeoutMs.list);
+  }
+
+  clusterCapacity(): Promise<readonly NodeList<Capacity>[]> {
+    return this.#callAll(capacityRpc, null, timeoutMs.list);
   }
 
   clusterStats(): Promise<readonly NodeList<ContainerStats>[]> {

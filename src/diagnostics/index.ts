@@ -21,3 +21,4 @@ export { type Loss, lossFindings, lossText } from "./probes/losses.ts";
 export { NodeProber } from "./probes/node-prober.ts";
 export { probeFeature } from "./probes/records.ts";
 export { ruleSets } from "./rule-sets.ts";
+export { hostCapacity } from "./stats/host-capacity.ts";

@@ -19,6 +19,7 @@ import { recordOf, Table } from "../core/store/index.ts";
 import { type EngineDirs, type Sandbox, searchDomains } from "../network/cnm/index.ts";
 import { DockerEngine, type DockerEngineInit, dockerSocket } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
+import { EngineDataDirs } from "./engine-data-dirs.ts";
 import { EngineNames } from "./engine-names.ts";
 import { describePodmanContainer, findPodmanVersion, podmanSocket } from "./podman-engine.ts";
 import {
@@ -58,12 +59,14 @@ export class HostEngines implements EngineOperations {
   /** Podman containers whose label lookup failure has already been logged. */
   readonly #warned = new Set<string>();
   readonly #podmanNames: EngineNames;
+  readonly #dataDirs: EngineDataDirs;
   #docker: DockerEngine | undefined;
 
   constructor(init: HostEnginesInit) {
     this.#init = init;
     this.#root = init.root ?? "/";
     this.#podmanNames = new EngineNames(init.controller, isInPodman);
+    this.#dataDirs = new EngineDataDirs(init.clock);
   }
 
   /** The Docker Engine, if one is registered. */
@@ -93,6 +96,11 @@ export class HostEngines implements EngineOperations {
 
   engines(): Promise<readonly Engine[]> {
     return Promise.all(this.#records().map((record) => this.#inspect(record)));
+  }
+
+  /** Returns the directories that hold the registered engines' images and volumes. Never rejects. */
+  dataDirs(): Promise<readonly string[]> {
+    return Promise.all(this.#records().map(({ name, socket }) => this.#dataDirs.find(name, socket)));
   }
 
   /** Reconnects to the registered engines at startup. Errors are logged and don't stop the daemon. */

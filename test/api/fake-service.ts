@@ -434,6 +434,8 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
         Tested: true,
         Problems: [] as string[],
       } as const),
+    capacity: async () => sampleCapacity,
+    clusterCapacity: async () => [{ Node: "east", Items: [sampleCapacity] }],
     clusterStats: async () => onTwoNodes(sampleStats),
     clusterContainers: async () => onTwoNodes(sampleSummary),
     metrics: async () => "# TYPE up gauge\nup 1\n",
@@ -639,7 +641,17 @@ export const sampleEndpoint: ContainerEndpoint = {
   DriverOpts: {},
 };
 
+const Inodes = { Used: 1000, Available: 9000 };
+export const sampleCapacity = {
+  Memory: { Used: 1e9, Available: 3e9 },
+  Disks: [
+    { Path: "/var/lib/weft", Bytes: { Used: 4e9, Available: 36e9 }, Inodes },
+    { Path: "/var/lib/docker", Bytes: { Used: 60e9, Available: 40e9 }, Inodes },
+  ],
+};
+
 const sampleStats = {
+  ...{ CpuLimit: 0.5, MemoryLimitBytes: 64_000_000 },
   ...{ Name: "web", Read: "2026-01-01T00:00:00.000Z", CpuSeconds: 2, MemoryBytes: 5_000_000, Pids: 3 },
   ...{ RxBytes: 1500, RxPackets: 10, TxBytes: 2_500_000, TxPackets: 20 },
 };

@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { clusterFindings } from "../../src/cli/commands/doctor.ts";
 import { withRates } from "../../src/cli/commands/stats.ts";
 import { linesText } from "../../src/cli/text/color.ts";
+import { fakeService } from "../api/fake-service.ts";
+import { weft } from "./cli-fixture.ts";
 
 const sample = (Node: string, second: number, count: number) => ({
   ...{ Node, Name: "web", Read: new Date(1000 * second).toISOString() },
@@ -19,6 +21,16 @@ test("computes a container's CPU and network rates from two consecutive samples"
     rates.map((one) => [one.CpuPercent, one.RxBytesPerSecond, one.TxBytesPerSecond]),
     [[50, 50, undefined], none, none],
   );
+});
+
+test("says so when it covers only one node of a cluster", async () => {
+  const info = { ...fakeService().service.host.info(), NodeId: "1".repeat(64) };
+  const stderrOf = async (...args: readonly string[]) =>
+    (await weft(["stats", ...args], { service: { info: () => info } })).stderr;
+  const [local, missing, all] = await Promise.all([stderrOf(), stderrOf("db"), stderrOf("--all-nodes")]);
+  assert.match(local, /showing this node only.* weft stats --all-nodes/);
+  assert.match(missing, /named db on this host.* weft stats --all-nodes/);
+  assert.equal(all, "");
 });
 
 test("merges identical weft doctor results from different nodes", () => {

@@ -54,7 +54,10 @@ for (const [code, Scope] of [
       doctor: async () => [finding("problem", "vxlan")],
     };
     const { status, stdout } = await weft(["status"], { service });
-    assert.match(stdout, /^PROBLEM {2}vxlan: found\n\nENGINE +VERSION\ndocker +28/);
+    assert.match(
+      stdout,
+      /^PROBLEM {2}vxlan: found\n\nMEMORY +DISK\n25% of 4GB +60% of 100GB\n\nENGINE +VERSION\ndocker +28/,
+    );
     assert.deepEqual([status, stdout.includes("Showing this node only")], [1, Scope === "node"]);
   });
 

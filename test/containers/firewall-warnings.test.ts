@@ -3,6 +3,7 @@ import type { ContainerCreateInput } from "../../src/api/index.ts";
 import { diagnose } from "../../src/diagnostics/index.ts";
 import { bridgeOption } from "../../src/network/drivers/index.ts";
 import type { Policy } from "../../src/network/policy-rules/index.ts";
+import { sampleCapacity } from "../api/fake-service.ts";
 import { closedFirewall, FixedFacts } from "../linux/facts/fixed-facts.ts";
 import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
 
@@ -25,7 +26,14 @@ async function warned(
 
 async function doctorOf({ world: { controller, bare } }: ContainerFixture): Promise<readonly string[]> {
   const none = Promise.resolve([]);
-  const daemon = { controller, dns: [], root: "/", cluster: Promise.resolve(undefined), jobs: [] };
+  const daemon = {
+    controller,
+    dns: [],
+    root: "/",
+    capacity: Promise.resolve(sampleCapacity),
+    cluster: Promise.resolve(undefined),
+    jobs: [],
+  };
   return (
     await diagnose(bare.facts, { ...daemon, traffic: none, names: none, containers: none, engines: none })
   )

@@ -143,9 +143,10 @@ labTest("a manager shows containers, stats and events from all nodes", async ({ 
   );
   assert.match(
     await one.ok("stats", "--all-nodes", "client"),
-    /^NODE .*\nnode3 +client +[\d.]+% +[\d.]+\w+ .* [\d.]+kB \/ [\d.]+kB +1$/,
+    /^NODE .*\nnode3 +client +[\d.]+% +-- +[\d.]+\w+ .* [\d.]+kB \/ [\d.]+kB +1$/,
   );
   assert.match(await two.fails("ps", "--all-nodes"), /this node is a worker\. Run this command on a manager/);
+  assert.match((await one.weft("status")).stdout, /^node3 .*( +\d+% of [\d.]+\w+){2}$/m);
   assert.match(await two.ok("status"), /Showing this node only/);
   assert.match(await one.ok("doctor", "--all-nodes"), /^all +drift +ok/m);
   const events = await one.ok("events", "--since", since, "--until", "0s");

@@ -17,6 +17,7 @@ export interface FakeNetwork {
 /** Fakes the parts of the Docker API that weft uses, and calls weft's network plugin as Docker does. */
 export class FakeEngine {
   version = "28.5.2";
+  dataDir = "/data/docker";
   /** Keyed by network ID. */
   readonly networks = new Map<string, FakeNetwork>();
   /** Maps container ID to endpoint ID. These containers are reported as attached to every network. */
@@ -93,6 +94,7 @@ export class FakeEngine {
     const [, , reference = ""] = request.split("/");
     const id = this.networks.has(reference) ? reference : this.idOf(reference);
     if (request === "GET /version") return { Version: this.version };
+    if (request === "GET /info") return { DockerRootDir: this.dataDir };
     if (request === "GET /networks") return [...this.networks].map(([Id, network]) => ({ Id, ...network }));
     if (request === "GET /containers/json") return this.listed;
     if (request === "POST /networks/create") return this.#create(JSON.parse(body));

@@ -60,6 +60,11 @@ export class WeftClient extends BaseClient {
     this.bytes("GET", "/v1/containers/{container}/capture", { reference: container, query });
   /** Returns statistics for running containers on this host. */
   readonly stats = (): Promise<readonly api.ContainerStats[]> => this.json("GET", "/v1/stats");
+  /** Returns this host's memory and disk usage. */
+  readonly capacity = (): Promise<api.Capacity> => this.json("GET", "/v1/capacity");
+  /** Returns the memory and disk usage of all nodes. */
+  readonly clusterCapacity = (): Promise<readonly api.NodeCapacity[]> =>
+    this.json("GET", "/v1/cluster/capacity");
   /** Tests connectivity between nodes. A worker returns only its own results. */
   readonly pingNodes = (): Promise<readonly api.NodePing[]> => this.json("POST", "/v1/cluster/ping");
   /** Runs diagnostics on all nodes. */

@@ -14,7 +14,9 @@ export const ContainerStats = z
     Name: z.string(),
     Read: Time,
     CpuSeconds: Count,
+    CpuLimit: Count.meta({ description: "The CPU limit in cores, if the container has one." }),
     MemoryBytes: Count,
+    MemoryLimitBytes: Count,
     Pids: Count,
     RxBytes: Count,
     RxPackets: Count,
@@ -23,6 +25,24 @@ export const ContainerStats = z
   })
   .meta({ id: "ContainerStats" });
 export type ContainerStats = z.infer<typeof ContainerStats>;
+
+/** How much of a resource is in use, and how much is left. */
+export const Usage = z
+  .strictObject({ Used: z.number().min(0), Available: z.number().min(0) })
+  .meta({ id: "Usage" });
+export type Usage = z.infer<typeof Usage>;
+
+/** A filesystem, identified by the first data directory that it holds. */
+export const Disk = z
+  .strictObject({ Path: z.string().max(4096), Bytes: Usage, Inodes: Usage })
+  .meta({ id: "Disk" });
+export type Disk = z.infer<typeof Disk>;
+
+/** A host's memory in bytes, and the disks that hold the data of weft and its engines. */
+export const Capacity = z
+  .strictObject({ Memory: Usage, Disks: z.array(Disk).max(16) })
+  .meta({ id: "Capacity" });
+export type Capacity = z.infer<typeof Capacity>;
 
 /** Result of probing one node from another. */
 export const NodePing = z
@@ -87,3 +107,5 @@ export const NodeVolumes = nodeList(ClusterVolume, "NodeVolumes");
 export type NodeVolumes = z.infer<typeof NodeVolumes>;
 export const NodeStats = nodeList(ContainerStats, "NodeStats");
 export type NodeStats = z.infer<typeof NodeStats>;
+export const NodeCapacity = nodeList(Capacity, "NodeCapacity");
+export type NodeCapacity = z.infer<typeof NodeCapacity>;

@@ -1,7 +1,15 @@
 // Status helpers shared by the daemon and its clients, so both describe nodes, services, tasks and flows the
 // same way. Clients import this file directly, because src/api/index.ts would load the schemas.
 
-import type { Finding, NodeState, PortProblem, ScheduleStatus, Service, Task } from "../schema/index.ts";
+import type {
+  Finding,
+  NodeState,
+  PortProblem,
+  ScheduleStatus,
+  Service,
+  Task,
+  Usage,
+} from "../schema/index.ts";
 import { defineFindings } from "./findings.ts";
 import { scheduleFindings } from "./schedule.ts";
 
@@ -52,6 +60,11 @@ export function replicasText(service: Service, unit = ""): string {
   if (schedule !== undefined && Running + Desired === 0) return schedule.Next ? "scheduled" : "paused";
   const completed = Completed === undefined ? "" : ` (${Completed}/${Desired} completed)`;
   return `${Running}/${Desired}${unit}${completed}${Unknown === undefined ? "" : ` (${Unknown} unknown)`}`;
+}
+
+/** Returns a whole percentage, rounded down. It is 0 for a resource without a limit, such as inodes on Btrfs. */
+export function percentUsed({ Used, Available }: Usage): number {
+  return Used === 0 ? 0 : Math.floor((100 * Used) / (Used + Available));
 }
 
 /** Strips the ID suffix from a task name, for display. */

@@ -26,7 +26,7 @@ const orDash = (value: number | undefined, text: (value: number) => string) =>
 const bytes = (...values: readonly (number | undefined)[]) =>
   values.map((value) => orDash(value && Math.round(value), byteSizeText)).join(" / ");
 
-/** Column names match `docker stats`, except for the added `NetRate`. */
+/** Column names match `docker stats`, except for the added `CPULimit` and `NetRate`. */
 const listing: Listing<Usage> = {
   columns: [
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
@@ -35,7 +35,16 @@ const listing: Listing<Usage> = {
       header: "CPU %",
       value: ({ CpuPercent }) => orDash(CpuPercent, (value) => `${value.toFixed(2)}%`),
     },
-    { name: "MemUsage", header: "MEM USAGE", value: ({ MemoryBytes }) => bytes(MemoryBytes) },
+    {
+      name: "CPULimit",
+      header: "CPU LIMIT",
+      value: ({ CpuLimit }) => orDash(CpuLimit, (cores) => `${Math.round(100 * cores)}%`),
+    },
+    {
+      name: "MemUsage",
+      header: "MEM USAGE / LIMIT",
+      value: ({ MemoryBytes, MemoryLimitBytes }) => bytes(MemoryBytes, MemoryLimitBytes),
+    },
     {
       name: "NetRate",
       header: "NET I/O PER S",
@@ -44,9 +53,10 @@ const listing: Listing<Usage> = {
     { name: "NetIO", header: "NET I/O", value: ({ RxBytes, TxBytes }) => bytes(RxBytes, TxBytes) },
     { name: "PIDs", header: "PIDS", value: ({ Pids }) => orDash(Pids, String) },
   ],
-  shown: ["Name", "CPUPerc", "MemUsage", "NetRate", "NetIO", "PIDs"],
+  shown: ["Name", "CPUPerc", "CPULimit", "MemUsage", "NetRate", "NetIO", "PIDs"],
 };
 
+const allNodesHint = "To see the whole cluster, run weft stats --all-nodes on a manager";
 const sampleIntervalMs = 1000;
 /** Moves the cursor home and clears the screen (ECMA-48 §8.3.21 and §8.3.39). */
 const clearScreen = "\u001b[H\u001b[2J";
@@ -71,12 +81,13 @@ export function statsCommand(command: Command, context: CliContext): void {
       const sample = async (): Promise<readonly NodeList<ContainerStats>[]> =>
         options.allNodes ? client.clusterStats() : [{ Node: "", Items: [...(await client.stats())] }];
       const isLive = options.stream && environment.terminals().stdout;
+      const isPartial = !options.allNodes && (await client.info()).NodeId !== undefined;
       for (let before = await sample(); ; ) {
         const missing = names.find((name) => !itemsOf(before).some(({ Name }) => matchesName(Name, name)));
         if (missing !== undefined)
           throw new ExitError(
             1,
-            `no running container or service named ${missing}${options.allNodes ? "" : " on this host"}`,
+            `no running container or service named ${missing}${options.allNodes ? "" : " on this host"}${isPartial ? `. ${allNodesHint}` : ""}`,
           );
         await systemClock.sleep(sampleIntervalMs);
         const after = await sample();
@@ -85,6 +96,7 @@ export function statsCommand(command: Command, context: CliContext): void {
         );
         if (isLive) await write(environment.stdout, clearScreen);
         await context.print(render(withRates(itemsOf(before), shown), 0));
+        if (isPartial) await context.printError(`showing this node only. ${allNodesHint}`);
         if (!isLive) return failIfIncomplete(context, after);
         await context.printWarnings(failuresOf(after));
         before = after;

@@ -1,7 +1,16 @@
 import type { Command } from "commander";
-import type { Engine, Finding, Network, Node, Service, VolumeMoveProgress } from "../../api/index.ts";
-import { isClusterCheck, replicasText } from "../../api/status/index.ts";
-import { isWeftError } from "../../core/index.ts";
+import type {
+  Capacity,
+  Engine,
+  Finding,
+  Network,
+  Node,
+  Service,
+  Usage,
+  VolumeMoveProgress,
+} from "../../api/index.ts";
+import { isClusterCheck, percentUsed, replicasText } from "../../api/status/index.ts";
+import { byteSizeText, isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import type { OutputLine } from "../text/color.ts";
@@ -18,6 +27,7 @@ interface Status {
   readonly Scope: "cluster" | "node" | "host";
   readonly Problems: readonly OnNode<Finding>[];
   readonly Nodes: readonly Node[];
+  readonly Capacity: readonly OnNode<Capacity>[];
   readonly Engines: readonly OnNode<Engine>[];
   readonly Networks: readonly Network[];
   readonly Services: readonly Service[];
@@ -45,12 +55,17 @@ async function readStatus({ client }: CliContext): Promise<Status> {
   const Networks = (await client.networks()).filter(({ Driver }) => Driver !== "host" && Driver !== "null");
   try {
     await client.nodes(); // fails fast unless this host is a manager
-    const [findings, engines] = await Promise.all([client.clusterDoctor(), client.clusterEngines()]);
+    const [findings, engines, capacity] = await Promise.all([
+      client.clusterDoctor(),
+      client.clusterEngines(),
+      client.clusterCapacity(),
+    ]);
     const [Nodes, Services] = await Promise.all([client.nodes(), client.services()]); // the checks have refreshed node messages
     return {
       Scope: "cluster",
       Problems: problemsIn(clusterFindings(findings)),
       Nodes,
+      Capacity: itemsOf(capacity),
       Engines: itemsOf(engines),
       Networks,
       Services,
@@ -63,12 +78,17 @@ async function readStatus({ client }: CliContext): Promise<Status> {
       !(["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED"] as const).some((code) => isWeftError(error, code))
     )
       throw error;
-    const [findings, engines] = await Promise.all([client.doctor(), client.engines()]);
+    const [findings, engines, capacity] = await Promise.all([
+      client.doctor(),
+      client.engines(),
+      client.capacity(),
+    ]);
     const here = <Item>(Items: readonly Item[]) => itemsOf([{ Node: "", Items: [...Items] }]);
     return {
       Scope: isStandalone ? "host" : "node",
       Problems: problemsIn(here(findings)),
       Nodes: [],
+      Capacity: here([capacity]),
       Engines: here(engines),
       Networks,
       Services: [],
@@ -81,6 +101,7 @@ function statusLines({
   Scope,
   Problems,
   Nodes,
+  Capacity,
   Engines,
   Networks,
   Services,
@@ -96,17 +117,19 @@ function statusLines({
     ...problemLines(Problems, Nodes),
     ...Moves.flatMap(moveLines),
     ...table(
-      ["NODE", "STATUS", "ROLE", "AVAILABILITY", "ADDRESS", "ENGINES"],
+      ["NODE", "STATUS", "ROLE", "AVAILABILITY", "ADDRESS", "MEMORY", "DISK", "ENGINES"],
       nodes.map(({ Hostname, Status, Role, Availability, Address }) => [
         Hostname,
         Status,
         Role,
         Availability,
         Address,
+        ...capacityCells(Capacity.find(({ Node }) => Node === Hostname)),
         enginesOn(Hostname),
       ]),
       "weft node ls",
     ),
+    ...table(["MEMORY", "DISK"], Scope === "cluster" ? [] : Capacity.map(capacityCells), "weft metrics"),
     ...table(
       ["ENGINE", "VERSION"],
       Scope === "cluster" ? [] : Engines.map(({ Name, Version }) => [Name, Version]),
@@ -140,6 +163,15 @@ function statusLines({
         ]
       : []),
   ];
+}
+
+/** Formats the usage of a node's memory and its fullest disk, such as `38% of 4.1GB`. */
+function capacityCells(capacity: Capacity | undefined): readonly string[] {
+  const disks = capacity?.Disks.map(({ Bytes }) => Bytes) ?? [];
+  const [fullest] = disks.sort((a, b) => percentUsed(b) - percentUsed(a));
+  const text = (usage: Usage | undefined) =>
+    usage === undefined ? "--" : `${percentUsed(usage)}% of ${byteSizeText(usage.Used + usage.Available)}`;
+  return [text(capacity?.Memory), text(fullest)];
 }
 
 function problemLines(problems: Status["Problems"], nodes: readonly Node[]): readonly OutputLine[] {

@@ -3,6 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import os from "node:os";
 import { join } from "node:path";
 import {
+  type Capacity,
   type Container,
   type ContainerConsole,
   type ContainerProcess,
@@ -76,6 +77,7 @@ export interface HostInit {
   readonly launcher: Pick<Launcher, "exec" | "exitFile" | "dirOf" | "logPath" | "processes">;
   readonly health: Pick<HealthWatch, "statusOf">;
   readonly plan: (request: PlanRequest) => Promise<Plan>;
+  readonly capacity: () => Promise<Capacity>;
   readonly metrics: () => Promise<string>;
   readonly engines: () => Promise<readonly Engine[]>;
 }
@@ -120,6 +122,10 @@ export class Host implements HostOperations {
         NodeRole: cluster.member.management === undefined ? "worker" : "manager",
       }),
     };
+  }
+
+  capacity(): Promise<Capacity> {
+    return this.#init.capacity();
   }
 
   containers(filters: Filters, { all }: { readonly all: boolean }): readonly ContainerSummary[] {
@@ -210,6 +216,7 @@ export class Host implements HostOperations {
     const { controller, facts, dirs, config, cluster } = this.#init;
     const pending = {
       cluster: cluster.health(),
+      capacity: this.capacity(),
       engines: this.#init.engines(),
       traffic: this.#init.checkTraffic(),
       names: this.#init.checkNames(),

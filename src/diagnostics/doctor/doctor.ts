@@ -1,4 +1,5 @@
 import {
+  type Capacity,
   type Checks,
   defineFindings,
   type Engine,
@@ -36,6 +37,7 @@ import {
   nameserverFindings,
   tableFindings,
 } from "./connectivity-findings.ts";
+import { diskUsageFindings } from "./disk-findings.ts";
 import { fastPathFindings } from "./fast-path-findings.ts";
 import { floodFindings } from "./flood-findings.ts";
 import { shadowedNameFindings } from "./name-findings.ts";
@@ -137,6 +139,7 @@ export interface DaemonState {
   readonly dns: readonly string[];
   /** The daemon's data directory. */
   readonly root: string;
+  readonly capacity: Promise<Capacity>;
   /** Undefined if the host isn't in a cluster. */
   readonly cluster: Promise<NodeHealth | undefined>;
   /** The result of checkTraffic(). */
@@ -171,7 +174,7 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 function daemonChecks(
   facts: HostFacts,
-  { controller, dns, root, cluster, traffic, names, containers, engines, jobs }: DaemonState,
+  { controller, dns, root, capacity, cluster, traffic, names, containers, engines, jobs }: DaemonState,
 ): Checks {
   const subnets = routedSubnets(controller.networks());
   const links = () => facts.hostSubnets().flatMap(({ link }) => link ?? []);
@@ -180,6 +183,7 @@ function daemonChecks(
     drift: async () => driftFindings(await controller.drift()),
     programs: programFindings, // without a daemon, the CLI runs this check
     disk: () => diskFindings(root),
+    "disk usage": async () => diskUsageFindings((await capacity).Disks),
     cluster: () => cluster.then((health) => (health === undefined ? [] : clusterFindings(health))),
     traffic: () => traffic,
     engines: () =>

@@ -1,3 +1,4 @@
+import type { Capacity } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import { type ContainerRegistry, statusOf } from "../../containers/index.ts";
 import type { Jobs } from "../../core/index.ts";
@@ -12,6 +13,7 @@ export interface MetricsDeps {
   readonly node: Pick<ClusterNode, "droppedEntries">;
   readonly jobs: Pick<Jobs, "failing">;
   readonly attempts: Pick<AttemptMonitor, "failing">;
+  readonly capacity: () => Promise<Capacity>;
 }
 
 export async function hostMetrics({
@@ -20,6 +22,7 @@ export async function hostMetrics({
   node,
   jobs,
   attempts,
+  capacity,
 }: MetricsDeps): Promise<readonly MetricValue[]> {
   const statuses = Array.from(registry.all(), statusOf);
   const jobsHelp = "1 for each background job whose last run failed.";
@@ -43,9 +46,23 @@ export async function hostMetrics({
       "Number of gossip entries dropped as invalid or inconsistent with cluster state.",
       node.droppedEntries,
     ),
+    ...capacityMetrics(await capacity()),
     ...(await controllerMetrics(controller)),
     ...(await trafficMetrics(controller)),
     ...attemptMetrics(await attempts.failing()),
+  ];
+}
+
+function capacityMetrics({ Memory, Disks }: Capacity): readonly MetricValue[] {
+  return [
+    gauge("memory_used_bytes", "Host memory in use, excluding reclaimable caches.", Memory.Used),
+    gauge("memory_available_bytes", "Host memory available without swapping.", Memory.Available),
+    ...Disks.flatMap(({ Path: path, Bytes, Inodes }) => [
+      gauge("disk_used_bytes", "Space used on a data disk.", Bytes.Used, { path }),
+      gauge("disk_available_bytes", "Space left on a data disk.", Bytes.Available, { path }),
+      gauge("disk_used_inodes", "Inodes used on a data disk.", Inodes.Used, { path }),
+      gauge("disk_available_inodes", "Inodes left on a data disk.", Inodes.Available, { path }),
+    ]),
   ];
 }
 

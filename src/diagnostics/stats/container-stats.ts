@@ -1,4 +1,5 @@
 import { readFileSync, statSync } from "node:fs";
+import { totalmem } from "node:os";
 import type { ContainerStats } from "../../api/index.ts";
 import { type ContainerRegistry, containerProcesses } from "../../containers/index.ts";
 import { type Clock, compact, inSlices, timeText, tryRead } from "../../core/index.ts";
@@ -42,7 +43,7 @@ export async function containerStats({
   const stats: ContainerStats[] = [];
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
     for (const sandbox of slice) {
-      const usage = tryRead(() => usageOf(pidOf(sandbox)));
+      const usage = tryRead(() => usageOf(cgroupOf(pidOf(sandbox))));
       stats.push({
         Name: sandbox.containerId,
         Read: timeText(clock.now()),
@@ -63,8 +64,10 @@ function trafficIn(netns: string): TrafficCounters {
   return { RxBytes: sum(1), RxPackets: sum(2), TxBytes: sum(9), TxPackets: sum(10) };
 }
 
-/** Reads cgroup v1 or v2 usage (cgroups(7)). Like Docker, excludes inactive page cache from memory. */
-function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "MemoryBytes" | "Pids"> {
+/** Returns the text of a cgroup file, or undefined if it doesn't exist. `controller` is empty for cgroup v2. */
+type CgroupReader = (controller: string, file: string) => string | undefined;
+
+function cgroupOf(pid: number | undefined): CgroupReader {
   const groups =
     pid === undefined
       ? []
@@ -72,20 +75,30 @@ function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "
           .trim()
           .split("\n")
           .map((line) => /^\d+:([^:]*):(.*)$/.exec(line) ?? []);
-  const read = (controller: string, file: string, key = "") => {
+  return (controller, file) => {
     const [, names = "", path] = groups.find(([, list = ""]) => list.split(",").includes(controller)) ?? [];
-    const text =
-      path === undefined
-        ? undefined
-        : tryRead(() => readFileSync(`/sys/fs/cgroup/${names}${path}/${file}`, "utf8"));
-    const [, digits] = new RegExp(`^${key} ?(\\d+)$`, "m").exec(text ?? "") ?? [];
+    return path && tryRead(() => readFileSync(`/sys/fs/cgroup/${names}${path}/${file}`, "utf8"));
+  };
+}
+
+/** Reads cgroup v1 or v2 usage and limits (cgroups(7)). Like Docker, excludes inactive page cache from memory. */
+export function usageOf(cgroup: CgroupReader): Omit<ContainerStats, "Name" | "Read"> {
+  const read = (controller: string, file: string, key = "") => {
+    const [, digits] = new RegExp(`^${key} ?(\\d+)$`, "m").exec(cgroup(controller, file) ?? "") ?? [];
     return digits === undefined ? undefined : Number(digits);
   };
   const [nanoseconds, microseconds] = [read("cpuacct", "cpuacct.usage"), read("", "cpu.stat", "usage_usec")];
   const memory = read("memory", "memory.usage_in_bytes") ?? read("", "memory.current");
   const cache =
     read("memory", "memory.stat", "total_inactive_file") ?? read("", "memory.stat", "inactive_file") ?? 0;
+  // Without a limit, v2 has "max". v1 has -1 for CPU, and a huge number for memory.
+  const memoryLimit =
+    read("memory", "memory.limit_in_bytes") ?? read("", "memory.max") ?? Number.POSITIVE_INFINITY;
+  const cpuMax = cgroup("", "cpu.max")?.split(" ").map(Number);
+  const [quota, period] = cpuMax ?? [read("cpu", "cpu.cfs_quota_us"), read("cpu", "cpu.cfs_period_us")];
   return compact({
+    CpuLimit: quota && period ? quota / period : undefined,
+    MemoryLimitBytes: memoryLimit <= totalmem() ? memoryLimit : undefined,
     CpuSeconds: nanoseconds === undefined ? microseconds && microseconds / 1e6 : nanoseconds / 1e9,
     MemoryBytes: memory && Math.max(0, memory - cache),
     Pids: read("pids", "pids.current") ?? read("", "pids.current"),

@@ -6,6 +6,7 @@ import { routes } from "../../../src/api/http/routes/index.ts";
 import {
   Attach,
   AttachResult,
+  Capacity,
   Cluster,
   ClusterKeys,
   ClusterMembership,
@@ -33,6 +34,7 @@ import {
   NetworkConnect,
   Node,
   NodeBundle,
+  NodeCapacity,
   NodeContainers,
   NodeEngines,
   NodeFindings,
@@ -375,6 +377,13 @@ const cases: readonly Case[] = [
     operation: "capture",
     ask: (client) => collectAll(client.capture("web", { port: 80 })),
     call: ["capture", "web", { port: 80 }],
+  },
+  { operation: "capacity", ask: (client) => client.capacity(), call: ["capacity"], response: Capacity },
+  {
+    operation: "clusterCapacity",
+    ask: (client) => client.clusterCapacity(),
+    call: ["clusterCapacity"],
+    response: NodeCapacity.array(),
   },
   { operation: "stats", ask: (client) => client.stats(), call: ["stats"], response: ContainerStats.array() },
   {

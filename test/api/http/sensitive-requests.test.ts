@@ -23,7 +23,8 @@ const ordinaryOperations = `
   volumeMoves cancelVolumeMove initCluster joinCluster leaveCluster cluster updateCluster clusterKeys nodes
   node updateNode removeNode secrets secret createConfig configs config removeConfig services service tasks
   clusterTasks serviceProgress drainProgress rebalance serviceLogs rollbackService restartService
-  removeService engines addEngine removeEngine createAttachment removeAttachment openapi`
+  removeService engines addEngine removeEngine createAttachment removeAttachment openapi
+  capacity clusterCapacity`
   .trim()
   .split(/\s+/);
 

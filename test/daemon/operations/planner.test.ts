@@ -32,6 +32,7 @@ function depsOf(fixture: ContainerFixture): PlannerInit {
     health: { statusOf: () => undefined },
     engines: async () => [],
     metrics: async () => "",
+    capacity: () => assert.fail(),
     jobs: testJobs(),
     checkTraffic: async () => [],
     checkNames: async () => [],

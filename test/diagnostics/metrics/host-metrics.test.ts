@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { DaemonMetrics, diagnose, hostMetrics } from "../../../src/diagnostics/index.ts";
+import { sampleCapacity } from "../../api/fake-service.ts";
 import { containerTest, withCommand } from "../../containers/container-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
+
+const fullDisk = { Path: "/data", Bytes: { Used: 95, Available: 5 }, Inodes: { Used: 0, Available: 0 } };
 
 containerTest("metrics and doctor report a job while it is failing", async ({ world, registry, manager }) => {
   await manager.createContainer(withCommand("web"), { start: true });
@@ -13,6 +16,7 @@ containerTest("metrics and doctor report a job while it is failing", async ({ wo
       registry,
       jobs,
       attempts: { failing: async () => [] },
+      capacity: async () => sampleCapacity,
       node: { droppedEntries: 0 },
     }),
   );
@@ -29,6 +33,7 @@ containerTest("metrics and doctor report a job while it is failing", async ({ wo
     controller,
     dns: [],
     root: "/",
+    capacity: Promise.resolve({ ...sampleCapacity, Disks: [fullDisk] }),
     cluster: Promise.resolve(undefined),
     traffic: Promise.resolve([]),
     names: Promise.resolve([]),
@@ -39,11 +44,32 @@ containerTest("metrics and doctor report a job while it is failing", async ({ wo
   controller.connectionLimit.offenders = () => ["container web"];
   const findings = await diagnose(world.bare.facts, daemon);
   assert.equal(findings.find(({ Check }) => Check === "connection limit")?.Level, "warning");
+  assert.ok(findings.some(({ Reason }) => Reason === "disk/filling"));
   const finding = findings.find(({ Check }) => Check === "cluster: keys");
   assert.deepEqual([finding?.Level, finding?.Found], ["problem", "no quorum"]);
   job.succeed();
   assert.deepEqual(await lines(), [
     'weft_containers{status="running"} 1',
     'weft_jobs_failing{component="",name=""} 0',
+  ]);
+});
+
+containerTest("exports the usage of the host's memory and each data disk", async ({ world, registry }) => {
+  const samples = await hostMetrics({
+    controller: world.controller,
+    registry,
+    jobs: testJobs(),
+    attempts: { failing: async () => [] },
+    capacity: async () => ({ ...sampleCapacity, Disks: [fullDisk] }),
+    node: { droppedEntries: 0 },
+  });
+  const text = await new DaemonMetrics(async () => samples).text();
+  assert.deepEqual(text.match(/^weft_(memory|disk)_.*/gm), [
+    "weft_memory_used_bytes 1000000000",
+    "weft_memory_available_bytes 3000000000",
+    'weft_disk_used_bytes{path="/data"} 95',
+    'weft_disk_available_bytes{path="/data"} 5',
+    'weft_disk_used_inodes{path="/data"} 0',
+    'weft_disk_available_inodes{path="/data"} 0',
   ]);
 });

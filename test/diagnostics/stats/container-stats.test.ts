@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { containerStats } from "../../../src/diagnostics/stats/container-stats.ts";
+import { containerStats, usageOf } from "../../../src/diagnostics/stats/container-stats.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 import { sendFrom } from "../../support/packets/index.ts";
 
@@ -56,3 +56,26 @@ test("sums a container's network traffic across all interfaces except loopback",
     assert.equal(RxBytes, undefined);
     assert.ok(CpuSeconds > 0 && CpuSeconds < 1e8, String(CpuSeconds));
   }));
+
+for (const [version, limited, unlimited] of [
+  [
+    "v1",
+    { "cpu.cfs_quota_us": "50000", "cpu.cfs_period_us": "100000", "memory.limit_in_bytes": "64000000" },
+    {
+      "cpu.cfs_quota_us": "-1",
+      "cpu.cfs_period_us": "100000",
+      "memory.limit_in_bytes": "9223372036854771712",
+    },
+  ],
+  [
+    "v2",
+    { "cpu.max": "50000 100000", "memory.max": "64000000" },
+    { "cpu.max": "max 100000", "memory.max": "max" },
+  ],
+] as const)
+  test(`reads limits from cgroup ${version}, and omits those that are not set`, () => {
+    const read = (files: Readonly<Record<string, string>>) =>
+      usageOf((_controller, file) => files[file] && `${files[file]}\n`);
+    assert.deepEqual(read(limited), { CpuLimit: 0.5, MemoryLimitBytes: 64_000_000 });
+    assert.deepEqual(read(unlimited), {});
+  });

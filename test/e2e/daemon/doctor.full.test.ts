@@ -20,6 +20,7 @@ async function problems(daemon: TestDaemon): Promise<readonly string[]> {
   assert.equal(status, findings.some(({ Level }) => Level === "problem") ? 1 : 0);
   return findings
     .filter(({ Level }) => Level === "warning" || Level === "problem")
+    .filter(({ Code }) => Code !== "disk") // depends on the test machine
     .map(({ Check, Found }) => `${Check}: ${Found}`);
 }
 

@@ -25,9 +25,11 @@ suite("container resource limits", () => {
       assert.match(await printed(["--cpus", "0.5"], cpu), /^50000( 100000)?$/);
       const files = ["busybox", "sh", "-c", "ulimit -Hn"];
       assert.equal(await printed(["--ulimit", "nofile=100:200"], files), "200");
-      await daemon.ok("run", "-d", "--rootfs", "/", "sleep", "1000");
-      const { CpuSeconds = 0, MemoryBytes = 0, Pids } = (await daemon.client.stats())[0] ?? assert.fail();
+      await daemon.ok("run", "-d", "-m", "64m", "--cpus", "0.5", "--rootfs", "/", "sleep", "1000");
+      const [stats = assert.fail()] = await daemon.client.stats();
+      const { CpuSeconds = 0, MemoryBytes = 0, Pids } = stats;
       assert.deepEqual([CpuSeconds > 0, MemoryBytes > 0, Pids], [true, true, 1]);
+      assert.deepEqual([stats.CpuLimit, stats.MemoryLimitBytes], [0.5, 64 * 1024 ** 2]);
     }));
 
   test("kills a container that exceeds its memory limit, and prevents forking beyond the PID limit", () =>

@@ -1,9 +1,11 @@
 import { z } from "zod";
 import {
+  Capacity,
   ContainerStats,
   InboundTraceProgress,
   InboundTraceRequest,
   NodeBundle,
+  NodeCapacity,
   NodeContainers,
   NodeEngines,
   NodeFindings,
@@ -67,6 +69,22 @@ export const explainRoutes: readonly AnyRoute[] = [
     summary: "Returns statistics for running containers on this host.",
     response: { kind: "list", item: ContainerStats },
     run: ({ explain }) => explain.stats(),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/capacity",
+    operation: "capacity",
+    summary: "Returns this host's memory and disk usage.",
+    response: { kind: "json", status: 200, schema: Capacity },
+    run: ({ host }) => host.capacity(),
+  }),
+  route({
+    method: "GET",
+    path: "/v1/cluster/capacity",
+    operation: "clusterCapacity",
+    summary: "Returns the memory and disk usage of all nodes.",
+    response: { kind: "list", item: NodeCapacity },
+    run: ({ explain }) => explain.clusterCapacity(),
   }),
   route({
     method: "POST",

@@ -53,7 +53,7 @@ export const traceTests: DockerTests = {
       await verdict("node2 node1:8080"),
       /^false: In web, the rule .* in ip filter INPUT drops the probe/,
     );
-    assert.match(await one.ok("stats", "web"), /\nweb +[\d.]+% +[\d.]+\w+ /);
+    assert.match(await one.ok("stats", "web"), /\nweb +[\d.]+% +-- +[\d.]+\w+ /);
     await sh(
       `docker network create -o com.docker.network.bridge.name=own0 own; docker run -d --name apart --network own ${serve}`,
     );
