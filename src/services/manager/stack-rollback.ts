@@ -15,7 +15,7 @@ import { statusOfServices } from "./service-status.ts";
 
 /** Whether deploying a spec would run a job. A rollback leaves such services alone. */
 function runsWhenDeployed(spec: ServiceSpec): boolean {
-  return isJob(spec);
+  return isJob(spec) && spec.Schedule === undefined;
 }
 
 /** Returns a stack's services by name. */

@@ -229,3 +229,10 @@ test("restores policies and pinned images, and prunes only in the last step", as
   ]);
   assert.deepEqual([await imageOf(), clusterPolicies(node.manager.store)], before);
 });
+
+test("restores a scheduled job without running it", async () => {
+  const { world, send, rollBack, images } = await stackWorld();
+  for (const image of ["job:1", "job:2"]) await send({ services: [specOf(image, { Schedule: "@yearly" })] });
+  await rollBack();
+  assert.deepEqual([images(), world.services.tasks()], ["job:1", []]);
+});

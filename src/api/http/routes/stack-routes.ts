@@ -25,6 +25,7 @@ export const stackRoutes: readonly AnyRoute[] = [
     summary: "Returns a stack's services and policies to its previous deploy, without running jobs.",
     body: StackRollback,
     response: { kind: "list", item: StackChange },
+    sensitive: ({ body }) => (body.DryRun ? undefined : {}), // services get their previous secrets
     run: ({ services }, { reference, body, signal }) => services.rollbackStack(reference, body, signal),
   }),
   route({
