@@ -56,6 +56,11 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     run(),
     update({ Replicas: 1 }),
   ],
+  "a one-off of a scheduled job between runs": [
+    accepted,
+    deploy({ Mode: "replicated-job", Schedule: "@yearly" }),
+    run(),
+  ],
   "a one-off of a job that has ended": [
     accepted,
     deploy({ Mode: "replicated-job", Restart: { Condition: "none" } }),

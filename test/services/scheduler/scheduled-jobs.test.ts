@@ -68,6 +68,9 @@ for (const Mode of ["replicated-job", "global-job"] as const)
     await nextHour(world);
     await world.fail(world.running[0] ?? assert.fail());
     await complete(world);
+    const { version } = statusOf(world);
+    await world.put({});
+    assert.equal(statusOf(world).version, version, "deploying a failed job again is not a change");
     await disturb();
     assert.equal(historyOf(world), "09:00 completed, 10:00 failed");
   });
