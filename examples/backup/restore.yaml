@@ -1,0 +1,24 @@
+# Restores a backup into new volumes. It leaves out the app and the schedule, so nothing else writes to the
+# database, the files or the backups.
+services:
+  db:
+    extends: { file: compose.yaml, service: db }
+
+  restore:
+    extends: { file: compose.yaml, service: backup }
+    x-weft-schedule: !reset null
+    command: [restore, "${SNAPSHOT:-latest}"]
+    volumes: ["uploads:/uploads"]
+    depends_on:
+      db: { condition: service_healthy }
+    deploy:
+      mode: replicated-job
+
+volumes:
+  data:
+  uploads:
+
+secrets:
+  db_password: { file: db_password }
+  restic_password: { file: restic_password }
+  s3_credentials: { file: s3_credentials }
