@@ -100,6 +100,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/packaging/workflow.full.test.ts",
     "test/docs/quick-start.full.test.ts",
     "test/docs/guides.full.test.ts",
+    "test/docs/backup.full.test.ts",
     "test/docs/migrate-from-compose.full.test.ts",
     "test/cli/ui/page/appearance.full.test.ts",
   ],

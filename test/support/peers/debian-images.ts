@@ -109,6 +109,21 @@ export const postgresImage = () =>
     },
   );
 
+/** Builds the equivalent of the Dockerfile in examples/backup/backup. */
+export const backupImage = () =>
+  debianImage(
+    ["postgresql-client-15"],
+    [
+      { name: "usr/bin/restic", content: readFileSync(join(condaDir("restic=0.18"), "bin/restic")) },
+      { name: "backup.sh", content: readFileSync(join(repositoryDir(), "examples/backup/backup/backup.sh")) },
+    ],
+    {
+      Env: ["PATH=/usr/lib/postgresql/15/bin:/usr/bin:/bin"],
+      Entrypoint: ["sh", "/backup.sh"],
+      Cmd: ["backup"],
+    },
+  );
+
 export const pythonImage = () => debianImage(["python3", "python3-psycopg2", "python3-redis"], [], {});
 
 /** Builds the equivalent of the Dockerfile in examples/shop/app. */
