@@ -11,7 +11,12 @@ import { after, describe } from "node:test";
 import { parseDocument } from "yaml";
 import { weftProgram } from "../cli/weft-program.ts";
 import { withExample } from "../e2e/cluster/example-stacks.ts";
-import { type ClusterFixture, clusterTests, outsideAddresses } from "../e2e/cluster/test-cluster.ts";
+import {
+  type ClusterFixture,
+  clusterTests,
+  outsideAddresses,
+  type TestNode,
+} from "../e2e/cluster/test-cluster.ts";
 import { until } from "../e2e/until.ts";
 import { repositoryDir } from "../support/fixture-file.ts";
 import { condaDir } from "../support/peers/conda.ts";
@@ -23,7 +28,7 @@ import { parseCommands, patternOf } from "./console-blocks.ts";
 const readGuide = (name: string) => readFileSync(join(repositoryDir(), "docs/guides", name), "utf8");
 const guide = readGuide("backup.md");
 const images = {
-  web: debianImage([], [], { Cmd: ["sleep", "infinity"] }),
+  web: debianImage([], [], { Cmd: ["sleep", "infinity"], StopSignal: "SIGKILL" }),
   db: postgresImage(),
   backup: backupImage(),
 };
@@ -33,6 +38,9 @@ after(() => rmSync(outsideDir, { recursive: true }));
 const [s3Dir, savedDir] = [join(outsideDir, "s3"), join(outsideDir, "saved")];
 const s3Address = `${outsideAddresses.ipv4}:9000`;
 const snapshots = () => readdirSync(join(s3Dir, "backups/snapshots")).sort();
+
+/** A schedule that doesn't fire unexpectedly when the test runs at night. */
+const leapDay = "0 3 29 2 *";
 
 /** A user at a shell in a copy of examples/backup. */
 interface User {
@@ -73,16 +81,15 @@ function withUser(fixture: ClusterFixture, work: (user: User) => Promise<void>):
   });
 }
 
-/** Replaces the example's images, and removes its delays and retries. */
+/** Replaces the example's images, and removes its delays. */
 async function useTestImages(registry: TestRegistry, file: string): Promise<void> {
-  const compose = parseDocument(readFileSync(file, "utf8"));
+  const compose = parseDocument(readFileSync(file, "utf8").replace("0 3 * * *", leapDay));
   const set = (path: string, value: unknown) => compose.setIn(["services", ...path.split(".")], value);
   for (const [service, image] of Object.entries(images))
     set(`${service}.image`, await registry.push(`${service}:1`, image));
   compose.deleteIn(["services", "backup", "build"]);
-  set("backup.deploy.restart_policy.condition", "none");
   set("db.healthcheck.start_interval", "250ms");
-  set("db.deploy.update_config.monitor", "0s");
+  for (const service of ["web", "db"]) set(`${service}.deploy.update_config.monitor`, "0s");
   set("db.deploy.placement.constraints", ["node.hostname==node2"]); // the drill needn't pull the image again
   writeFileSync(file, compose.toString());
 }
@@ -103,13 +110,18 @@ async function write(user: User): Promise<void> {
   const rows = "insert into notes select gen_random_uuid() from generate_series(1, 1000)";
   await sql(user, `create table if not exists notes (id uuid primary key); ${rows}`);
   const file = `/uploads/${randomBytes(4).toString("hex")}`;
-  await user.sh(`weft service exec app_web sh -c 'head -c 1M /dev/urandom > ${file} && chown 33:33 ${file}'`);
+  await user.sh(
+    `weft service exec app_web sh -c 'head -c 1M /dev/urandom > ${file} && chown -R 33 /uploads'`,
+  );
 }
 
 /** Returns a checksum of all rows, and the checksum and owner of each file. */
 async function contents(user: User): Promise<string> {
   const rows = await sql(user, "select count(*), md5(string_agg(id::text, '' order by id)) from notes");
-  return rows + (await user.sh("weft service exec app_web sh -c 'md5sum /uploads/*; stat -c %u /uploads/*'"));
+  return (
+    rows +
+    (await user.sh("weft service exec app_web sh -c 'md5sum /uploads/*; stat -c %u /uploads /uploads/*'"))
+  );
 }
 
 async function setUp(user: User): Promise<void> {
@@ -128,7 +140,7 @@ async function setUp(user: User): Promise<void> {
 }
 
 /** Lets the schedule fire until retention has removed a snapshot, which shows that it compares the runs. */
-async function runOnSchedule({ sh }: User): Promise<void> {
+async function runOnSchedule({ sh }: User, manager: TestNode): Promise<void> {
   const seen = new Set<string>();
   await sh("weft service update --schedule '* * * * * *' app_backup");
   await until("retention removes a snapshot", () => {
@@ -136,11 +148,11 @@ async function runOnSchedule({ sh }: User): Promise<void> {
     for (const id of current) seen.add(id);
     return seen.size > current.length;
   });
-  await sh("weft service update --schedule @yearly app_backup");
-  await until(
-    "the last run has ended",
-    async () => !/running|starting/i.test(await sh("weft service ps app_backup")),
-  );
+  await sh(`weft service update --schedule '${leapDay}' app_backup`);
+  await until("the last run has ended", async () => {
+    const { ScheduleStatus } = await manager.client.service("app_backup");
+    return ScheduleStatus?.Active === undefined;
+  });
 }
 
 /** Breaks the data in several ways, and checks that no run adds or removes a snapshot. */
@@ -153,11 +165,13 @@ async function failsWithoutDamage(user: User, backedUp: string): Promise<void> {
   const file = await sql(user, "create table torn (n int); checkpoint; select pg_relation_filepath('torn')");
   await sh(`weft service exec app_db rm /var/lib/postgresql/data/${file.trim()}`);
   await backupFails(/Dumping the contents of table "torn" failed/);
-  assert.match(await sh("weft status || true"), /app_backup/);
+  assert.match(await sh("weft status || true"), /app_backup.*failed/);
   await sql(user, "drop table torn");
 
-  await sh("weft service exec app_web rm /uploads/.backup-marker");
+  await sh("weft service scale app_web=0");
+  await sh(await completed("weft volume rm --release --node UPLOADS_NODE app_uploads", sh));
   await backupFails(/backup-marker is missing/);
+  await user.follow("Restore only the files");
 
   await assert.rejects(user.follow("Restore only the database"), /already has tables/);
   await sql(user, "drop table notes; drop schema backup_marker");
@@ -166,7 +180,7 @@ async function failsWithoutDamage(user: User, backedUp: string): Promise<void> {
   assert.equal(await contents(user), backedUp);
 
   await sh("weft service scale app_db=0");
-  await backupFails(/psql: error/);
+  await backupFails(/connection to server .* failed/);
   assert.deepEqual(snapshots(), before);
 }
 
@@ -179,7 +193,7 @@ describe("the original cluster", () => {
       await user.follow("Run a restore drill");
       await write(user);
       backedUp = await contents(user);
-      await runOnSchedule(user);
+      await runOnSchedule(user, fixture.nodes[0]);
       await failsWithoutDamage(user, backedUp);
     }),
   );
