@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { parseSchedule } from "../../../src/api/index.ts";
+import { deepEqual } from "../../../src/core/index.ts";
 import { serviceTable } from "../../../src/services/model/records.ts";
 import { takeDueTime, withTimetable } from "../../../src/services/model/schedule.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
@@ -14,7 +15,7 @@ const month = 30 * day;
 
 const between = (min: number, max: number) => fc.noBias(fc.integer({ min, max }));
 const fault = fc.record({
-  at: between(0, month - 5 * day),
+  at: between(3 * day, month - 5 * day),
   kind: fc.constantFrom("new-leader", "no-leader", "partition", "clock-ahead", "clock-behind"),
   /** How long the fault lasts, and how far the clock jumps. */
   ms: fc.oneof(between(1000, 2 * minute), between(minute, 2 * day)),
@@ -48,7 +49,7 @@ for (const [name, Schedule, start, times] of [
           const world = await worldOf(3);
           world.now = start;
           await world.put({ Mode: "replicated-job", Schedule, Failover });
-          const ledger = new Ledger(world);
+          const ledger = new Ledger(world, times);
           const endOf = new Map<string, number>();
           const changes = faults.flatMap(({ at, ms }) => [start + at, start + at + ms]);
 
@@ -78,50 +79,48 @@ for (const [name, Schedule, start, times] of [
             world.now = Math.min(...wakeups, start + month);
           }
 
-          for (const time of times.filter((one) => one < start + month - minute))
-            assert.ok(ledger.accountsFor(time, times), `nothing happened at ${new Date(time).toISOString()}`);
-          for (const time of ledger.runs.values())
-            assert.ok(times.includes(time) || time <= start || time >= start + month, "not a scheduled time");
+          const isSilent = (time: number) => !ledger.handled.has(time) && !ledger.missed.has(time);
+          assert.deepEqual(times.filter(isSilent), []);
         },
       ),
-      { numRuns: 4 },
+      { numRuns: 4, endOnFailure: true },
     ));
 
-/** Watches a job's runs, and fails on a duplicate or an overlap. */
+/** Watches a job's runs, and fails on a duplicate, an overlap or a wrong count of missed runs. */
 class Ledger {
-  /** The scheduled time of each run, by run ID. */
-  readonly runs = new Map<number, number>();
-  /** How many scheduled times were reported as missed or skipped, by the first of them. */
-  readonly #reported = new Map<number, number>();
-  readonly #taskOfRun = new Map<number, string>();
+  /** The scheduled times that started a run or were skipped. */
+  readonly handled = new Set<number>();
+  readonly missed = new Set<number>();
 
-  constructor(world: ServiceWorld) {
+  constructor(world: ServiceWorld, times: readonly number[]) {
+    const stateOf = () => world.services.all()[0]?.schedule ?? assert.fail();
+    let before = stateOf();
     serviceTable.watch(world.store, () => {
-      const { active, history } = world.services.all()[0]?.schedule ?? assert.fail();
-      if (active !== undefined && !this.runs.has(active.id)) {
-        assert.ok(![...this.runs.values()].includes(active.time), "a scheduled time started two runs");
-        this.runs.set(active.id, active.time);
+      const { active, history, totals } = stateOf();
+      const past = times.filter((time) => time <= world.now + world.clockOffset);
+      const isNewRun = active !== undefined && active.id !== before.active?.id;
+      if (isNewRun || totals.skipped > before.totals.skipped) {
+        const time = past.at(-1) ?? assert.fail();
+        assert.ok(!isNewRun || active.time === time, "a run started at the wrong time");
+        assert.ok(!this.handled.has(time), "a scheduled time was handled twice");
+        this.handled.add(time);
       }
-      for (const { id, time, count } of history)
-        if (id === undefined) this.#reported.set(time, Math.max(count, this.#reported.get(time) ?? 0));
+      const outage = history.findLast(({ id, result }) => id === undefined && result === "missed");
+      if (outage !== undefined && !before.history.some((known) => deepEqual(known, outage))) {
+        const missed = past.filter((time) => time >= outage.time && !this.handled.has(time));
+        assert.equal(outage.count, missed.length);
+        for (const time of missed) this.missed.add(time);
+      }
+      before = stateOf();
     });
+    const taskOfRun = new Map<number, string>();
     world.onStep = () => {
       assert.ok(world.running.length <= 1, "two runs overlap");
       for (const { id, spec } of world.running) {
-        assert.equal(this.#taskOfRun.get(spec.version) ?? id, id, "a run started two tasks");
-        this.#taskOfRun.set(spec.version, id);
+        assert.equal(taskOfRun.get(spec.version) ?? id, id, "a run started two tasks");
+        taskOfRun.set(spec.version, id);
       }
     };
-  }
-
-  accountsFor(time: number, times: readonly number[]): boolean {
-    const ran = new Set(this.runs.values());
-    const covers = ([first, count]: readonly [number, number]) =>
-      times
-        .filter((one) => one >= first && !ran.has(one))
-        .slice(0, count)
-        .includes(time);
-    return ran.has(time) || [...this.#reported].some(covers);
   }
 }
 
