@@ -91,7 +91,7 @@ async function printLastLogLines({ client, environment }: CliContext, task: stri
   const lines: string[] = [];
   try {
     for await (const { Text } of client.serviceLogs(task, { tail: logLines }))
-      if (lines.push(`  ${printable(Text)}\n`) >= logLines) break;
+      if (lines.push(`  ${printable(Text, "\t")}\n`) >= logLines) break;
   } catch {
     // The task may be gone already, and the failure matters more than its logs.
   }
