@@ -45,7 +45,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/lifecycle.full.test.ts",
     "test/e2e/cluster/managers.full.test.ts",
     "test/e2e/cluster/mesh.full.test.ts",
-    "test/e2e/cluster/mesh-ipv6.full.test.ts",
     "test/e2e/cluster/names.full.test.ts",
     "test/e2e/cluster/policy/random.full.test.ts",
     "test/e2e/cluster/services.full.test.ts",

@@ -111,7 +111,7 @@ export function runShopScenario(fixture: ClusterFixture): Promise<void> {
       assert.equal(await starts(2), 6);
       assert.equal((await deploy("second-password")).match(/ updated/g)?.length, 3);
       assert.equal(await starts(2), 9); // the volume kept its rows
-      for (const service of ["shop_db", "shop_app"]) await weft(["service", "rollback", "-q", service]);
+      await weft(["stack", "rollback", "-q", "shop"]);
       assert.equal(await starts(2), 12);
       await weft(["node", "update", "--availability", "drain", three.name]);
       for (const service of ["shop_proxy", "shop_app", "shop_cache"])
