@@ -84,9 +84,9 @@ function hasFailed(
   return statusOfServices(reader, index, deployed, clock.now(), () => false).some((service) => {
     const { spec, update, problems } = service;
     const version = versions[spec.Name] ?? 0;
-    // Jobs and new services have no rolling update to report a failure.
+    // Only lasting evidence counts. A service that is down now may have worked for months after the deploy.
     if (update === undefined)
-      return problems.length > 0 && (isJob(spec) ? runsWhenDeployed(spec) : version === 1);
+      return runsWhenDeployed(spec) && service.version === version && problems.length > 0;
     return update.failure?.version === version || (update.since <= version && isUnfinished(service));
   });
 }

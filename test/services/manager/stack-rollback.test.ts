@@ -99,7 +99,6 @@ for (const [failure, services, step] of [
   ["paused", [specOf("web:bad", { Update: { FailureAction: "pause" } })]],
   ["rolled back automatically", [specOf("web:bad", { Update: { FailureAction: "rollback" } })]],
   ["has a failed job", [specOf("web:1"), specOf("job:bad")]],
-  ["added a failing service", [specOf("web:1"), specOf("new:bad")]],
 ] as const)
   test(`skips a deploy that ${failure}, even if it was retried`, async () => {
     const { send, deploy, rollBack, images } = await stackWorld();
@@ -116,6 +115,20 @@ for (const [failure, services, step] of [
     await rollBack();
     assert.equal(images(), "db:4 web:4");
   });
+
+test("a deploy that succeeded stays the target if its services fail later", async () => {
+  const { world, deploy, rollBack, images } = await stackWorld();
+  for (const stack of ["web:1", "new:1 web:2"]) await deploy(stack);
+  const { fault } = world;
+  world.fault = () => "crashed";
+  world.faultState = "failed";
+  for (const task of world.running) await world.fail(task);
+  await world.run(20_000);
+  world.fault = fault;
+  await deploy("new:2 web:3");
+  await rollBack();
+  assert.equal(images(), "new:1 web:2");
+});
 
 test("a service that stays broken doesn't make later deploys count as failed", async () => {
   const { deploy, rollBack, images } = await stackWorld();
