@@ -138,6 +138,11 @@ export function putStack(
   const services = selected.flatMap((spec) =>
     apply("service", spec.Name, () => {
       const previous = deployedAs(spec.Name);
+      if (previous?.schedule !== undefined && spec.Schedule === undefined && !stack.isRollback)
+        throw new WeftError(
+          "INVALID_REQUEST",
+          `without its schedule, job ${spec.Name} would start right away. To pause it, keep the schedule and set deploy.replicas to 0. To run it as a service, first remove it with weft service rm ${spec.Name}`,
+        );
       const desired = withStackLabels(stack.name, withoutNetworks(spec, missing), previous);
       const report = (problem: WeftError) => problems.add("service", spec.Name, problem);
       const service = putService(transaction, { ...deps, report }, desired, previous);

@@ -249,3 +249,12 @@ test("restores a scheduled job without running it", async () => {
   await rollBack();
   assert.deepEqual([images(), world.services.tasks()], ["job:1", []]);
 });
+
+test("only a rollback can remove a schedule, since that starts the service", async () => {
+  const { send, deploy, rollBack, world } = await stackWorld();
+  await deploy("web:1");
+  await send({ services: [specOf("web:2", { Mode: "replicated-job", Schedule: "@yearly" })] });
+  await assert.rejects(deploy("web:2"), /would start right away/);
+  await rollBack();
+  assert.equal(world.running.length, 1);
+});
