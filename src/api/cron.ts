@@ -20,6 +20,7 @@ export function parseSchedule(text: string): Timetable {
   const options = {
     mode: "5-or-6-parts",
     fixedTimeRule: "no-wildcard",
+    sloppyRanges: true, // such as 0/15, which Kubernetes accepts too
     ...(timezone === undefined ? { utcOffset: 0 } : { timezone }),
   } as const;
   // Croner would read text with a colon as a single date.

@@ -7,6 +7,7 @@ process.env.TZ = "Asia/Tokyo"; // the host's time zone must not matter
 for (const [schedule, from, expected] of [
   ["30 3 * * *", "2027-01-05T03:30Z", "01-06T03:30:00 01-07T03:30:00"],
   ["*/20 * * * * *", "2027-01-05T00:00:01Z", "01-05T00:00:20 01-05T00:00:40"],
+  ["5/15 * * * *", "2027-01-05T00:00Z", "01-05T00:05:00 01-05T00:20:00"],
   [" @weekly ", "2027-01-05T00:00Z", "01-10T00:00:00 01-17T00:00:00"],
   ["0 0 13 * fri", "2027-01-09T00:00Z", "01-13T00:00:00 01-15T00:00:00"],
   // 02:30 doesn't exist on March 28, and occurs twice on October 31.

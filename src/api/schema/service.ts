@@ -228,6 +228,7 @@ export type PastRun = z.infer<typeof PastRun>;
 const ScheduleStatus = z
   .strictObject({
     Next: Time.optional().meta({ description: "Unset while the job is scaled to 0." }),
+    Obstacle: z.string().optional().meta({ description: "Why no node could take the next run." }),
     IsClockBehind: z.literal(true).optional().meta({
       description: "Set if the clock went back, so that the times before Next have already had their runs.",
     }),

@@ -17,6 +17,11 @@ const finding = defineFindings({
     a.message,
     `see \`weft service ps ${a.service}\`. If the run is stuck, replace it with \`weft service restart ${a.service}\``,
   ],
+  "service/cannot-run": (a: { obstacle: string }) => [
+    "warning",
+    `the job will miss its next run, because ${a.obstacle}`,
+    "compare the job's constraints with `weft node ls`, or activate the node with `weft node activate`",
+  ],
   "service/clock-behind": (a: { service: string; next: string }) => [
     "warning",
     `the clock is behind the job's last run, so the job won't run again until ${a.next}`,
@@ -30,12 +35,14 @@ export function unresolvedRun({ Next, History: [last] }: ScheduleStatus) {
   return { ...last, Result: last.Result };
 }
 
-/** Builds doctor findings for a job that has failed, missed a run or overrun its next one. */
+/** Builds doctor findings for a job that has failed, missed a run or overrun its next one, or that can't run. */
 export function scheduleFindings(service: string, status: ScheduleStatus): readonly Finding[] {
   const run = unresolvedRun(status);
+  const obstacle = status.Obstacle;
   const next = status.IsClockBehind && status.Next;
   return [
     ...(run ? [finding(`service/run-${run.Result}`, service, { service, message: runText(run) })] : []),
+    ...(obstacle ? [finding("service/cannot-run", service, { obstacle })] : []),
     ...(next ? [finding("service/clock-behind", service, { service, next: runTimeText(next) })] : []),
   ];
 }

@@ -38,6 +38,10 @@ export class DrainProgress {
             ...(this.#leaving(service, tasks) ?? this.#arriving(service, tasks, now)),
           });
       }
+    // Nothing is down, so this doesn't fail the drain.
+    for (const { spec, runs } of this.#services.status([...services.values()].filter((one) => one.schedule)))
+      if (runs?.Obstacle !== undefined)
+        Replicas.push({ Replica: spec.Name, State: "stopped", Message: `misses its runs: ${runs.Obstacle}` });
     Replicas.sort((a, b) => a.Replica.localeCompare(b.Replica, "en", { numeric: true }));
     return { Replicas, Done: Replicas.every(({ State }) => State !== "moving") };
   }

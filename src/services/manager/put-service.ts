@@ -160,9 +160,15 @@ export function rollbackService(
   return rolledBack;
 }
 
-/** Returns the record that replaces all of a service's tasks. The spec and the rollback target stay the same. */
+/**
+ * Returns the record that replaces all of a service's tasks. The spec and the rollback target stay the same. Throws
+ * INVALID_REQUEST for a paused scheduled job.
+ */
 export function restarted(service: ServiceRecord, now: number): ServiceRecord {
   if (service.schedule !== undefined) {
+    const { Name, Replicas } = service.spec;
+    if (Replicas === 0)
+      throw new WeftError("INVALID_REQUEST", `job ${Name} is paused. Run weft service scale ${Name}=1 first`);
     const schedule = endRun(service.schedule, { result: "failed", message: "replaced by a restart" });
     return withNewRun(service, schedule, now);
   }

@@ -84,9 +84,7 @@ export function statusOfServices(
   const closedPorts = closedPortsOn(reader, notDown);
   const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
   const nodes = { all, notDown, ready, closedPorts };
-  return services.map((service) =>
-    statusOfService(service, virtualTable.list(reader, service.id), index, nodes, now, isUnknown),
-  );
+  return services.map((service) => statusOfService(reader, service, index, nodes, now, isUnknown));
 }
 
 /** Collects nodes' port errors. A missing bind address is an error only if no node has the address. */
@@ -116,14 +114,16 @@ function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): Nodes
 }
 
 function statusOfService(
+  reader: StoreReader,
   service: ServiceRecord,
-  virtuals: readonly VirtualService[],
   index: TaskIndex,
   nodes: NodesView,
   now: number,
   isUnknown: (task: TaskRecord) => boolean,
 ): ServiceStatus {
   const { spec } = service;
+  const virtuals = virtualTable.list(reader, service.id);
+  const runs = scheduleStatus(reader, service, now);
   const {
     running,
     served,
@@ -175,6 +175,7 @@ function statusOfService(
       ...new Set(running.flatMap(({ status }) => status.warnings ?? [])),
       ...proxyPortWarnings(service, running),
       ...(keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : []),
+      ...(runs?.Obstacle ? [`job ${spec.Name} will miss its next run, because ${runs.Obstacle}`] : []),
     ],
     crowding:
       isIdle && service.update?.state !== "paused" ? crowdingOf(service, running, index, nodes) : undefined,
@@ -184,6 +185,7 @@ function statusOfService(
         : problems,
     closedPorts: [...new Map(ports).values(), ...unreachableTasks(spec.Name, running)],
     ...(isJob(spec) && statusOfJob(service, index, now)),
+    ...(runs && { runs }),
   };
 }
 
@@ -195,9 +197,10 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, now: number) {
     progress.flatMap((slot) => (slot.state === state && "task" in slot ? slot.task : []));
   const [active, failed, completed] = [tasksIn("active"), tasksIn("failed"), tasksIn("completed").length];
   const common = { desired: progress.length, completed, isStable: true, crowding: undefined };
-  // A deploy doesn't run a scheduled job, so it neither waits for a run nor fails because of one.
-  const runs = scheduleStatus(service, now);
-  if (runs !== undefined) return { ...common, runs, isSettled: true, failedTask: undefined, problems: [] };
+  const isStopping = index.tasksOf(service.id).some((task) => isReleased(task) && !hasEnded(task));
+  // A deploy doesn't run a scheduled job, so it neither waits for a run nor fails because of one. Pausing it does wait.
+  if (service.schedule !== undefined)
+    return { ...common, isSettled: spec.Replicas > 0 || !isStopping, failedTask: undefined, problems: [] };
 
   // As long as other tasks make progress, a blocked task may just be waiting for their capacity.
   const hasJustEnded = (task: TaskRecord) =>
@@ -211,7 +214,6 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, now: number) {
   ];
   if (isGlobal(spec) && progress.length === 0)
     problems.push(`job ${spec.Name} has no tasks: no ready node satisfies the placement constraints`);
-  const isStopping = index.tasksOf(service.id).some((task) => isReleased(task) && !hasEnded(task));
   return {
     ...common,
     isSettled: completed === progress.length && problems.length === 0 && !isStopping,

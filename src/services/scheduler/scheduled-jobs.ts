@@ -73,16 +73,14 @@ export function withNewRun(service: ServiceRecord, schedule: ScheduleState, time
   return { ...service, taskVersion: id, schedule: { ...schedule, active: { id, time } } };
 }
 
-/** Throws INVALID_REQUEST or JOB_RUNNING unless a service is a scheduled job that can run now. */
+/** Throws INVALID_REQUEST or JOB_RUNNING unless a service is a scheduled job that is idle. */
 export function checkTrigger(service: ServiceRecord, index: TaskIndex): void {
-  const { Name, Schedule, Replicas } = service.spec;
+  const { Name, Schedule } = service.spec;
   if (Schedule === undefined)
     throw new WeftError(
       "INVALID_REQUEST",
       `service ${Name} has no schedule. To restart it or run a job again, use weft service restart ${Name}`,
     );
-  if (Replicas === 0)
-    throw new WeftError("INVALID_REQUEST", `job ${Name} is paused. Run weft service scale ${Name}=1 first`);
   if (isRunning(service, index, index.tasksOf(service.id)))
     throw new WeftError(
       "JOB_RUNNING",

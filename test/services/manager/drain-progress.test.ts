@@ -85,6 +85,18 @@ test("waits for a running job", async () => {
   assert.deepEqual(await follow(world, drain), ["web.1 stopped needs no replacement"]);
 });
 
+test("lists a scheduled job that can't run anywhere else", async () => {
+  const world = await drained(
+    specWith("web", [volume()], { Mode: "replicated-job", Schedule: "* * * * * *" }),
+  );
+  await world.services.report(nodeAt(world, 1).id, {
+    Tasks: world.running.map(({ id }) => ({ Task: id, State: "complete", Message: "" })),
+  });
+  assert.deepEqual(await follow(world), [
+    "web stopped misses its runs: it needs node host1, which is set to drain",
+  ]);
+});
+
 test("waits for the tasks of a removed service", async () => {
   const world = await drained(web());
   await world.services.remove("web");

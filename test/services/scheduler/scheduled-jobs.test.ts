@@ -147,6 +147,12 @@ test("a run that no node can take is missed, and doesn't start later", async () 
   assert.equal(placementOf(world), "web.1@2", "the node was back in time");
 });
 
+test("warns ahead of time if no node could take a run", async () => {
+  const world = await hourlyJob({ Constraints: ["node.hostname==typo"] });
+  assert.match(findingsOf(world), /^warning: the job will miss its next run, because no node satisfies/);
+  assert.match(statusOf(world).warnings.join(), /will miss its next run/);
+});
+
 test("a run on a node that is down fails, and the next one starts elsewhere", async () => {
   const world = await hourlyJob();
   await nextHour(world);
@@ -226,10 +232,12 @@ test("scaling to 0 pauses a job", async () => {
   const world = await hourlyJob();
   await nextHour(world);
   await world.put({ Replicas: 0 });
+  assert.equal(statusOf(world).isSettled, false, "the run has yet to stop");
   await world.run(3000);
   await nextHour(world);
   await nextHour(world, 2 * minute);
   await assert.rejects(world.services.trigger("web"), /is paused/);
+  await assert.rejects(world.services.restart("web"), /is paused/);
   assert.deepEqual([runsOf(world).Next, findingsOf(world)], [undefined, ""]);
   await world.put({ Replicas: 1 });
   await world.run(3000);
