@@ -20,8 +20,8 @@ services:
     x-weft-schedule: "0 3 * * *" # every day at 03:00 UTC
     environment:
       PGHOST: db
-      PGUSER: postgres
-      PGDATABASE: postgres
+      PGUSER: postgres # POSTGRES_USER, if the database sets it
+      PGDATABASE: postgres # POSTGRES_DB, or else POSTGRES_USER
       RESTIC_REPOSITORY: ${RESTIC_REPOSITORY:?set it in .env}
       RESTIC_PASSWORD_FILE: /run/secrets/restic_password
       RESTIC_HOST: app # restic applies retention per hostname, and every run has a new one

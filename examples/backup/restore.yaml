@@ -3,6 +3,7 @@
 services:
   db:
     extends: { file: compose.yaml, service: db }
+    ports: !reset []
 
   restore:
     extends: { file: compose.yaml, service: backup }

@@ -174,7 +174,9 @@ async function failsWithoutDamage(user: User, backedUp: string): Promise<void> {
   await user.follow("Restore only the files");
 
   await assert.rejects(user.follow("Restore only the database"), /already has tables/);
-  await sql(user, "drop table notes; drop schema backup_marker");
+  await sql(user, "drop table notes");
+  await backupFails(/postgres has no tables/);
+  await sql(user, "drop schema backup_marker");
   await backupFails(/database has no backup_marker/);
   await user.follow("Restore only the database");
   assert.equal(await contents(user), backedUp);

@@ -13,9 +13,15 @@ fail() {
   exit 1
 }
 
+count_tables() {
+  psql -Atc 'select count(*) from pg_stat_user_tables'
+}
+
 backup() {
   markers=$(psql -Atc "select count(*) from pg_namespace where nspname = 'backup_marker'")
   [ "$markers" = 1 ] || fail "The database has no backup_marker schema. If its data was lost, restore it."
+  tables=$(count_tables)
+  [ "$tables" != 0 ] || fail "Database $PGDATABASE has no tables. Set PGDATABASE to your app's database."
   [ -e /uploads/.backup-marker ] || fail "/uploads/.backup-marker is missing. If the files were lost, restore them."
 
   # Don't pipe the dump into restic, which would save whatever it had received when pg_dump failed.
@@ -27,7 +33,7 @@ backup() {
 
 # Takes a snapshot ID, followed by options for `restic restore`.
 restore() {
-  tables=$(psql -Atc 'select count(*) from pg_stat_user_tables')
+  tables=$(count_tables)
   [ "$tables" = 0 ] || fail "The database already has tables. Restore into an empty one."
 
   # A server that died during a backup may have left the repository locked.
