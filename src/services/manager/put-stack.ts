@@ -1,4 +1,11 @@
-import type { AuthConfig, SecretCreate, ServiceSpec, StackChange, StackSpec } from "../../api/index.ts";
+import {
+  type AuthConfig,
+  isGlobal,
+  type SecretCreate,
+  type ServiceSpec,
+  type StackChange,
+  type StackSpec,
+} from "../../api/index.ts";
 import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
 import { compact, deepEqual, lengthOf, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
@@ -138,11 +145,7 @@ export function putStack(
   const services = selected.flatMap((spec) =>
     apply("service", spec.Name, () => {
       const previous = deployedAs(spec.Name);
-      if (previous?.schedule !== undefined && spec.Schedule === undefined && !stack.isRollback)
-        throw new WeftError(
-          "INVALID_REQUEST",
-          `without its schedule, job ${spec.Name} would start right away. To pause it, keep the schedule and set deploy.replicas to 0. To run it as a service, first remove it with weft service rm ${spec.Name}`,
-        );
+      if (!stack.isRollback) checkKeepsSchedule(spec, previous);
       const desired = withStackLabels(stack.name, withoutNetworks(spec, missing), previous);
       const report = (problem: WeftError) => problems.add("service", spec.Name, problem);
       const service = putService(transaction, { ...deps, report }, desired, previous);
@@ -168,6 +171,16 @@ export function putStack(
     ...policies.filter(({ Action }) => isLastStep || Action !== "removed"),
     ...services.map((change) => withDetails(transaction, deps, change, deployedAs(change.Name))),
   ];
+}
+
+/** Throws INVALID_REQUEST if a job loses its schedule. The user probably meant to turn it off, not to start it. */
+function checkKeepsSchedule(spec: ServiceSpec, previous: ServiceRecord | undefined): void {
+  if (previous?.schedule === undefined || spec.Schedule !== undefined) return;
+  const pause = isGlobal(spec) ? "" : " To pause it, keep the schedule and set deploy.replicas to 0.";
+  throw new WeftError(
+    "INVALID_REQUEST",
+    `without its schedule, job ${spec.Name} would start right away.${pause} To run it as a service, first remove it with weft service rm ${spec.Name}`,
+  );
 }
 
 /** Leaves out networks that could not be created, so that the rest of the service can still be checked. */

@@ -1,6 +1,6 @@
 // Each deploy records what it replaced, and a rollback is a deploy that puts that back. A deploy that follows an
 // unfinished or failed one adds to its record, so the steps of one deploy are undone together, and the target is
-// always the last good deploy. A rollback keeps the record, so repeating it retries it.
+// the last deploy whose updates and jobs succeeded. A rollback keeps the record, so repeating it retries it.
 
 import { isJob, type ServiceSpec, type StackChange, type StackRollback, StackSpec } from "../../api/index.ts";
 import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
