@@ -22,6 +22,7 @@ import { type ControlPlaneFigures, controlPlane } from "./control-plane.ts";
 import { daemonFigures, daemonPart } from "./daemon/daemon.ts";
 import { daemonTable } from "./daemon/figures.ts";
 import { dockerNetworks, dockerNetworksPart } from "./docker-networks.ts";
+import { idleCost, idlePart } from "./idle.ts";
 import { images, imagesPart } from "./images.ts";
 import { largeCluster, largeClusterParts } from "./large-cluster/large-cluster.ts";
 import { placement, placementPart } from "./large-cluster/placement.ts";
@@ -64,6 +65,7 @@ const allParts = [
   placementPart,
   taskRacePart,
   idleTrafficPart,
+  idlePart,
   ...Object.values(largeClusterParts),
   tracePart,
   attemptsPart,
@@ -154,6 +156,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(managersPart) && (await severalManagers())),
   ...(parts.has(placementPart) && (await placement())),
   ...(parts.has(idleTrafficPart) && (await idleTraffic())),
+  ...(parts.has(idlePart) && (await idleCost())),
   ...(parts.has(taskRacePart) && (await taskRace(rounds))),
   ...(parts.has(largeClusterParts[1]) && (await largeCluster(1))),
   ...(parts.has(largeClusterParts[3]) && (await largeCluster(3))),

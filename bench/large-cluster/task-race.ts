@@ -27,7 +27,7 @@ const service = (endpointMode: string) =>
   );
 
 /** A cluster that accepts Docker CLI arguments. */
-interface Orchestrator {
+export interface Orchestrator {
   readonly name: string;
   /** Defaults to `dnsrr`, because Docker's VIPs require IPVS. */
   readonly endpointMode?: "vip";
@@ -36,6 +36,8 @@ interface Orchestrator {
   containers(): Promise<number>;
   /** Returns the contents of each node's /proc/net/dev. */
   linkCounters(): Promise<readonly string[]>;
+  /** The host PID of each node's init process, starting with the manager. */
+  readonly initPids: readonly number[];
 }
 
 /** Returns the seconds until `service ls` shows all replicas running, then removes the service. */
@@ -66,6 +68,7 @@ async function weftIn(lab: TestLab, dir: string): Promise<Orchestrator> {
   }
   return {
     name: "weft",
+    initPids: nodes.map(({ pid }) => pid),
     linkCounters: () => Promise.all(nodes.map((node) => node.exec("cat", "/proc/net/dev"))),
     run: async (args) => (await nodes[0]?.ok(...args)) ?? "",
     containers: async () =>
@@ -85,6 +88,7 @@ async function swarmOf(
   await formSwarm(manager, workers, 1);
   return {
     name: `Docker ${await manager.engine.version()}`,
+    initPids: all.map(({ initPid }) => initPid),
     run: (args) => docker(manager, args),
     linkCounters: async () => hosts.map((host) => host.exec("cat", "/proc/net/dev")),
     containers: async () =>
@@ -132,7 +136,7 @@ export function idleTraffic(): Promise<ClusterScaleFigures> {
 }
 
 /** Runs `measure` with a weft cluster and a swarm, each with an overlay network. */
-function withClusters(
+export function withClusters(
   measure: (weft: Orchestrator, swarm: Orchestrator) => Promise<ClusterScaleFigures>,
 ): Promise<ClusterScaleFigures> {
   return withNetns(["wires", "one", "two", "three"], async ({ wires, ...hosts }) => {

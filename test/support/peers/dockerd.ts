@@ -113,6 +113,13 @@ export class Dockerd {
     return join(this.#dir, "docker.sock");
   }
 
+  /** The host PID of the process that all of the daemon's processes descend from. */
+  get initPid(): number {
+    const init = this.#init();
+    if (init === undefined) throw new Error("dockerd has exited");
+    return init;
+  }
+
   /** Imports the image that test containers use. */
   async importBusybox(): Promise<void> {
     const dir = join(this.#dir, "image");
@@ -124,8 +131,7 @@ export class Dockerd {
   /** Returns the host PID of a running container. */
   async pidOf(container: Container): Promise<number> {
     const { State } = await this.engine.inspect(container);
-    const init = this.#init();
-    if (init === undefined) throw new Error("dockerd has exited");
+    const init = this.initPid;
     if (!State.Running) throw new Error(`${container.name} is not running`);
     const mountNs = readlinkSync(`/proc/${init}/root/proc/${State.Pid}/ns/mnt`);
     const pid = readdirSync("/proc").find((name) => isContainerProcess(name, State.Pid, mountNs));
@@ -140,9 +146,7 @@ export class Dockerd {
 
   /** Paths to the network namespaces of all containers and overlay networks. */
   namespaces(): readonly string[] {
-    const init = this.#init();
-    if (init === undefined) throw new Error("dockerd has exited");
-    const dir = join(`/proc/${init}/root`, this.#dir, "exec/netns");
+    const dir = join(`/proc/${this.initPid}/root`, this.#dir, "exec/netns");
     return readdirSync(dir).map((name) => join(dir, name));
   }
 
