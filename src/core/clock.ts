@@ -25,6 +25,22 @@ async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   }
 }
 
+const gridMs = 500;
+
+/**
+ * Returns a clock for periodic jobs that lets them share wakeups, as the kernel's round_jiffies() does. A sleep
+ * for a multiple of half a second ends at the nearest such point in time. Other sleeps are exact.
+ */
+export function coalescing(clock: Clock): Pick<Clock, "sleep"> {
+  return {
+    sleep(ms, signal) {
+      const now = clock.monotonic();
+      const isPeriod = ms > 0 && ms % gridMs === 0;
+      return clock.sleep(isPeriod ? Math.round((now + ms) / gridMs) * gridMs - now : ms, signal);
+    },
+  };
+}
+
 /** Polls until `condition` is true. Returns false on timeout, and rejects if `signal` is aborted. */
 export async function waitUntil(
   clock: Clock,

@@ -1,4 +1,4 @@
-import { setMaxListeners } from "node:events";
+import { once, setMaxListeners } from "node:events";
 import type { Clock, Random } from "./clock.ts";
 import { messageOf } from "./errors.ts";
 
@@ -133,6 +133,14 @@ export class Job {
     }
   }
 
+  /**
+   * Runs `work` now, and then only after {@link wake} or {@link runAgainIn}, so that an idle job needs no timer.
+   * Failures are retried with `backoff`.
+   */
+  async whenWoken(backoff: JobSchedule, work: () => unknown): Promise<void> {
+    while (!this.group.signal.aborted) await this.#sleep((await this.#run(work)) ? undefined : backoff);
+  }
+
   /** Triggers the next run immediately. Calls made during a run are coalesced into one more run. */
   wake(): void {
     this.#wake.abort("woken"); // the default reason is an error, whose stack trace is costly
@@ -173,14 +181,14 @@ export class Job {
     return this.attempt(work);
   }
 
-  async #sleep(schedule: JobSchedule): Promise<void> {
+  async #sleep(schedule: JobSchedule | undefined): Promise<void> {
     const { deps, signal } = this.group;
     if (signal.aborted || this.#wake.signal.aborted) return;
     const wake = () => this.wake();
     signal.addEventListener("abort", wake);
-    await deps.clock
-      .sleep(Math.min(this.#delayMs(schedule), this.#dueInMs), this.#wake.signal)
-      .catch(() => {}); // woken
+    const ms = schedule ? Math.min(this.#delayMs(schedule), this.#dueInMs) : this.#dueInMs;
+    if (ms === Number.POSITIVE_INFINITY) await once(this.#wake.signal, "abort");
+    else await deps.clock.sleep(ms, this.#wake.signal).catch(() => {}); // woken
     signal.removeEventListener("abort", wake);
   }
 

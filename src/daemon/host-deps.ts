@@ -2,6 +2,7 @@ import { closeSync, existsSync, mkdirSync, openSync, rmSync, writeFileSync } fro
 import { isAbsolute, join } from "node:path";
 import {
   type Clock,
+  coalescing,
   type DaemonLog,
   type Dirs,
   Jobs,
@@ -62,7 +63,7 @@ export async function withHostDeps<T>(
     const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
     const [clock, random] = [systemClock, systemRandom];
     const events = new EventLog(clock, newRunId(random));
-    const jobs = new Jobs({ clock, random, log });
+    const jobs = new Jobs({ clock: coalescing(clock), random, log });
     return {
       ...(await open({ root, run, config, log, clock, random, jobs, events, hostNetns, undo })),
       close,

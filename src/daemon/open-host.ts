@@ -19,6 +19,7 @@ import { saveDriverPaths, savedDriverPaths } from "./load-drivers.ts";
 import { openLog, rotateDaemonLog } from "./log.ts";
 import { openNetworking } from "./open-networking.ts";
 import { openOperations } from "./open-operations.ts";
+import { pollForContainers } from "./poll-for-containers.ts";
 
 interface HostOptions extends Dirs {
   /** Path of the configuration file. Default: no file. */
@@ -56,9 +57,8 @@ async function open(deps: HostDeps, { shuttingDownForMs }: HostOptions) {
   const clusterJobs = () => jobs.group(closeSignal(deps), "cluster");
   const follower = new PolicyFollower(node.records, controller.policies, clusterJobs());
   const warnings = await createPredefined(controller, config, jobs.group(closing));
-  const limit = jobs.group(closing).add("connection limit");
-  void limit.repeat({ delayMs: 1000 }, async () =>
-    limit.runAgainIn(await controller.connectionLimit.reconcile()),
+  pollForContainers(controller, jobs.group(closing).add("connection limit"), 1000, () =>
+    controller.connectionLimit.reconcile(),
   );
 
   node.start(controller);
@@ -81,10 +81,13 @@ async function open(deps: HostDeps, { shuttingDownForMs }: HostOptions) {
   host.shipped.start();
   host.agent.start();
   host.names.keepRegistered();
-  const labels = jobs.group(closing, "podman").add("container labels");
-  void labels.repeat({ delayMs: podmanPollMs }, () => host.engines.refreshLabels());
-  const names = jobs.group(closing, "podman").add("container names");
-  void names.repeat({ delayMs: podmanPollMs }, () => host.engines.refreshPodmanNames());
+  const podman = jobs.group(closing, "podman");
+  pollForContainers(controller, podman.add("container labels"), podmanPollMs, () =>
+    host.engines.refreshLabels(),
+  );
+  pollForContainers(controller, podman.add("container names"), podmanPollMs, () =>
+    host.engines.refreshPodmanNames(),
+  );
   const rotation = jobs.group(closing).add("log rotation");
   void rotation.repeat({ delayMs: 5000 }, () => rotateDaemonLog(join(run, "daemon.log")));
   events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });

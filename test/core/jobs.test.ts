@@ -126,3 +126,22 @@ test("a repeating job can schedule one early run without changing its regular in
   await time.run(2040);
   assert.deepEqual(runs, [0, 30, 1030, 2030, 2037]);
 });
+
+test("a job that runs when woken sets a timer only to retry or on request", async (t) => {
+  const { time, job, runs, work, state, stop } = fixture();
+  const timers = t.mock.method(time, "after").mock;
+  const ended = job.whenWoken({ delayMs: 100 }, () => {
+    work();
+    if (runs.length === 3) job.runAgainIn(500);
+  });
+  await time.run(1000);
+  assert.equal(timers.callCount(), 0);
+  state.reason = "busy";
+  job.wake();
+  await time.run(50);
+  delete state.reason;
+  await time.run(10_000);
+  stop.abort();
+  await ended;
+  assert.deepEqual(runs, [0, 1000, 1100, 1600]);
+});

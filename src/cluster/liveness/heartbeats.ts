@@ -61,7 +61,7 @@ export class Heartbeats {
 
   /** Starts sending heartbeats. There is no backoff, because a late node would lose its tasks. */
   run(): void {
-    void this.#timer.repeat({ delayMs: Number.POSITIVE_INFINITY }, () => this.#beat());
+    void this.#timer.whenWoken({ delayMs: retryMs }, () => this.#beat());
   }
 
   /** Sends a heartbeat immediately if the payload or the heartbeat timeout has changed. */

@@ -27,8 +27,8 @@ export interface RecordFollowerInit {
 
 /** Delay before reconnecting to a manager. */
 const reconnectMs = 1000;
-/** How often to check whether the cluster MTU has changed. */
-const mtuCheckMs = 250;
+/** Delay before retrying a failed MTU change. */
+const mtuRetryMs = 250;
 /** Cooldown after an MTU change, as a multiple of the time the change took. */
 const mtuCooldownFactor = 20;
 
@@ -46,10 +46,12 @@ export class RecordFollower {
    * the interim value.
    */
   #hasMtuChanged = false;
+  readonly #mtuJob: Job;
 
   constructor(init: RecordFollowerInit) {
     this.#init = init;
     this.job = init.jobs.add("manager");
+    this.#mtuJob = init.jobs.add("network MTU");
   }
 
   /** How long the record stream has been down, or 0 if it is up. */
@@ -71,7 +73,7 @@ export class RecordFollower {
 
   /** Starts the record stream and MTU jobs. */
   run(): void {
-    void this.#init.jobs.add("network MTU").repeat({ delayMs: mtuCheckMs }, () => this.#applyMtu());
+    void this.#mtuJob.whenWoken({ delayMs: mtuRetryMs }, () => this.#applyMtu());
     void this.job.repeat({ delayMs: reconnectMs }, () => this.#followStream());
   }
 
@@ -106,7 +108,9 @@ export class RecordFollower {
     this.#downSince = this.#clonedSince = undefined;
     this.job.succeed();
     if (vtep !== undefined && mtu !== clusterMtu(records.nodes)) this.#hasMtuChanged = true;
-    await onRecords({ isComplete: changes.Complete, needsUpdate });
+    await onRecords({ isComplete: changes.Complete, needsUpdate }).finally(
+      () => this.#hasMtuChanged && this.#mtuJob.wake(),
+    );
     if (vtep !== undefined && vtep !== records.own?.vtep) await controller.repair(); // the tunnels have a new address
   }
 

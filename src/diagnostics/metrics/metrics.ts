@@ -55,6 +55,9 @@ export class DaemonMetrics {
   }
 }
 
+/** The longest delay that Node's timers support, about 25 days. */
+const maxTimerMs = 2 ** 31 - 1;
+
 /** The metrics registry, created once prom-client has loaded. */
 class LoadedMetrics {
   readonly #prometheus: typeof Prometheus;
@@ -68,7 +71,14 @@ class LoadedMetrics {
     this.#prometheus = prometheus;
     this.#registry = new Registry();
     const registers = [this.#registry];
-    collectDefaultMetrics({ register: this.#registry, prefix: "weft_" });
+    // The histogram of event loop delays would wake an idle daemon 100 times per second, and can't be turned off.
+    collectDefaultMetrics({
+      register: this.#registry,
+      prefix: "weft_",
+      eventLoopMonitoringPrecision: maxTimerMs,
+    });
+    for (const statistic of ["min", "max", "mean", "stddev", "p50", "p90", "p99"])
+      this.#registry.removeSingleMetric(`weft_nodejs_eventloop_lag_${statistic}_seconds`);
     // promtool rejects these gauges for their `_total` suffix. The per-type variants have the same data.
     for (const what of ["handles", "requests", "resources"])
       this.#registry.removeSingleMetric(`weft_nodejs_active_${what}_total`);
@@ -87,7 +97,11 @@ class LoadedMetrics {
   }
 
   async text(): Promise<string> {
-    const samples = await this.#collect();
+    const busySeconds = performance.eventLoopUtilization().active / 1000;
+    const samples = [
+      ...(await this.#collect()),
+      counter("nodejs_eventloop_busy_seconds_total", "Time that the main thread has been busy.", busySeconds),
+    ];
     // Drop stale series, such as a removed container's traffic or a demoted manager's quorum. Resetting is not
     // enough, because prom-client then exports a metric that has no labels as 0.
     for (const name of this.#gauges.keys()) this.#registry.removeSingleMetric(name);

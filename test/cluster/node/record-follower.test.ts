@@ -92,5 +92,5 @@ test("spends at most 5% of the time reconfiguring the network when the MTU keeps
   const { own, seen, send, time } = follower();
   for (let mtu = 1400; mtu < 1410; mtu++) await send({ ...own, mtu }, 100);
   await time.run(10_000);
-  assert.deepEqual(seen.repairs, [250, 250 + 100 + 2000 + 250]);
+  assert.deepEqual(seen.repairs, [0, 100 + 2000]);
 });

@@ -30,7 +30,8 @@ export class ConnectionLimit {
 
   /** Returns the names of the containers and networks blocked within the last {@link offenseMinutes}. */
   offenders(): readonly string[] {
-    return [...this.#reportUntil.keys()];
+    const now = this.#context.clock.monotonic(); // reconcile() doesn't run once the last container is gone
+    return [...this.#reportUntil].filter(([, until]) => until > now).map(([name]) => name);
   }
 
   /** Checks the table and updates the rules. Returns the ms until the next check. Throws KernelError. */
