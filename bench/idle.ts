@@ -56,7 +56,8 @@ export function idleCost(): Promise<ClusterScaleFigures> {
             " ",
           ),
         );
-      for (const { containers } of [weft, swarm]) while ((await containers()) < tasks) await setTimeout(1000);
+      for (const { containers } of [weft, swarm])
+        while (sum(await containers()) < tasks) await setTimeout(1000);
       await setTimeout(settleMs);
       const memory = hosts.slice(0, 2).map(({ role, ...inits }) => {
         const total = (init: number) => sum(daemonsUnder(init).map(memoryOf));

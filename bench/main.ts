@@ -29,6 +29,7 @@ import { placement, placementPart } from "./large-cluster/placement.ts";
 import { idleTraffic, idleTrafficPart, taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
+import { outages, outagesPart } from "./outages.ts";
 import { overlay, overlayPart } from "./overlay/overlay.ts";
 import { packetPath, packetPathPart } from "./packet-path/packet-path.ts";
 import { packetPathTables } from "./packet-path/tables.ts";
@@ -66,6 +67,7 @@ const allParts = [
   taskRacePart,
   idleTrafficPart,
   idlePart,
+  outagesPart,
   ...Object.values(largeClusterParts),
   tracePart,
   attemptsPart,
@@ -157,6 +159,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(placementPart) && (await placement())),
   ...(parts.has(idleTrafficPart) && (await idleTraffic())),
   ...(parts.has(idlePart) && (await idleCost())),
+  ...(parts.has(outagesPart) && (await outages(rounds))),
   ...(parts.has(taskRacePart) && (await taskRace(rounds))),
   ...(parts.has(largeClusterParts[1]) && (await largeCluster(1))),
   ...(parts.has(largeClusterParts[3]) && (await largeCluster(3))),

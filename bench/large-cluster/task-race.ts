@@ -32,8 +32,10 @@ export interface Orchestrator {
   /** Defaults to `dnsrr`, because Docker's VIPs require IPVS. */
   readonly endpointMode?: "vip";
   run(args: readonly string[]): Promise<string>;
-  /** Returns the total number of containers across all nodes. */
-  containers(): Promise<number>;
+  /** Returns the number of containers on each node, including stopped ones unless `onlyRunning` is set. */
+  containers(onlyRunning?: boolean): Promise<readonly number[]>;
+  /** Cuts a node off from the network without warning. `at` is 0 for the manager. */
+  disconnect(at: number): Promise<unknown>;
   /** Returns the contents of each node's /proc/net/dev. */
   linkCounters(): Promise<readonly string[]>;
   /** The host PID of each node's init process, starting with the manager. */
@@ -54,7 +56,7 @@ async function race({ run, containers, endpointMode }: Orchestrator): Promise<nu
   await until(async () => (await run(["service", "ls"])).includes(`${replicas}/${replicas}`));
   const seconds = (performance.now() - start) / 1000;
   await run(["service", "rm", "race"]);
-  await until(async () => (await containers()) === 0);
+  await until(async () => (await containers()).every((count) => count === 0));
   return seconds;
 }
 
@@ -71,8 +73,9 @@ async function weftIn(lab: TestLab, dir: string): Promise<Orchestrator> {
     initPids: nodes.map(({ pid }) => pid),
     linkCounters: () => Promise.all(nodes.map((node) => node.exec("cat", "/proc/net/dev"))),
     run: async (args) => (await nodes[0]?.ok(...args)) ?? "",
-    containers: async () =>
-      (await Promise.all(nodes.map(({ client }) => client.containers({ all: true })))).flat().length,
+    containers: (onlyRunning) =>
+      Promise.all(nodes.map(async ({ client }) => (await client.containers({ all: !onlyRunning })).length)),
+    disconnect: async (at) => nodes[at]?.exec("ip", "link", "set", "eth0", "down"),
   };
 }
 
@@ -91,8 +94,13 @@ async function swarmOf(
     initPids: all.map(({ initPid }) => initPid),
     run: (args) => docker(manager, args),
     linkCounters: async () => hosts.map((host) => host.exec("cat", "/proc/net/dev")),
-    containers: async () =>
-      (await Promise.all(all.map((one) => docker(one, ["ps", "-aq"])))).join("").match(/\w+/g)?.length ?? 0,
+    containers: (onlyRunning) =>
+      Promise.all(
+        all.map(
+          async (one) => (await docker(one, ["ps", onlyRunning ? "-q" : "-aq"])).match(/\w+/g)?.length ?? 0,
+        ),
+      ),
+    disconnect: async (at) => hosts[at]?.exec("ip", "link", "set", "eth0", "down"),
   };
 }
 
