@@ -12,6 +12,7 @@ import {
   isLinkLocal,
   isLoopback,
   lengthOf,
+  memoize,
   type Prefix,
   parseAddress,
   WeftError,
@@ -51,8 +52,9 @@ export interface NodeInfoSources {
  */
 export async function collectNodeInfo(
   sources: NodeInfoSources,
-  { advertise, dataPath, manager, management, wireguard, signingKey, chosen = [] }: Partial<MemberRecord>,
+  member: Partial<MemberRecord>,
 ): Promise<NodeInfo> {
+  const { advertise, dataPath, manager, management, wireguard, chosen = [] } = member;
   const { facts, network = socketNetwork } = sources;
   const local = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
   const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => local.get(one[kind]) ?? []).at(0);
@@ -83,9 +85,14 @@ export async function collectNodeInfo(
     }),
     HasEtcd: await network.hasEtcd(),
     Machine: machine,
-    ...(signingKey && { VerifyingKey: verifyingKeyOf(signingKey) }),
+    ...verifyingKeyField(member),
   };
 }
+
+/** Cached, because deriving the key every few seconds took a twentieth of an idle node's CPU time. */
+const verifyingKeyField = memoize(({ signingKey }: Partial<MemberRecord>) =>
+  signingKey ? { VerifyingKey: verifyingKeyOf(signingKey) } : {},
+);
 
 /** Returns candidate WireGuard endpoints, covering both families for single-stack peers. */
 function outerAddresses(facts: HostFacts, local: IpAddress, natAddress: IpAddress | undefined): IpAddress[] {
