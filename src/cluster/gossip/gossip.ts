@@ -59,6 +59,8 @@ export class Gossip {
   readonly #networks = new Map<Id, JoinedNetwork>();
   /** The scopes with local changes that are not signed yet. */
   readonly #changed = new Set<Scope>(["cluster"]);
+  /** The nodes that have failed since their last presence. */
+  readonly #failed = new Set<Id>();
   /** When a packet last arrived from each address passed to {@link ping}, in monotonic ms. */
   readonly #lastPacket = new Map<IpAddress, number>();
   /** The highest version that this node is known to have signed, in any scope. */
@@ -100,6 +102,7 @@ export class Gossip {
       peers: this.#peers,
       refute: () => this.#publishNow("cluster"),
       onFailed: (failed) => {
+        this.#failed.add(failed);
         for (const network of this.#networks.keys()) init.onChange(network, failed);
       },
       onContact: async (peer) => {
@@ -128,6 +131,7 @@ export class Gossip {
       if (id === node || members().has(id)) continue;
       for (const scope of this.replica.scopes) this.replica.delete(scope, id);
       this.#peers.forget(id);
+      this.#failed.delete(id);
     }
     return this.#detector.reconnect(syncPeers);
   }
@@ -294,7 +298,10 @@ export class Gossip {
       this.#init.onChange(scope, node);
       return;
     }
+    // Unless the node has recovered, arrived or left, only the networks that it joined or left are affected.
+    const affectsAll = this.#failed.delete(node) || !previous?.entries.size || entries.size === 0;
     for (const [network, joined] of this.#networks) {
+      if (!affectsAll && entries.has(network) === previous?.entries.has(network)) continue;
       if (entries.has(network)) this.#checkForMissingStates(network, joined);
       else if (previous?.entries.has(network)) this.replica.delete(network, node);
       this.#init.onChange(network, node);
