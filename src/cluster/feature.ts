@@ -73,6 +73,7 @@ export interface NodeJob {
 
 /** The endpoints that one node announces on one network. */
 export interface EndpointClaims {
+  /** The claims are checked again when a record read with `get` changes, or `node`'s shutdown notice does. */
   readonly records: Pick<NodeRecords, "get" | "shutdownNotices">;
   readonly node: NodeRecord;
   readonly network: Id;

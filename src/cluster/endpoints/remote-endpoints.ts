@@ -16,8 +16,10 @@ import type { HostProbes } from "../liveness/host-probes.ts";
 import { SilentHosts } from "../liveness/silent-hosts.ts";
 import type { NodeOverlay } from "../overlay/node-overlay.ts";
 import type { EntryText } from "../protocol.ts";
+import { holderKey } from "../records/address-holders.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { type ClusterNetwork, type NodeRecord, networkTable } from "../records/records.ts";
+import { shutdownNoticeTable } from "../records/node-status.ts";
+import { type ClusterNetwork, type NodeRecord, networkTable, nodeTable } from "../records/records.ts";
 import { desiredEndpoints, endpointUpdates, type NodeView } from "./desired-endpoints.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
 import { validEndpoints } from "./endpoint-claims.ts";
@@ -38,21 +40,28 @@ export interface RemoteEndpointsInit {
 
 /** Time and size budget for one pass. The controller applies a pass's changes as one batch. */
 const passBudget = { ms: 50, changes: 1024 };
-/** The job is woken by changes, so this is only a fallback. */
+/** The job is woken by changes, so this is only a fallback. It is also the interval between full checks. */
 const idleMs = 60_000;
 
 /** One node's endpoints on one network. */
 type Source = readonly [network: Id, node: Id];
 
-/** Keeps the controller's remote endpoints in line with {@link desiredEndpoints}. */
+/**
+ * Keeps the controller's remote endpoints in line with {@link desiredEndpoints}. A source is validated again
+ * when its gossip, node, host state or network changes, or a record that its last validation read.
+ */
 export class RemoteEndpoints {
   readonly #init: RemoteEndpointsInit;
   readonly #hosts: SilentHosts;
   readonly #job: Job;
   /** The work queue, oldest first. */
   readonly #queue = new Map<string, Source>();
-  /** Sources with rejected entries. They are rechecked in case this node's records were stale. */
-  readonly #rejected = new Map<string, Source>();
+  /** The sources whose validation has read a key of `NodeRecords.changedKeys` since the last full check. */
+  readonly #readers = new Map<string, readonly Source[]>();
+  /** Sources with rejected entries, which are reported if they persist, or updates that may not have applied. */
+  readonly #unsettled = new Map<string, Source>();
+  /** The gossip instance at the last full check, and when the next one is due, in monotonic ms. */
+  #fullCheck: { readonly gossip: EndpointGossip | undefined; readonly due: number } | undefined;
   /** Cache of gossip entries with their IDs rewritten by {@link localIdOf}, to avoid rehashing. */
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
   /** Cache of the endpoints parsed from other nodes' shutdown notices. */
@@ -89,11 +98,11 @@ export class RemoteEndpoints {
     this.#job.wake();
   }
 
-  /** Reconciles one network immediately, or queues all networks. This picks up changes to the records. */
+  /** Reconciles one network immediately, or queues all networks. */
   check(network?: Id): void {
     if (network === undefined) {
-      for (const { id } of this.#init.records.networks)
-        for (const node of this.#nodesOn(id)) this.handleChange(id, node);
+      this.#readers.clear();
+      for (const { id } of this.#init.records.networks) this.#queueNetwork(id);
       return;
     }
     const installed = this.#installedOn(network);
@@ -102,10 +111,24 @@ export class RemoteEndpoints {
     );
   }
 
-  /** Revalidates rejected entries after address assignments have changed. */
-  recheckRejected(): void {
-    for (const source of this.#rejected.values()) this.handleChange(...source);
-    this.#rejected.clear();
+  /** Queues the sources that depend on changed records. */
+  handleRecords(keys: readonly string[] | "all"): void {
+    if (keys === "all") this.check();
+    else for (const key of keys) this.#queueDependents(key);
+  }
+
+  /**
+   * Queues the unsettled sources. Queues everything when gossip has started, and once a minute, which restores
+   * endpoints that the controller dropped in favor of another with the same address.
+   */
+  recheck(): void {
+    for (const source of this.#unsettled.values()) this.handleChange(...source);
+    this.#unsettled.clear();
+    const [gossip, now] = [this.#init.gossip(), this.#init.clock.monotonic()];
+    if (this.#fullCheck !== undefined && this.#fullCheck.gossip === gossip && now < this.#fullCheck.due)
+      return;
+    this.#fullCheck = { gossip, due: now + idleMs };
+    this.check();
   }
 
   /** Probes hosts that gossip can't reach, and removes dead ones from DNS. Call twice per second. */
@@ -115,7 +138,7 @@ export class RemoteEndpoints {
     const silent = records.nodes.filter(({ id }) =>
       overlay.isOnAnyNetwork ? gossip()?.isAlive(id) === false : gossip()?.hasFailed(id),
     );
-    if (this.#hosts.check(silent)) this.check();
+    for (const node of this.#hosts.check(silent)) this.#queueNode(node);
   }
 
   /**
@@ -169,7 +192,7 @@ export class RemoteEndpoints {
     return records.nodes.flatMap((node) => {
       const view = { ...this.#viewOf(network, node.id, (entry) => entry), installed: [] };
       const validate = (endpoints: readonly RemoteRecord[]) =>
-        this.#validate(record, { node, endpoints, previous: [], reject: () => {} });
+        this.#validate(record, { node, endpoints, previous: [], reject: () => {} }, () => {});
       return desiredEndpoints(view, validate).filter(({ silent }) => !silent);
     });
   }
@@ -193,6 +216,22 @@ export class RemoteEndpoints {
       );
     } else peers.clear();
     return peers.revision !== revision;
+  }
+
+  #queueDependents(key: string): void {
+    const id = key.slice(key.lastIndexOf("/") + 1) as Id; // the three tables below are keyed by ID
+    if (key === networkTable.keyPrefix + id) this.#queueNetwork(id);
+    if (key === nodeTable.keyPrefix + id || key === shutdownNoticeTable.keyPrefix + id) this.#queueNode(id);
+    for (const source of this.#readers.get(key) ?? []) this.handleChange(...source);
+    this.#readers.delete(key);
+  }
+
+  #queueNetwork(network: Id): void {
+    for (const node of this.#nodesOn(network)) this.handleChange(network, node);
+  }
+
+  #queueNode(node: Id): void {
+    for (const { id } of this.#init.records.networks) this.handleChange(id, node);
   }
 
   async #drainQueue(): Promise<void> {
@@ -234,14 +273,21 @@ export class RemoteEndpoints {
 
     const view = { ...this.#viewOf(network, id, (entry) => this.#withLocalId(entry)), installed };
     if (this.#mayBeReplayed(gossip, network, node, view)) view.gossiped = undefined;
+    const source: Source = [network, id];
+    const onRead = (key: string) => {
+      const readers = this.#readers.get(key) ?? [];
+      if (!readers.some((one) => deepEqual(one, source))) this.#readers.set(key, [...readers, source]);
+    };
     const reject = (endpoint: RemoteRecord, why: string) => {
-      this.#rejected.set(`${network} ${id}`, [network, id]);
+      this.#unsettled.set(`${network} ${id}`, source);
       // An unreachable node can't withdraw entries that were valid when it published them.
       if (view.gossiped !== undefined && !view.hasFailed) dropped.addConflict(id, why, endpoint);
     };
     const validate = (endpoints: readonly RemoteRecord[]) =>
-      this.#validate(record, { node, endpoints, previous: installed, reject });
-    return endpointUpdates(installed, desiredEndpoints(view, validate));
+      this.#validate(record, { node, endpoints, previous: installed, reject }, onRead);
+    const updates = endpointUpdates(installed, desiredEndpoints(view, validate));
+    if (updates.length > 0) this.#unsettled.set(`${network} ${id}`, source);
+    return updates;
   }
 
   /**
@@ -304,13 +350,27 @@ export class RemoteEndpoints {
       .filter((read) => typeof read !== "string");
   }
 
-  /** Validates a node's endpoints against the cluster records and each feature's `checkClaims` hook. */
+  /**
+   * Validates a node's endpoints against the cluster records and each feature's `checkClaims` hook. Calls
+   * `onRead` with the key of each address and record that it looks up, even if there is none.
+   */
   #validate(
     network: ClusterNetwork,
     claims: Omit<EndpointClaims, "records" | "network">,
+    onRead: (key: string) => void,
   ): readonly RemoteRecord[] {
-    const { records, features } = this.#init;
-    const holderOf = (address: IpAddress) => records.addresses.holderOf(network.id, address);
+    const { records: all, features } = this.#init;
+    const holderOf = (address: IpAddress) => {
+      onRead(holderKey(network.id, address));
+      return all.addresses.holderOf(network.id, address);
+    };
+    const records: EndpointClaims["records"] = {
+      shutdownNotices: all.shutdownNotices,
+      get: (table, key) => {
+        onRead(table.keyPrefix + key);
+        return all.get(table, key);
+      },
+    };
     let endpoints = validEndpoints(claims.endpoints, { node: claims.node, network, holderOf }, claims.reject);
     for (const feature of features)
       endpoints = feature.checkClaims?.({ ...claims, records, network: network.id, endpoints }) ?? endpoints;

@@ -59,13 +59,14 @@ export class SilentHosts {
     return this.#hosts.get(node)?.state ?? "up";
   }
 
-  /** Probes the hosts of the `silent` nodes. Returns whether the state of any of them changed. */
-  check(silent: readonly NodeRecord[]): boolean {
+  /** Probes the hosts of the `silent` nodes. Returns the nodes whose state changed. */
+  check(silent: readonly NodeRecord[]): readonly Id[] {
     const { fabric } = this.#init.records;
-    if (fabric === undefined) return false;
+    if (fabric === undefined) return [];
     const previous = this.#hosts;
     this.#hosts = new Map(silent.map((node) => [node.id, this.#probe(node, fabric, previous.get(node.id))]));
-    return silent.some(({ id }) => this.stateOf(id) !== (previous.get(id)?.state ?? "up"));
+    const nodes = new Set([...previous.keys(), ...this.#hosts.keys()]);
+    return [...nodes].filter((id) => this.stateOf(id) !== (previous.get(id)?.state ?? "up"));
   }
 
   #probe({ id, address }: NodeRecord, fabric: FabricRecord, previous: SilentHost | undefined): SilentHost {

@@ -168,6 +168,8 @@ export class Session {
       clock,
       jobs,
     });
+    const unsubscribe = records.changedKeys.subscribe((keys) => this.remotes.handleRecords(keys));
+    this.#stop.signal.addEventListener("abort", unsubscribe);
     this.#gossip = new GossipController({
       records,
       controller,
@@ -270,7 +272,7 @@ export class Session {
       await steps.facts.attempt(() => this.#nodeInfo.reconcile());
       await this.networks.reconcile();
       for (const [job, nodeJob] of this.#featureJobs) await job.attempt(() => nodeJob.run());
-      await steps.remotes.attempt(() => this.remotes.check());
+      await steps.remotes.attempt(() => this.remotes.recheck());
       this.#heartbeats.sendIfChanged();
       void this.checkPaths();
       void this.#notifyPlugins();
@@ -365,7 +367,6 @@ export class Session {
 
   async #onRecords(update: RecordUpdate): Promise<void> {
     this.#hasSnapshot ||= update.isComplete;
-    this.remotes.recheckRejected();
     this.addresses.onRecords(update);
     if (!update.needsUpdate) return;
     await this.tunnels.syncGuard(); // new nodes rely on the guard now; update() may block on a manager

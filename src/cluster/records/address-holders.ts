@@ -7,19 +7,19 @@ import type { AssignedAddresses } from "./addresses.ts";
  */
 export class AddressHolders {
   readonly #entries = new Map<string, AssignedAddresses>();
-  /** Keyed by network and address. */
+  /** Keyed by {@link holderKey}. */
   readonly #holders = new Map<string, Id>();
 
-  /** Applies a change to an `assignedTable` record. An undefined entry deletes it. */
-  apply(key: string, entry: AssignedAddresses | undefined): void {
+  /** Applies a change to an `assignedTable` record. Undefined deletes it. Returns the affected {@link holderKey}s. */
+  apply(key: string, entry: AssignedAddresses | undefined): readonly string[] {
     const previous = this.#entries.get(key);
-    for (const address of previous?.addresses ?? [])
-      if (previous !== undefined && this.holderOf(previous.network, address) === previous.holder)
-        this.#holders.delete(`${previous.network} ${address}`);
+    const [released, held] = [keysOf(previous), keysOf(entry)];
+    for (const one of released) if (this.#holders.get(one) === previous?.holder) this.#holders.delete(one);
     this.#entries.delete(key);
-    if (entry === undefined || entry.addresses.length === 0) return;
+    if (entry === undefined || held.length === 0) return released;
     this.#entries.set(key, entry);
-    for (const address of entry.addresses) this.#holders.set(`${entry.network} ${address}`, entry.holder);
+    for (const one of held) this.#holders.set(one, entry.holder);
+    return [...released, ...held];
   }
 
   /** Non-empty assignments, by their key in the manager store. */
@@ -33,7 +33,7 @@ export class AddressHolders {
   }
 
   holderOf(network: Id, address: IpAddress): Id | undefined {
-    return this.#holders.get(`${network} ${address}`);
+    return this.#holders.get(holderKey(network, address));
   }
 
   of(network: Id): readonly { readonly holder: Id; readonly address: IpAddress }[] {
@@ -45,4 +45,12 @@ export class AddressHolders {
   holds(node: Id, network: Id): boolean {
     return [...this.#entries.values()].some((entry) => entry.holder === node && entry.network === network);
   }
+}
+
+export function holderKey(network: Id, address: IpAddress): string {
+  return `${network} ${address}`;
+}
+
+function keysOf(entry: AssignedAddresses | undefined): readonly string[] {
+  return entry?.addresses.map((address) => holderKey(entry.network, address)) ?? [];
 }

@@ -42,6 +42,8 @@ const noCopies: ReadonlyMap<string, unknown> = new Map();
 export class NodeRecords {
   /** Emits whenever the replica changes. */
   readonly changes = new Events<void>();
+  /** Emits the manager store keys of changed records, and the `holderKey` of their addresses. */
+  readonly changedKeys = new Events<readonly string[] | "all">();
   readonly addresses = new AddressHolders();
   readonly #store: Store;
   readonly #saved: Store;
@@ -178,7 +180,7 @@ export class NodeRecords {
       const copies = parseResponse(() => this.#withChanges(Complete ? new Map() : this.#copies, changes));
       const assigned = parseResponse(() => assignedIn(all));
       if (Complete) this.addresses.clear();
-      for (const [key, record] of assigned) this.addresses.apply(key, record);
+      this.changedKeys.emit(assigned.flatMap(([key, record]) => this.addresses.apply(key, record)));
       if (!Complete && changes.length === 0) return false;
       const durable = changes.filter(([key]) => tableOf(this.#tables, key)?.isEphemeral === false);
       const isDurable = Complete || durable.length > 0;
@@ -186,6 +188,7 @@ export class NodeRecords {
       if (isDurable)
         await this.#write(copies, Complete || this.#isUnsaved ? undefined : durable).catch(() => {}); // save() reports the error
       this.#setCopies(copies);
+      this.changedKeys.emit(Complete ? "all" : changes.map(([key]) => key));
       return isDurable;
     });
   }

@@ -29,10 +29,10 @@ function verdict(replies: Readonly<Record<string, string>>, Reason?: string, int
     },
   };
   const hosts = new SilentHosts(fake as SilentHostsInit); // as above
-  while (!hosts.check([node])) now += intervalMs;
+  while (hosts.check([node]).length === 0) now += intervalMs;
   const state = hosts.stateOf(node.id);
-  assert.ok(!hosts.check([node]));
-  hosts.check([]);
+  assert.deepEqual(hosts.check([node]), []);
+  assert.deepEqual(hosts.check([]), [node.id]);
   assert.equal(hosts.stateOf(node.id), "up", "the node is alive in gossip again");
   return `${state} after ${now / 1000} s`;
 }
