@@ -193,7 +193,13 @@ export class LinuxFacts implements HostFacts {
   }
 
   underlayPorts(bridge: string): readonly string[] {
-    return this.#summarizeLinks().foreignPorts.get(bridge) ?? [];
+    if (this.#linkSummary !== undefined) return this.#linkSummary.foreignPorts.get(bridge) ?? [];
+    // List only this bridge's ports, since a host can have thousands of links.
+    const link = getLink(this.#socket, bridge);
+    if (link === undefined) return [];
+    return (
+      summaryOf([link, ...listLinks(this.#socket, { master: link.index })]).foreignPorts.get(bridge) ?? []
+    );
   }
 
   smallLinks(): readonly string[] {

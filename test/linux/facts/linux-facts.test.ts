@@ -357,6 +357,19 @@ test("lists other programs' bridges that have an interface attached", async () =
   });
 });
 
+test("underlayPorts() returns a bridge's non-weft ports", async () => {
+  await onHost((host, facts) => {
+    for (const name of ["eth0", "eth1"]) addPair(host, name);
+    for (const name of ["br0", "br1"]) host.exec("ip", "link", "add", name, "type", "bridge");
+    for (const name of ["eth1", "eth0"]) host.exec("ip", "link", "set", name, "master", "br0");
+    host.exec("ip", "link", "set", "eth0p", "master", "br1", "group", String(linkGroup));
+    const ports = () => ["br0", "br1", "missing"].map((bridge) => facts.underlayPorts(bridge));
+    assert.deepEqual(ports(), [["eth0", "eth1"], [], []]);
+    facts.smallLinks(); // caches all links
+    assert.deepEqual(ports(), [["eth0", "eth1"], [], []]);
+  });
+});
+
 test("smallLinks() returns all links whose MTU is too small for IPv6", async () => {
   await onHost((host, facts) => {
     addPair(host, "eth0");
