@@ -34,9 +34,14 @@ export async function manyNodes(): Promise<ClusterScaleFigures> {
   }
 }
 
-/** Creates 200 overlay networks in sequence on a five-node cluster, with 25 endpoints each. */
+/**
+ * Creates 200 overlay networks in sequence on a five-node cluster, with five endpoints per node on each. Set
+ * WEFT_BENCH_NODES and WEFT_BENCH_NETWORKS (at least 100) for another size.
+ */
 export async function manyNetworks(): Promise<ClusterScaleFigures> {
-  const [nodeCount, networkCount, endpointsEach] = [5, 200, 25];
+  const nodeCount = Number(process.env.WEFT_BENCH_NODES ?? 5);
+  const networkCount = Number(process.env.WEFT_BENCH_NETWORKS ?? 200);
+  const endpointsEach = 5 * nodeCount;
   const lab = new TestLab();
   try {
     await lab.ok("up", "--nodes", String(nodeCount));
