@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../src/api/index.ts";
+import { Gossip } from "../../src/cluster/gossip/index.ts";
 import { serviceFeature } from "../../src/services/index.ts";
 import { Services } from "../../src/services/manager/services.ts";
 import { dbPolicy } from "../policy/policy-fixture.ts";
@@ -18,6 +19,7 @@ const limits = {
     timers: 55,
   },
   "add a node's first endpoint to a network": {
+    "published entries": 2,
     "store commits": 10,
     "store writes": 32,
     "RPC messages": 6,
@@ -27,6 +29,7 @@ const limits = {
     timers: 110,
   },
   "add an endpoint": {
+    "published entries": 2,
     "store commits": 8,
     "store writes": 22,
     "RPC messages": 5,
@@ -45,6 +48,7 @@ const limits = {
     timers: 60,
   },
   "scale a service by one": {
+    "published entries": 4,
     "store commits": 24,
     "store writes": 40,
     "RPC messages": 13,
@@ -54,6 +58,7 @@ const limits = {
     timers: 75,
   },
   "change one backend": {
+    "published entries": 2,
     "store commits": 3,
     "store writes": 3,
     "RPC messages": 1,
@@ -90,6 +95,7 @@ function countWork(counter: WorkCounter, { cluster }: ServiceFixture): void {
   );
   counter.watch(cluster.time, "after", () => ({ timers: 1 }));
   counter.watch(serviceFeature, "checkClaims", () => ({ validations: 1 }));
+  counter.watch(Gossip.prototype, "set", () => ({ "published entries": 1 }));
   for (const { kernel } of cluster.hosts)
     counter.watch(kernel, "apply", (operations) => ({ "kernel changes": operations.length }));
 }

@@ -26,6 +26,8 @@ export class GossipController {
   keysRevision = 0;
   /** The state that IPsec was last configured for, used to skip redundant updates. */
   #encryption: { readonly peers: number; readonly keyring: number; readonly vtep: IpAddress } | undefined;
+  /** The IPsec epoch in this node's published endpoints. */
+  #epoch: string | undefined;
 
   constructor(init: GossipControllerInit) {
     this.#init = init;
@@ -76,7 +78,9 @@ export class GossipController {
   async #syncEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
     const { controller, overlay, remotes } = this.#init;
     remotes.syncPeers();
-    for (const one of overlay.published.values()) gossip.publish(one); // republish after an epoch change
+    if (this.#epoch !== overlay.peers.epoch)
+      for (const one of overlay.published.values()) gossip.publish(one);
+    this.#epoch = overlay.peers.epoch;
     const encryption = { peers: overlay.peers.revision, keyring, vtep };
     if (!deepEqual(encryption, this.#encryption)) await controller.planHost("encryption");
     this.#encryption = encryption;
