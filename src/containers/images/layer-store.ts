@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
 import { IdText } from "../../core/store/index.ts";
-import { removeTree } from "../runtime/index.ts";
+import { readUntrustedFile, removeTree } from "../runtime/index.ts";
 import { layerArchive } from "./layer-archive.ts";
 
 const StoredImages = z.array(
@@ -76,6 +76,12 @@ export class LayerStore {
       layers.push({ id, digest: layer["diff-digest"] ?? "", bytes: layer["diff-size"] ?? 0 });
     }
     return { id: image.id, layers };
+  }
+
+  /** Reads the config of an image that skopeo stored since the last sweep. See {@link readUntrustedFile}. */
+  configOf(image: Id): string | undefined {
+    const name = `=${Buffer.from(`sha256:${image}`).toString("base64")}`;
+    return readUntrustedFile(this.dir, join("overlay-images", image, name));
   }
 
   /**

@@ -1,6 +1,6 @@
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { statfsSync } from "node:fs";
-import { byteSizeText, type Clock, tryParseJson, WeftError } from "../../core/index.ts";
+import { byteSizeText, type Clock, type Id, tryParseJson, WeftError } from "../../core/index.ts";
 import { sys } from "../../linux/kernel/index.ts";
 import { ImageConfiguration, type ImageRecord } from "./image-record.ts";
 import type { LayerStore } from "./layer-store.ts";
@@ -16,8 +16,6 @@ export interface UnpackContext {
   readonly signal: AbortSignal;
 }
 
-/** Maximum image config size. Part of the config is copied into every container record. */
-const maxConfigBytes = 1024 * 1024;
 /** Limited by the maximum length of overlayfs mount options. Docker builds at most 127 layers. */
 const maxLayers = 160;
 
@@ -42,9 +40,9 @@ export async function unpack(
   ];
 
   await skopeo.run({ args: [...copy, reference, target], archive, writes: "store", login, signal });
-  const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], writes: "store", signal });
-  const { created, architecture, os, rootfs, config } = parseConfiguration(text);
   const { id, layers } = store.imageByName(name);
+  const rawConfig = readConfiguration(store, id);
+  const { created, architecture, os, rootfs, config } = parseConfiguration(rawConfig);
   if (os !== "linux" && os !== "") throw unusable(`the image is built for ${os.slice(0, 20)}, not Linux`);
   if (layers.length === 0) throw unusable("the image has no layers");
   if (layers.length > maxLayers) throw unusable(`the image has more than ${maxLayers} layers`);
@@ -60,12 +58,20 @@ export async function unpack(
   await sys.syncFileSystem(store.dir); // flush the layers before the record is committed, in case of power loss
   const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
   const layerIds = layers.map((layer) => layer.id);
-  return { id, names: [], created, size, architecture, config, rawConfig: text.toString(), layers: layerIds };
+  return { id, names: [], created, size, architecture, config, rawConfig, layers: layerIds };
 }
 
-function parseConfiguration(text: Buffer) {
-  if (text.length > maxConfigBytes) throw unusable("the image configuration exceeds 1 MiB");
-  const content = tryParseJson(text.toString());
+/** The size limit matters because part of the config is copied into every container record. */
+function readConfiguration(store: LayerStore, id: Id): string {
+  const text = store.configOf(id);
+  if (text === undefined) throw unusable("the image configuration exceeds 1 MiB or is not a regular file");
+  if (createHash("sha256").update(text).digest("hex") !== id)
+    throw unusable("the image configuration is missing or does not match the image ID");
+  return text;
+}
+
+function parseConfiguration(text: string) {
+  const content = tryParseJson(text);
   if (content === undefined) throw unusable("the image configuration is not valid JSON");
   const { data, error } = ImageConfiguration.safeParse(content);
   if (data !== undefined) return data;

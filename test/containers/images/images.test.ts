@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
@@ -221,6 +230,10 @@ const badImages: Readonly<Record<string, readonly [() => CraftedImage, RegExp]>>
     () => imageOf([layer("evil")], {}, otherLayers),
     /digests|does not match/,
   ],
+  "has a configuration of more than 1 MiB": [
+    () => imageOf([base], {}, { comment: "x".repeat(1024 * 1024) }),
+    /exceeds 1 MiB/,
+  ],
   "is for Windows": [() => imageOf([base], {}, { os: "windows" }), /windows/],
   "has no layer": [() => imageOf([]), /no layers|layer/],
   "has an invalid field": [
@@ -237,6 +250,32 @@ for (const [what, [make, reason]] of Object.entries(badImages))
       });
       assert.deepEqual([fixture.images.images({}), fixture.layers()], [[], []]);
     }));
+
+test("rejects a stored configuration that was altered or links to a file of the host", (t) =>
+  withImages(async (fixture) => {
+    const image = imageOf([base]);
+    const name = fixture.registry.push("app:1", image);
+    const config = image.blobs.get(`sha256:${image.id}`) ?? assert.fail();
+    const stored = join(fixture.root, "images/overlay-images", image.id, `=${btoa(`sha256:${image.id}`)}`);
+    const outside = join(fixture.root, "outside");
+    writeFileSync(outside, config);
+    const { run } = Skopeo.prototype;
+    for (const replace of [() => writeFileSync(stored, `${config} `), () => symlinkSync(outside, stored)]) {
+      const tampering = t.mock.method(
+        Skopeo.prototype,
+        "run",
+        async function (this: Skopeo, call: SkopeoCall) {
+          const output = await run.call(this, call);
+          if (call.writes !== "store") return output;
+          rmSync(stored);
+          replace();
+          return output;
+        },
+      );
+      await assert.rejects(fixture.pull(name), /does not match the image ID/);
+      tampering.mock.restore();
+    }
+  }));
 
 test("layer entries cannot escape the image store", () =>
   withImages(async (fixture) => {
