@@ -4,11 +4,12 @@
 
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { readdir, readlink, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
 import { IdText } from "../../core/store/index.ts";
 import { readUntrustedFile, removeTree } from "../runtime/index.ts";
+import { flush } from "./flush.ts";
 import { layerArchive } from "./layer-archive.ts";
 
 const StoredImages = z.array(
@@ -82,6 +83,14 @@ export class LayerStore {
   configOf(image: Id): string | undefined {
     const name = `=${Buffer.from(`sha256:${image}`).toString("base64")}`;
     return readUntrustedFile(this.dir, join("overlay-images", image, name));
+  }
+
+  /** Makes layers survive a power failure, along with the metadata needed to reuse and export them. */
+  flush(layers: readonly Id[]): Promise<void> {
+    const trees = layers.map((id) => join(this.dir, "overlay", id));
+    const files = [...layers.map((id) => `overlay-layers/${id}.tar-split.gz`), "overlay-layers/layers.json"];
+    const metadata = [...files, "overlay-layers", "overlay/l", "overlay"].map((path) => join(this.dir, path));
+    return flush(this.dir, trees, [...metadata, this.dir, dirname(this.dir)]);
   }
 
   /**

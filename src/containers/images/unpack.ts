@@ -1,13 +1,14 @@
 import { createHash, randomUUID } from "node:crypto";
 import { statfsSync } from "node:fs";
 import { byteSizeText, type Clock, type Id, tryParseJson, WeftError } from "../../core/index.ts";
-import { sys } from "../../linux/kernel/index.ts";
-import { ImageConfiguration, type ImageRecord } from "./image-record.ts";
+import type { Store } from "../../core/store/index.ts";
+import { ImageConfiguration, type ImageRecord, imageTable } from "./image-record.ts";
 import type { LayerStore } from "./layer-store.ts";
 import { type ImageSource, tlsOptions } from "./registries.ts";
 import type { Skopeo } from "./skopeo.ts";
 
 export interface UnpackContext {
+  readonly records: Pick<Store, "get" | "range">;
   readonly skopeo: Skopeo;
   readonly store: LayerStore;
   readonly clock: Pick<Clock, "sleep">;
@@ -25,7 +26,7 @@ const maxLayers = 160;
  * RUNTIME_MISSING, or the signal's abort reason.
  */
 export async function unpack(
-  { skopeo, store, scratch, signal }: UnpackContext,
+  { records, skopeo, store, scratch, signal }: UnpackContext,
   { reference, archive, isInsecure, login }: ImageSource,
 ): Promise<ImageRecord> {
   const name = `localhost/weft:${randomUUID()}`;
@@ -55,9 +56,12 @@ export async function unpack(
       .join() !== rootfs.diff_ids.join()
   )
     throw unusable("layer digests do not match the image configuration");
-  await sys.syncFileSystem(store.dir); // flush the layers before the record is committed, in case of power loss
   const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
   const layerIds = layers.map((layer) => layer.id);
+  // Layers must be on disk before a record refers to them. Only a record proves that they are: skopeo also
+  // reuses layers from pulls that have failed or are still running.
+  const flushed = new Set(imageTable.list(records).flatMap((image) => image.layers));
+  await store.flush(layerIds.filter((layer) => !flushed.has(layer)));
   return { id, names: [], created, size, architecture, config, rawConfig, layers: layerIds };
 }
 

@@ -333,8 +333,9 @@ test("after a crash, the daemon kills orphaned pulls and drops images with missi
     // Run skopeo directly to simulate a pull orphaned by a daemon crash.
     const store = new LayerStore(join(fixture.root, "images"));
     const skopeo = new Skopeo(store.dir, join(fixture.root, "run/images"), systemClock);
+    const { records, signal } = fixture;
     const pull = unpack(
-      { skopeo, store, scratch: store.beginChange(), clock: systemClock, signal: fixture.signal },
+      { records, skopeo, store, scratch: store.beginChange(), clock: systemClock, signal },
       { reference: `docker://${registry.push("slow:1", imageOf([base, large]))}`, isInsecure: true },
     );
     const killed = assert.rejects(pull, /skopeo was killed/);
