@@ -1,7 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { weftProgram } from "../test/cli/weft-program.ts";
+import { imageOf } from "../test/containers/images/crafted-image.ts";
 import { FakeRegistry } from "../test/containers/images/fake-registry.ts";
 import { withDaemon } from "../test/e2e/daemon/test-daemon.ts";
 import { withNetns } from "../test/support/netns-fixture.ts";
@@ -56,6 +58,8 @@ export async function images(rounds: number): Promise<Comparison> {
 async function measure(rounds: number, runners: readonly Runner[]) {
   const firstPull = new Samples("pull a Debian image with Python", "ms");
   const laterPull = new Samples("pull a variant with one new 1 MB layer", "ms");
+  const quietPull = new Samples("pull a 1 MB image", "ms");
+  const busyPull = new Samples("pull a 1 MB image beside 300 MB of unwritten data", "ms");
   const disk = new Samples("disk usage of ten such images", "MB");
   const run = new Samples("run --rm with a cached image", "ms");
   const timeOf = async ({ command: [program, ...options] }: Runner, ...args: string[]) => {
@@ -75,6 +79,17 @@ async function measure(rounds: number, runners: readonly Runner[]) {
         await timeOf(runner, "pull", registry.push(`app:${at}`, image)),
       );
     disk.add(runner.who, megabytesIn(runner.dir) - before);
+    const unwritten = join(runner.dir, "unwritten");
+    const pullSmall = () => {
+      const image = imageOf([[{ name: "own", content: randomBytes(1_000_000) }]]);
+      return timeOf(runner, "pull", registry.push(`small:${image.id}`, image));
+    };
+    for (let round = 0; round < 7; round++) {
+      quietPull.add(runner.who, await pullSmall());
+      writeFileSync(unwritten, Buffer.alloc(300e6, 1));
+      busyPull.add(runner.who, await pullSmall());
+      rmSync(unwritten);
+    }
     await timeOf(runner, "tag", `${registry.host}/app:0`, "app");
     await registry.close();
   }
@@ -83,7 +98,7 @@ async function measure(rounds: number, runners: readonly Runner[]) {
       const took = await timeOf(runner, "run", "--rm", "app");
       if (round > 0) run.add(runner.who, took);
     }
-  return [firstPull, laterPull, disk, run].map((samples) => samples.row());
+  return [firstPull, laterPull, quietPull, busyPull, disk, run].map((samples) => samples.row());
 }
 
 function megabytesIn(dir: string): number {
