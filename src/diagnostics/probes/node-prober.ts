@@ -2,6 +2,7 @@ import { isResponsive, type NodeRecord } from "../../cluster/index.ts";
 import { deepEqual, type Id, type Job, type Jobs, KeyedLock, waitUntil } from "../../core/index.ts";
 import { lossToReport } from "./loss-rate.ts";
 import { type Loss, lossesOf } from "./losses.ts";
+import { watchOverload } from "./overload.ts";
 import { PeerProbes, type ProbeDeps } from "./peer-probes.ts";
 import { isDaemonUp, lostChannels } from "./probe-results.ts";
 import {
@@ -16,6 +17,8 @@ import {
 const peersPerRound = 8;
 /** Intervals between regular probe rounds, and between probes of peers with known failures. */
 const pauseMs = { round: 20_000, suspect: 2000 } as const;
+/** How long an overloaded node postpones a round. It still has to withdraw reports that are outdated. */
+const maxPostponeMs = 60_000;
 /** Maximum number of peers in an on-demand probe. */
 const maxPeers = 64;
 /** How many of them get a burst even if they have missed no echo. Each burst takes 100 ms. */
@@ -47,6 +50,7 @@ type OpenProbes = (...init: ConstructorParameters<typeof PeerProbes>) => Probes;
 export class NodeProber {
   readonly #deps: ProbeDeps;
   readonly #openProbes: OpenProbes;
+  readonly #isOverloaded: () => boolean;
   readonly #rounds: Job;
   readonly #reports: Job;
   readonly #lock = new KeyedLock();
@@ -67,6 +71,7 @@ export class NodeProber {
     const { records } = deps.node;
     this.#deps = deps;
     this.#openProbes = openProbes;
+    this.#isOverloaded = watchOverload(deps.clock, deps.busyMs);
     this.#rounds = jobs.add("peer probing");
     this.#reports = jobs.add("probe failure reporting");
     let reports = records.all(probeReportTable);
@@ -126,7 +131,7 @@ export class NodeProber {
         this.#others()
           .toSorted((a, b) => first(b) - first(a))
           .slice(0, maxPeers),
-        maxBursts,
+        { isOnDemand: true },
       ),
     );
     const own = node.records.member?.node;
@@ -141,6 +146,10 @@ export class NodeProber {
 
   async #round(): Promise<void> {
     const now = this.#deps.clock.monotonic();
+    if (this.#isOverloaded() && now < this.#nextRound + maxPostponeMs) {
+      this.#open(); // peers still need replies to their probes
+      return;
+    }
     const others = this.#others();
     const nextBatch = (peers: readonly NodeRecord[]) => {
       const first = (this.#roundCount * peersPerRound) % Math.max(1, peers.length);
@@ -158,22 +167,25 @@ export class NodeProber {
     ]);
   }
 
-  /** Probes `peers`, and measures packet loss to the first `bursts` of them even if they look healthy. */
-  async #probeAll(peers: readonly NodeRecord[], bursts = 0): Promise<void> {
+  /** Probes `peers`. On demand, also measures packet loss to the first ones even if they look healthy. */
+  async #probeAll(peers: readonly NodeRecord[], { isOnDemand = false } = {}): Promise<void> {
     const probes = this.#open();
     if (probes === undefined) return;
+    const modeOf = (at: number) => (isOnDemand ? (at < maxBursts ? "burst" : "on demand") : "background");
     await Promise.all(
-      peers.map((peer, at) => this.#lock.run(peer.id, () => this.#probe(probes, peer, at < bursts))),
+      peers.map((peer, at) => this.#lock.run(peer.id, () => this.#probe(probes, peer, modeOf(at)))),
     );
     this.#reports.wake();
   }
 
-  /** Probes a peer's ports, then measures packet loss if anything looks wrong or `wantsBurst` is set. */
-  async #probe(probes: Probes, peer: NodeRecord, wantsBurst: boolean): Promise<void> {
+  /** Probes a peer's ports, then measures packet loss if anything looks wrong or `mode` asks for a burst. */
+  async #probe(probes: Probes, peer: NodeRecord, mode: "background" | "on demand" | "burst"): Promise<void> {
+    // On an overloaded node, a missing reply may only be late. Stop, and leave the peer's state unchanged.
+    const mustBackOff = () => mode === "background" && this.#isOverloaded();
     const start = this.#deps.clock.monotonic();
     const previous = this.#peers.get(peer.id);
     const known = previous?.lost ?? new Map<ProbeChannel, number>();
-    const ports = await this.#probePorts(probes, peer, known);
+    const ports = await this.#probePorts(probes, peer, known, mustBackOff);
     if (ports === undefined) return;
     const { results, suspects } = ports;
     const isUp = isDaemonUp(results);
@@ -186,7 +198,8 @@ export class NodeProber {
       suspects.some((channel) => !known.has(channel));
     let lossPercent = isUp ? 0 : undefined;
     if (isTunnelSilent && known.has("tunnel")) lossPercent = 100;
-    else if (isUp && (wantsBurst || looksLossy)) lossPercent = await this.#measureLoss(probes, peer);
+    else if (isUp && (mode === "burst" || looksLossy)) lossPercent = await this.#measureLoss(probes, peer);
+    if (lossPercent !== 0 && mustBackOff()) return;
     if (lossPercent === 100 && !isTunnelSilent) lossPercent = undefined; // the daemon stalled or stopped
     const reportedPercent = isUp ? lossToReport(previous?.reportedPercent, lossPercent) : undefined;
 
@@ -202,11 +215,12 @@ export class NodeProber {
   }
 
   /** Finds the channels that fail twice in a row, or three times if the peer may have crashed. */
-  async #probePorts(probes: Probes, peer: NodeRecord, known: PeerState["lost"]) {
+  async #probePorts(probes: Probes, peer: NodeRecord, known: PeerState["lost"], mustBackOff: () => boolean) {
     let suspects: readonly ProbeChannel[] | undefined;
     for (let count = 1; this.#probes?.probes === probes; count++) {
       const results = await probes.probe(peer, known.has("manager"));
       suspects = lostChannels(results).filter((channel) => suspects?.includes(channel) ?? true);
+      if ((suspects.length > 0 || results.hasMissedEcho) && mustBackOff()) break;
       const needed = results.echo === "silent" && results.gossipPing === "silent" ? 3 : 2;
       if (count >= needed || suspects.every((channel) => known.has(channel))) return { results, suspects };
     }

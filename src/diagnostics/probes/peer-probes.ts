@@ -13,6 +13,8 @@ export interface ProbeDeps {
   readonly controller: Pick<Controller, "remotes">;
   readonly hostNetns: string;
   readonly clock: Clock;
+  /** Replaces the kernel's count of how long the daemon has been busy. */
+  readonly busyMs?: () => number;
 }
 
 type EchoReply = { readonly ms: number; readonly isRetry: boolean };

@@ -16,10 +16,25 @@ async function probingCluster(size: number) {
   const receivedAt = new Map<string, number>();
   const sent: string[] = [];
   /** Overrides for host1's upcoming probes and bursts, consumed in order. */
-  const script: { probes: Partial<ProbeResults>[]; bursts: (number | undefined)[] } = {
+  const script: {
+    probes: Partial<ProbeResults>[];
+    bursts: (number | undefined)[];
+    onBurst(): Promise<void>;
+  } = {
     probes: [],
     bursts: [],
+    onBurst: async () => {},
   };
+  /** The share of time for which host1's daemon is busy. */
+  const load = { share: 0 };
+  const busy = { at: clock.monotonic(), ms: 0 };
+  const busyMs = () => {
+    busy.ms += load.share * (clock.monotonic() - busy.at);
+    busy.at = clock.monotonic();
+    return busy.ms;
+  };
+  /** The hosts that have opened their probes, which they need to reply to their peers. */
+  const opened = new Set<string>();
   const probesOf = (own: string) => ({
     probe: async ({ hostname }: { readonly hostname: string }): Promise<ProbeResults> => {
       const [forward, reverse] = [`${own}>${hostname}`, `${hostname}>${own}`];
@@ -42,6 +57,7 @@ async function probingCluster(size: number) {
       };
     },
     measureLoss: async ({ hostname }: { readonly hostname: string }) => {
+      if (own === "host1") await script.onBurst();
       if (own === "host1" && script.bursts.length > 0) return script.bursts.shift();
       return blocked.has(`${own}>${hostname}`) || blocked.has(`${hostname}>${own}`) ? 100 : 0;
     },
@@ -50,7 +66,14 @@ async function probingCluster(size: number) {
   });
   const probers = cluster.hosts.map(
     ({ node, controller, name }) =>
-      new NodeProber({ node, controller, clock, hostNetns: "" }, testJobs(clock), () => probesOf(name)),
+      new NodeProber(
+        { node, controller, clock, hostNetns: "", busyMs: name === "host1" ? busyMs : () => 0 },
+        testJobs(clock),
+        () => {
+          opened.add(name);
+          return probesOf(name);
+        },
+      ),
   );
   const lossesAt = (number: number) => {
     const { records }: ClusterNode = cluster.hosts[number - 1]?.node ?? assert.fail();
@@ -59,7 +82,7 @@ async function probingCluster(size: number) {
       .map((loss) => lossText(records, loss))
       .sort();
   };
-  return { cluster, closed: blocked, sent, lossesAt, script, probers };
+  return { cluster, closed: blocked, sent, lossesAt, script, probers, load, clock, opened };
 }
 
 test("reports a blocked VXLAN port between two nodes until the port is unblocked", async () => {
@@ -156,4 +179,63 @@ test("withdraws a delayed report that arrives after the port has recovered", asy
   assert.equal(lossesAt(1)?.length, 1);
   await cluster.time.run(25_000);
   assert.deepEqual(lossesAt(1), []);
+});
+
+test("an overloaded node probes less often, and ignores missing replies until it recovers", async () => {
+  const { cluster, script, sent, lossesAt, load } = await probingCluster(2);
+  await cluster.time.run(1000);
+  load.share = 0.9;
+  sent.length = 0;
+  script.probes.push(missed, noGossip, noGossip, noGossip);
+  script.bursts.push(40, 40);
+  await cluster.time.run(170_000);
+  assert.deepEqual(
+    [sent.filter((one) => one === "host1>host2").length, script.bursts, lossesAt(1)],
+    [2, [40, 40], []],
+  );
+  load.share = 0;
+  await cluster.time.run(11_000);
+  assert.deepEqual(lossesAt(1), [partial]);
+});
+
+test("ignores a burst during which the node became overloaded", async () => {
+  const { cluster, script, lossesAt, load, clock } = await probingCluster(2);
+  await cluster.time.run(1000);
+  script.probes.push(missed);
+  script.bursts.push(40, 40);
+  script.onBurst = async () => {
+    load.share = 1;
+    await clock.sleep(600);
+  };
+  await cluster.time.run(30_000);
+  assert.deepEqual([script.bursts, lossesAt(1)], [[], []]);
+});
+
+test("a moderately busy node still finds a blocked port", async () => {
+  const { cluster, closed: blocked, probers, load } = await probingCluster(2);
+  load.share = 0.6;
+  blocked.add("host1>host2");
+  await cluster.time.run(25_000);
+  assert.equal(probers[0]?.peers.values().next().value?.lost.has("tunnel"), true);
+});
+
+test("an overloaded node finds packet loss on demand, and withdraws the report when the loss ends", async () => {
+  const { cluster, script, lossesAt, probers, load } = await probingCluster(2);
+  load.share = 1;
+  await cluster.time.run(5000);
+  script.bursts.push(40, 40);
+  await cluster.during(probers[0]?.probeNow() ?? assert.fail());
+  assert.deepEqual(lossesAt(1), [partial]);
+  await cluster.time.run(85_000);
+  assert.deepEqual(lossesAt(1), []);
+});
+
+test("an overloaded node starts replying to probes when its first peer joins", async () => {
+  const { cluster, load, opened } = await probingCluster(1);
+  load.share = 1;
+  await cluster.time.run(5000);
+  assert.deepEqual([...opened], []);
+  await cluster.add();
+  await cluster.time.run(3000);
+  assert.deepEqual([...opened], ["host1"]);
 });
