@@ -6,11 +6,12 @@
 // HTTP/2 does not fit: only its client can make requests, and node:http2 can throw uncatchable errors when it
 // takes over a nested TLS socket.
 
-import type { Duplex } from "node:stream";
+import type { Duplex, Writable } from "node:stream";
 import * as z from "zod";
 import { errorBody, errorOfResponse } from "../../api/index.ts";
 import { parseUntrustedJson, unlessAborted, WeftError } from "../../core/index.ts";
 import { IdText } from "../../core/store/index.ts";
+import { boundedWriter } from "./bounded-writer.ts";
 import { RpcStream } from "./stream.ts";
 
 const RpcRequest = z.object({
@@ -57,6 +58,7 @@ interface PendingCall {
 /** One end of an authenticated connection between a node and a manager. */
 export class RpcConnection {
   readonly #socket: Duplex;
+  readonly #writer: Writable;
   readonly #handle: RpcHandler;
   readonly #maxFrameBytes: number;
   readonly #calls = new Map<number, PendingCall>();
@@ -70,6 +72,7 @@ export class RpcConnection {
 
   constructor(socket: Duplex, side: keyof typeof sides, handle: RpcHandler) {
     this.#socket = socket;
+    this.#writer = boundedWriter(socket).on("error", (cause) => this.destroy(cause));
     this.#handle = handle;
     this.#nextId = sides[side].firstId;
     this.#maxFrameBytes = sides[side].maxFrameBytes;
@@ -95,12 +98,12 @@ export class RpcConnection {
     return this.#request(request, true, signal) as Promise<Duplex>; // #dispatch() checks the reply's type
   }
 
-  /** Closes the connection once its calls and streams have finished. */
+  /** Closes the connection once its calls and streams have finished and all frames are written. */
   drain(): void {
     this.#isDraining = true;
     if (this.closed.aborted || this.#calls.size > 0 || this.#streams.size > 0) return;
     this.#fail(connectionLost());
-    this.#socket.end(() => this.#socket.destroy());
+    this.#writer.end(() => this.#socket.destroy());
   }
 
   /** Fails all of the peer's calls with `error` and stops reading. Call {@link destroy} soon afterward. */
@@ -212,10 +215,10 @@ export class RpcConnection {
     header.writeUInt8(frameTypes.indexOf(type), 0);
     header.writeUInt32BE(id, 1);
     header.writeUInt32BE(payload.length, 5);
-    this.#socket.cork(); // one write, without a copy for the garbage collector
-    this.#socket.write(header);
-    this.#socket.write(payload);
-    this.#socket.uncork();
+    this.#writer.cork();
+    this.#writer.write(header);
+    this.#writer.write(payload);
+    this.#writer.uncork();
   }
 
   #fail(error: WeftError): void {

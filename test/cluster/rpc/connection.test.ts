@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import type { Duplex } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
 import { test } from "node:test";
+import { maxWriteBytes } from "../../../src/cluster/rpc/bounded-writer.ts";
 import { RpcConnection, type RpcHandler } from "../../../src/cluster/rpc/connection.ts";
 import { windowBytes } from "../../../src/cluster/rpc/stream.ts";
 import { WeftError } from "../../../src/core/index.ts";
@@ -90,6 +91,27 @@ test("draining waits for open streams", async () => {
   stream.destroy();
   await time.run(10);
   assert.equal(manager.closed.aborted, true);
+});
+
+test("draining delivers the frames that are still queued", async () => {
+  const { time, node, open } = connect();
+  const [writer, reader] = await open();
+  reader.end();
+  await time.run(10);
+  const data = Buffer.alloc(windowBytes / 2, "pattern");
+  writer.resume().end(data);
+  node.drain();
+  await time.run(10);
+  assert.ok(data.equals(await buffer(reader)));
+  assert.equal(node.closed.aborted, true);
+});
+
+test("writes a large frame to the socket in small pieces", async (t) => {
+  const { socket, node, during } = connect();
+  const write = t.mock.method(socket, "_write");
+  const body = "x".repeat(10 * maxWriteBytes);
+  assert.equal(await during(node.call({ name: "fast", body }, never)), body);
+  assert.equal(Math.max(...write.mock.calls.map(({ arguments: [chunk] }) => chunk.length)), maxWriteBytes);
 });
 
 test("refusing a connection fails the peer's calls with the reason", async () => {
