@@ -1,7 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { Duplex } from "node:stream";
 import { check } from "../../api/index.ts";
-import { type Id, isWeftError, WeftError, weftVersion, within } from "../../core/index.ts";
+import { type Id, isWeftError, WeftError, weftVersion } from "../../core/index.ts";
 import type { TlsPeer } from "../certificates/index.ts";
 import { type DaemonInstance, instanceOf, rejectClone } from "../membership/clones.ts";
 import { nodeOf } from "../membership/nodes.ts";
@@ -32,7 +32,7 @@ export interface SessionOptions {
   /** Returns a signal that aborts when the manager loses quorum. */
   readonly quorum: () => AbortSignal;
   /** Returns a client for the leader if this manager is a follower. */
-  readonly leader: () => Pick<ManagerClient, "call"> | undefined;
+  readonly leader: () => Pick<ManagerClient, "call" | "waitFor"> | undefined;
 }
 
 /** State shared by all sessions of a manager's server. */
@@ -51,9 +51,6 @@ export const maxRequestBytes = 131_072;
 
 /** How long a refused connection stays open, so that the client can read the reason. */
 const lingerMs = 1000;
-
-/** How often a forwarded request checks whether the leader has changed. */
-const leaderCheckMs = 500;
 
 export function createSessionDeps(options: SessionOptions): SessionDeps {
   const { features, clock } = options.manager;
@@ -155,7 +152,7 @@ export class NodeSession {
 
   /**
    * Passes a node's request to the leader. Returns undefined if this manager should handle it after all, which
-   * is just as safe: the leader is unavailable, has been replaced, or does not accept this manager.
+   * is just as safe: the leader is silent or unavailable, has been replaced, or does not accept this manager.
    */
   async #forward(
     route: ManagerRoute<never>,
@@ -168,10 +165,7 @@ export class NodeSession {
       .call(route, body, reference, node)
       .then((value): RpcReply => ({ kind: "result", value }));
     try {
-      let reply: RpcReply | undefined;
-      do reply = await within(this.#deps.manager.clock, leaderCheckMs, replying);
-      while (reply === undefined && this.#deps.leader() === leader);
-      return reply;
+      return await leader.waitFor(replying, () => this.#deps.leader() === leader);
     } catch (error) {
       if (isManagerUnavailable(error) || (isWeftError(error) && error.kind === "Forbidden")) return undefined;
       throw error;

@@ -12,7 +12,7 @@ import {
   unlessAborted,
   WeftError,
 } from "../../core/index.ts";
-import { socketAddress, sys } from "../../linux/kernel/index.ts";
+import { socketAddress, sys, tcpInfoOf } from "../../linux/kernel/index.ts";
 import { innerTls, type NodeCredentials, outerTls } from "../certificates/index.ts";
 import { handshakeTimeoutMs } from "../protocol.ts";
 import type { ManagerAddress } from "../records/member-record.ts";
@@ -30,6 +30,11 @@ export interface DialOptions extends ManagerAddress {
   readonly ackTimeoutMs: number;
   /** Enables TCP keep-alive after this many idle ms. */
   readonly keepAliveMs?: number;
+  /**
+   * Called before the handshakes. `isSilent` reports whether TCP has had a retransmission timeout since the
+   * host last acknowledged data. That takes about 0.4 s on a LAN, more on a slow path, and 1 s while connecting.
+   */
+  readonly onOpen?: (isSilent: () => boolean) => void;
 }
 
 /** An encrypted connection, and the server's certificate, which the caller must verify. */
@@ -111,7 +116,7 @@ async function dial(address: IpAddress, options: DialOptions): Promise<Dialed> {
 }
 
 /** Starts connecting. Node has no API for TCP_USER_TIMEOUT, so this creates the socket itself. */
-function openTcp(address: IpAddress, { port, ackTimeoutMs, keepAliveMs }: DialOptions): Socket {
+function openTcp(address: IpAddress, { port, ackTimeoutMs, keepAliveMs, onOpen }: DialOptions): Socket {
   const fd = sys.socket(isIpv4(address) ? sys.AF_INET : sys.AF_INET6, sys.SOCK_STREAM | sys.SOCK_NONBLOCK, 0);
   try {
     sys.setsockopt(fd, sys.IPPROTO_TCP, sys.TCP_USER_TIMEOUT, Math.ceil(ackTimeoutMs));
@@ -120,11 +125,9 @@ function openTcp(address: IpAddress, { port, ackTimeoutMs, keepAliveMs }: DialOp
     sys.close(fd);
     throw error;
   }
-  // An idle connection must not keep the process alive. A pending call's timer does.
-  return new Socket({ fd })
-    .setNoDelay()
-    .setKeepAlive(keepAliveMs !== undefined, keepAliveMs)
-    .unref();
+  const socket = new Socket({ fd }).setNoDelay().setKeepAlive(keepAliveMs !== undefined, keepAliveMs);
+  onOpen?.(() => !socket.destroyed && tcpInfoOf(fd).timeouts > 0);
+  return socket.unref(); // an idle connection must not keep the process alive, but a pending call's timer does
 }
 
 /** Waits for the TCP handshake with an empty write. The TLS layer would hide errors such as ECONNREFUSED. */

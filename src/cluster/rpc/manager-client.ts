@@ -36,6 +36,9 @@ import { notAManager } from "./manager-route.ts";
 const minTimeoutMs = 10_000;
 const maxTimeoutMs = 60_000;
 
+/** How often a caller that has a fallback checks whether to keep waiting. */
+const fallbackCheckMs = 250;
+
 export interface ClientDeps {
   readonly dial: typeof dialManager;
   readonly clock: Clock;
@@ -103,6 +106,8 @@ export class ManagerClient implements ManagerCaller {
   #connecting: Promise<Link> | undefined;
   #isClosed = false;
   #pendingCalls = 0;
+  /** Whether the manager's host has stopped acknowledging data on the shared connection. */
+  #isSilent = () => false;
 
   constructor(init: ManagerClientInit) {
     this.#init = init;
@@ -119,6 +124,20 @@ export class ManagerClient implements ManagerCaller {
       connection.call(request, signal),
     );
     return response === undefined ? (undefined as Result) : parseResponse(response, () => result); // routes without a schema return void
+  }
+
+  /**
+   * Awaits the outcome of a call for a caller that has a fallback. Returns undefined once the manager's host is
+   * silent or the caller no longer prefers it, without canceling the call.
+   *
+   * An overloaded manager may respond late to any request, but its kernel still acknowledges data. It therefore
+   * never counts as silent, and the fallback doesn't add duplicate writes to its load.
+   */
+  async waitFor<T>(outcome: Promise<T>, isPreferred: () => boolean): Promise<T | undefined> {
+    let result: T | undefined;
+    do result = await within(this.#init.clock, fallbackCheckMs, outcome);
+    while (result === undefined && isPreferred() && !this.#isSilent());
+    return result;
   }
 
   /**
@@ -202,7 +221,10 @@ export class ManagerClient implements ManagerCaller {
     if (this.#link?.connection.closed.aborted === false) return this.#link;
     // After a partition, reconnecting is faster than waiting for TCP to retransmit.
     const ackTimeoutMs = Math.max(3000, (this.#init.heartbeatTimeout * 3) / 8);
-    this.#connecting ??= this.#dial({ ackTimeoutMs }, rejectRequests);
+    const onOpen = (isSilent: () => boolean) => {
+      this.#isSilent = isSilent;
+    };
+    this.#connecting ??= this.#dial({ ackTimeoutMs, onOpen }, rejectRequests);
     try {
       this.#link = await this.#connecting;
       return this.#link;
@@ -213,12 +235,12 @@ export class ManagerClient implements ManagerCaller {
   }
 
   async #dial(
-    timeouts: Pick<DialOptions, "ackTimeoutMs" | "keepAliveMs">,
+    options: Pick<DialOptions, "ackTimeoutMs" | "keepAliveMs" | "onOpen">,
     handle: RpcHandler,
   ): Promise<Link> {
     const { dial, address, member, isRemoved } = this.#init;
     const { node: identity, psk, credentials } = member;
-    const { socket, certificate } = await dial({ ...address, ...timeouts, identity, psk, credentials });
+    const { socket, certificate } = await dial({ ...address, ...options, identity, psk, credentials });
     try {
       const { id, role } = verifyPeer(certificate, credentials.ca);
       if (role !== "manager" || isRemoved(id)) throw notAManager(shortId(id));

@@ -234,17 +234,18 @@ export class Managers implements ManagerCaller {
   /**
    * Returns the first response from any manager, which may be an error response. If no manager is available,
    * throws the most informative error. Unless the request is hedged, the next manager only gets it after a
-   * failure or a failover, since duplicating writes would add to an overload.
+   * failure, silence or a failover, since duplicating writes would add to an overload.
    */
   async #firstResponse<T>(
     request: (manager: ManagerClient) => Promise<T>,
     isHedged: boolean,
     host: string,
-    [next, ...rest]: readonly string[],
+    others: readonly string[],
   ): Promise<{ readonly at: string; readonly response: Promise<T> }> {
     const { clock } = this.#init;
     const started = clock.monotonic();
-    const response = request(this.#connect(host));
+    const manager = this.#connect(host);
+    const response = request(manager);
     const own = response
       .catch((error: unknown) => {
         if (isManagerUnavailable(error) || isWeftError(error, "CERTIFICATE_REJECTED")) throw error;
@@ -253,11 +254,12 @@ export class Managers implements ManagerCaller {
         if (isHedged) this.#hedgeDelay.observe(clock.monotonic() - started);
         return { at: host, response };
       });
+    const [next, ...rest] = others;
     if (next === undefined) return own;
     const outcome = own.catch(() => "failed" as const); // Promise.any() below gets the error
-    let early: Awaited<typeof outcome> | undefined;
-    do early = await within(clock, this.#hedgeDelay.ms, outcome);
-    while (early === undefined && !isHedged && this.#current === host);
+    const isLate = () => clock.monotonic() - started >= this.#hedgeDelay.ms;
+    const hasFailedOver = () => others.some((other) => other === this.#current);
+    const early = await manager.waitFor(outcome, () => !isLate() || !(isHedged || hasFailedOver()));
     if (early !== undefined && early !== "failed") return early;
     return Promise.any([own, this.#firstResponse(request, isHedged, next, rest)]).catch(
       ({ errors }: AggregateError) => {

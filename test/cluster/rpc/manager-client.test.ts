@@ -1,11 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RpcConnection, type RpcRequest } from "../../../src/cluster/rpc/connection.ts";
-import { dialManager } from "../../../src/cluster/rpc/dial.ts";
-import { ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { type DialOptions, dialManager } from "../../../src/cluster/rpc/dial.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { TestClock } from "../../network/cnm/deterministic.ts";
-import { clientFor, join, nodeInfo, withManager } from "../manager/manager-fixture.ts";
+import { withNetns } from "../../support/netns-fixture.ts";
+import {
+  clientDeps,
+  clientFor,
+  join,
+  nodeInfo,
+  type TestManager,
+  withManager,
+} from "../manager/manager-fixture.ts";
 
 test("a timed-out call keeps its connection and doubles the next timeout", (t) =>
   withManager(async (server) => {
@@ -32,6 +40,49 @@ test("a timed-out call keeps its connection and doubles the next timeout", (t) =
     }
     await client.call(managerRoutes.status);
     assert.equal(dial.mock.callCount(), 1);
+  }));
+
+test("stops waiting for a manager once its host drops packets, but not while it is slow", (t) =>
+  withNetns(1, async ([host]) => {
+    host.exec("ip", "link", "set", "lo", "up");
+    const work = async ({ manager, address }: TestManager) => {
+      const { authority } = manager;
+      const deps = { ...clientDeps, dial: (options: DialOptions) => host.run(() => dialManager(options)) };
+      const member = await joinCluster(deps, address, authority.joinToken("worker"), nodeInfo(1));
+      const client = new ManagerClient({
+        ...deps,
+        address,
+        member,
+        isRemoved: () => false,
+        heartbeatTimeout: 80_000,
+      });
+      t.mock.method(manager, "updateNodeInfo", () => new Promise(() => {}));
+      const write = () => client.call(managerRoutes.update, nodeInfo(1)).catch(() => "failed");
+      await client.call(managerRoutes.status);
+
+      let checks = 0;
+      const slow = write();
+      await client.waitFor(slow, () => ++checks < 3);
+      assert.equal(checks, 3);
+
+      host.exec(
+        "nft",
+        "add table ip cut; add chain ip cut in { type filter hook input priority 0; policy drop; }",
+      );
+      const lost = write();
+      assert.equal(await client.waitFor(lost, () => true), undefined);
+      host.exec("nft", "delete table ip cut");
+      return [slow, lost];
+    };
+    let pending: readonly Promise<unknown>[] = [];
+    await withManager(
+      async (server) => {
+        pending = await work(server);
+      },
+      {},
+      host,
+    );
+    await Promise.all(pending);
   }));
 
 for (const host of ["127.0.0.1", "localhost"])

@@ -24,6 +24,7 @@ export async function dialInMemory({ cluster, host, life }: Caller, options: Dia
   await life.clock.sleep(latencyMs);
   const target = address === "127.0.0.1" ? host : cluster.hostAt(address);
   const server = target?.server;
+  options.onOpen?.(() => target?.isOn === false);
   if (target === undefined || server === undefined || !cluster.canCall(host, target, address)) {
     if (target?.isOn === false) await life.clock.sleep(ackTimeoutMs);
     throw new WeftError("MANAGER_UNREACHABLE", `cannot reach a manager at ${address}`);
