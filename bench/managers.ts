@@ -60,7 +60,7 @@ async function workerOf(lab: TestLab, managers: number): Promise<TestNode> {
   return worker;
 }
 
-/** Times `weft run --ip` right after the leader fails. Returns the median and maximum of five runs. */
+/** Times `weft run --ip` right after the leader fails. Returns the median and maximum of several runs. */
 async function failoverTime(
   lab: TestLab,
   managers: readonly TestNode[],
@@ -68,7 +68,7 @@ async function failoverTime(
   loss: "killed" | "cut off",
 ): Promise<string> {
   const seconds: number[] = [];
-  for (let round = 0; round < 5; round++) {
+  for (let round = 0; round < (loss === "killed" ? 5 : 10); round++) {
     const [leader, ...others] = await leaderFirst(managers);
     if (loss === "killed") killManager(lab, leader);
     else
