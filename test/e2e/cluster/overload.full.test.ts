@@ -65,49 +65,45 @@ clusterTest(
   },
 );
 
-clusterTest(
-  "restarting a slow node's daemon closes only proxied connections",
-  async ({ lab, nodes, outside }) => {
-    const [one, two, three] = nodes;
-    await one.ok("network", "create", "-d", "overlay", "app");
-    // Start the task on node2 without pinning it, so that it would move if the node were marked down.
-    for (const { name } of [one, three]) await one.ok("node", "update", "--availability", "pause", name);
-    await one.ok(
-      ..."service create --name echo --network app -p 7007:7 --stop-grace-period 0s".split(" "),
-      ..."--rootfs /var/lib/rootfs nc -ll -p 7 -e cat".split(" "),
-    );
-    for (const { name } of [one, three]) await one.ok("node", "update", "--availability", "active", name);
-    const clients = [
-      await two.run("near", "--network", "app"),
-      await three.run("far", "--network", "app"),
-    ] as const;
-    const [vip = assert.fail()] = (await (await clients[0].agent).name("echo")).data;
-    const open = async (name: string, ...target: Parameters<typeof connect>) => {
-      await until(`${name} is reachable`, () => connect(...target)());
-      const works = connect(...target);
-      assert.ok(await works(), name);
-      return { name, works };
-    };
-    const forwarded = await Promise.all([
-      ...nodes.map(({ name, ipv4 }) => open(`the mesh on ${name}`, outside, ipv4, 7007)),
-      ...clients.map((client) => open(`the VIP from ${client.name}`, client, String(vip), 7)),
-    ]);
-    const proxied = await open("the IPv6 proxy", outside, two.ipv6, 7007);
+clusterTest("restarting a slow node's daemon closes no connection", async ({ lab, nodes, outside }) => {
+  const [one, two, three] = nodes;
+  await one.ok("network", "create", "-d", "overlay", "app");
+  // Start the task on node2 without pinning it, so that it would move if the node were marked down.
+  for (const { name } of [one, three]) await one.ok("node", "update", "--availability", "pause", name);
+  await one.ok(
+    ..."service create --name echo --network app -p 7007:7 --stop-grace-period 0s".split(" "),
+    ..."--rootfs /var/lib/rootfs nc -ll -p 7 -e cat".split(" "),
+  );
+  for (const { name } of [one, three]) await one.ok("node", "update", "--availability", "active", name);
+  const clients = [
+    await two.run("near", "--network", "app"),
+    await three.run("far", "--network", "app"),
+  ] as const;
+  const [vip = assert.fail()] = (await (await clients[0].agent).name("echo")).data;
+  const open = async (name: string, ...target: Parameters<typeof connect>) => {
+    await until(`${name} is reachable`, () => connect(...target)());
+    const works = connect(...target);
+    assert.ok(await works(), name);
+    return { name, works };
+  };
+  const forwarded = await Promise.all([
+    ...nodes.map(({ name, ipv4 }) => open(`the mesh on ${name}`, outside, ipv4, 7007)),
+    ...clients.map((client) => open(`the VIP from ${client.name}`, client, String(vip), 7)),
+    open("the mesh over IPv6", outside, two.ipv6, 7007),
+  ]);
 
-    const restart = async () => {
-      await lab.ok("exec", two.name, "weft", "down");
-      await lab.ok("start", two.name);
-      const isReady = async () => (await one.client.node(two.name)).Status === "ready";
-      assert.ok(await waitUntil(systemClock, slowPolling, isReady));
-    };
-    await whileThrottled(lab, async () => {
-      const restarted = restart().then(() => true);
-      for (let isDone = false; !isDone; ) {
-        isDone = (await within(systemClock, 500, restarted)) ?? false;
-        for (const { name, works } of forwarded) assert.ok(await works(), `lost the connection to ${name}`);
-      }
-    });
-    assert.equal(await proxied.works(), false);
-    assert.equal((await one.client.tasks("echo")).length, 1);
-  },
-);
+  const restart = async () => {
+    await lab.ok("exec", two.name, "weft", "down");
+    await lab.ok("start", two.name);
+    const isReady = async () => (await one.client.node(two.name)).Status === "ready";
+    assert.ok(await waitUntil(systemClock, slowPolling, isReady));
+  };
+  await whileThrottled(lab, async () => {
+    const restarted = restart().then(() => true);
+    for (let isDone = false; !isDone; ) {
+      isDone = (await within(systemClock, 500, restarted)) ?? false;
+      for (const { name, works } of forwarded) assert.ok(await works(), `lost the connection to ${name}`);
+    }
+  });
+  assert.equal((await one.client.tasks("echo")).length, 1);
+});
