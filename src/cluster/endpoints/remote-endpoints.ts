@@ -78,6 +78,11 @@ export class RemoteEndpoints {
     this.#hosts = new SilentHosts(init);
     this.#job = init.jobs.add("remote endpoint updates");
     void this.#job.repeat({ delayMs: idleMs }, () => this.#drainQueue());
+    // A displaced endpoint may still be valid, and must come back once its rival is gone.
+    const unsubscribe = init.controller.watchDisplaced(({ network, node }) =>
+      this.#unsettled.set(`${network} ${node}`, [network, node]),
+    );
+    init.jobs.signal.addEventListener("abort", unsubscribe);
   }
 
   /** Whether every live node's endpoints have arrived and been passed to the controller. */
@@ -118,8 +123,8 @@ export class RemoteEndpoints {
   }
 
   /**
-   * Queues the unsettled sources. Queues everything when gossip has started, and once a minute, which restores
-   * endpoints that the controller dropped in favor of another with the same address.
+   * Queues the unsettled sources. Queues everything when gossip has started, and once a minute as a safety
+   * net.
    */
   recheck(): void {
     for (const source of this.#unsettled.values()) this.handleChange(...source);

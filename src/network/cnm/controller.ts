@@ -298,6 +298,11 @@ export class Controller {
     return this.#run(() => updateRemotes(this.#context, updates));
   }
 
+  /** Calls `listener` when a remote endpoint is removed because another endpoint has its address. @internal */
+  watchDisplaced(listener: (remote: RemoteRecord) => void): () => void {
+    return this.#context.displaced.subscribe(listener);
+  }
+
   /** Returns the endpoints that get the new connections to a network's services. @internal */
   activeBackends(network: Id): readonly ServingEndpoint[] {
     const { sandboxes } = this.#context.tables;

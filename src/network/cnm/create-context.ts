@@ -103,6 +103,7 @@ export function createContext(
     backendChanges: new KeyedBatches(),
     rebalanced: new Events(),
     sandboxChanged: new Events(),
+    displaced: new Events(),
     policyState: newPolicyState(),
     reservations: new Map(),
   };

@@ -13,6 +13,8 @@ import { ClusterTime } from "../simulation/cluster-time.ts";
 import { DaemonLife } from "../simulation/daemon-life.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 
+const watchDisplaced = () => () => {};
+
 const [network, node] = [newId(systemRandom), newId(systemRandom)];
 
 test("parses the endpoint list left by a stopped node only once", () => {
@@ -26,6 +28,7 @@ test("parses the endpoint list left by a stopped node only once", () => {
     },
   };
   const fake: unknown = {
+    controller: { watchDisplaced },
     records: {
       get: () => ({ id: network }),
       nodes: [{ id: node }],
@@ -44,7 +47,7 @@ test("reports a failed endpoint sync without crashing the daemon", async () => {
   const { clock } = new DaemonLife(time);
   const jobs = testJobs(clock);
   const gossip = () => assert.fail("a defect");
-  const fake: unknown = { clock, jobs, gossip, controller: { remotes: () => [] } };
+  const fake: unknown = { clock, jobs, gossip, controller: { remotes: () => [], watchDisplaced } };
   new RemoteEndpoints(fake as RemoteEndpointsInit).handleChange(network, node); // the sync throws in gossip()
   await time.run(0);
   assert.match(String(jobs.failing()[0]?.error), /a defect/);
@@ -61,6 +64,7 @@ test("applies endpoint updates sequentially, in batches of at most 50 ms or 1024
     const applied: number[] = [];
     let isApplying = false;
     const controller = {
+      watchDisplaced,
       // The node is not in the records, so all its endpoints are removed.
       remotes: () => {
         time.leap(costMs);
@@ -92,6 +96,7 @@ test("coalesces queued changes and applies them node by node", async () => {
   const { clock } = new DaemonLife(time);
   const applied: string[] = [];
   const controller = {
+    watchDisplaced,
     // The nodes are not in the records, so all their endpoints are removed.
     remotes: () =>
       ["a", "b", "c"].flatMap((node) => Array.from({ length: 1024 }, (_, i) => ({ id: node + i, node }))),

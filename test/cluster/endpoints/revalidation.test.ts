@@ -9,7 +9,7 @@ import {
 } from "../../../src/cluster/endpoints/remote-endpoints.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
 import { NodeRecords } from "../../../src/cluster/records/node-records.ts";
-import { type Id, macFromIpv4, newId, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
+import { type Id, macFromIpv4, newId, parseAddress, parseIpv4, parseMac } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import type { RemoteRecord, RemoteUpdate } from "../../../src/network/cnm/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
@@ -60,6 +60,7 @@ class RandomHost {
       controller: {
         remotes: (id: Id) => [...this.installed.values()].filter(({ network }) => network === id),
         updateRemotes: async (updates: readonly RemoteUpdate[]) => updates.forEach(onUpdate),
+        watchDisplaced: () => () => {},
       },
     };
     return new RemoteEndpoints(fake as RemoteEndpointsInit); // enough for unencrypted networks
@@ -156,9 +157,29 @@ test("revalidates nothing on an idle node, except for a full check once a minute
   await fixture.pass(6);
   const { mock } = t.mock.method(serviceFeature as Required<typeof serviceFeature>, "checkClaims"); // it has this hook
   const ends = fixture.remotes(2).map(({ id }): RemoteUpdate => ({ kind: "end", id }));
-  await fixture.cluster.during(fixture.host(2).controller.updateRemotes(ends)); // as after an address conflict
+  await fixture.cluster.during(fixture.host(2).controller.updateRemotes(ends));
   await fixture.pass(30);
   assert.equal(mock.callCount(), 0);
   await fixture.pass(35);
   assert.ok(fixture.resolves(2, "far"));
 });
+
+for (const [where, host] of [
+  ["another node", 3],
+  ["this node", 2],
+] as const)
+  test(`restores an endpoint within seconds after one on ${where} has briefly used its MAC address`, async () => {
+    const fixture = await ServiceFixture.create(3);
+    const options = { macAddress: parseMac("02:aa:00:00:00:01") };
+    await fixture.run(1, "far", "front", options);
+    await fixture.run(2, "near");
+    await fixture.pass(11);
+    const { controller } = fixture.host(host);
+    await fixture.run(host, "rival", "front", options);
+    await fixture.pass(1);
+    assert.ok(!fixture.resolves(2, "far"));
+    const rival = controller.sandboxes().find(({ containerId }) => containerId === "rival") ?? assert.fail();
+    await fixture.cluster.during(rival.delete());
+    await fixture.pass(6);
+    assert.ok(fixture.resolves(2, "far"));
+  });

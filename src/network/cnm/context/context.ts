@@ -20,7 +20,7 @@ import type { EngineDirs } from "../plans/engine-files.ts";
 import type { PolicyState } from "../plans/policies/policy-state.ts";
 import { type OtherFirewalls, type PlanView, throwUnknown } from "../plans/view.ts";
 import type { PluginDrivers } from "../plugin-drivers.ts";
-import type { AddressRecord } from "../records/records.ts";
+import type { AddressRecord, RemoteRecord } from "../records/records.ts";
 import type { ControllerEvent } from "./events.ts";
 import type { Background, Operations } from "./operations.ts";
 
@@ -46,6 +46,8 @@ export interface CnmContext extends PlanView {
   readonly random: Random;
   /** Emits a {@link ControllerEvent}, translating its owner ID to a display name. */
   readonly events: Pick<Events<ControllerEvent>, "emit">;
+  /** Emits a remote endpoint that was removed because another endpoint has one of its addresses. */
+  readonly displaced: Events<RemoteRecord>;
   readonly locks: KeyedLock;
   readonly operations: Operations;
   readonly background: Background;

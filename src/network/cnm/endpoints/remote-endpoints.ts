@@ -42,8 +42,14 @@ function remoteChanges(context: CnmContext, incoming: readonly RemoteUpdate[]): 
     if (deepEqual(current, endpoint)) continue; // a rejoining node resends everything
     if (tables.networks.get(endpoint.network) === undefined || isLocal(context, endpoint)) continue;
     // An address can be reused on another host before we learn that its old endpoint is gone.
-    for (const { id } of tables.remotesSharing(endpoint)) if (!updated.has(id)) update(id);
-    for (const { id } of addressKeys(endpoint).flatMap((key) => updatedByAddress.get(key))) update(id);
+    const rivals = [
+      ...tables.remotesSharing(endpoint).filter(({ id }) => !updated.has(id)),
+      ...addressKeys(endpoint).flatMap((key) => updatedByAddress.get(key)),
+    ];
+    for (const rival of rivals.filter(({ id }) => id !== endpoint.id)) {
+      update(rival.id);
+      context.displaced.emit(rival);
+    }
     update(endpoint.id, endpoint);
   }
   return {
@@ -85,6 +91,8 @@ export async function dropStaleRemotes(
   { network, addresses, macAddress }: EndpointRecord,
 ): Promise<void> {
   const own = { network, macAddress, addresses: addresses.map(({ address }) => addressPart(address)) };
-  const remotes = context.tables.remotesSharing(own).map(({ id }) => id);
+  const stale = context.tables.remotesSharing(own);
+  for (const remote of stale) context.displaced.emit(remote);
+  const remotes = stale.map(({ id }) => id);
   if (remotes.length > 0) await context.commit({ removed: { remotes } }, "deferred");
 }
