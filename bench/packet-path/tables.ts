@@ -14,7 +14,7 @@ const modeTitles: Readonly<Record<Mode, string>> = {
 
 type Row = readonly string[];
 
-/** Formats the results as Markdown for docs/performance.md. Times are shown for the first mode only. */
+/** Formats the results as Markdown for bench/README.md. Times are shown for the first mode only. */
 export function packetPathTables({ versions, figures }: PacketPathResults): readonly string[] {
   const modes = [...new Set(figures.map(({ mode }) => mode))];
   const [firstMode = "tcp"] = modes;

@@ -9,6 +9,7 @@ const isPage = (file: string) => file.endsWith(".md");
 const docs = readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })
   .filter(isPage)
   .map((page) => path.join("docs", page));
+const allPages = [...readdirSync(root).filter(isPage), "bench/README.md", ...docs];
 
 /** Returns a page's link targets as repository-relative paths. */
 function linksOf(page: string): readonly string[] {
@@ -17,7 +18,7 @@ function linksOf(page: string): readonly string[] {
 }
 
 test("every relative link in the docs points to an existing file", () => {
-  for (const page of [...readdirSync(root).filter(isPage), ...docs])
+  for (const page of allPages)
     for (const target of linksOf(page)) assert.ok(existsSync(path.join(root, target)), `${page}: ${target}`);
 });
 
@@ -39,7 +40,7 @@ function anchorsOf(page: string): readonly string[] {
 }
 
 test("every link to a section points to an existing heading", () => {
-  const broken = [...readdirSync(root).filter(isPage), ...docs].flatMap((page) => {
+  const broken = allPages.flatMap((page) => {
     const links = readFileSync(path.join(root, page), "utf8").matchAll(
       /\]\((?!https?:)([^)#\s]*)#([^)\s]+)\)/g,
     );
