@@ -166,10 +166,7 @@ clusterTest(
     await untilReached(outside, urls, tasks);
     await addresses(client, "tasks.web", 3);
     assert.deepEqual((await startLoad(outside, urls, { count: 100 }).result()).failures, []);
-    assert.match(
-      (await one.weft("service", "logs", "-n", "0", "web")).stderr,
-      /@node3 \| weft: logs are incomplete/,
-    );
+    assert.match((await one.weft("service", "logs", "web")).stderr, /@node3 \| weft: logs are incomplete/);
     await lab.ok("heal");
     await until("node3 stops its old task", async () => (await three.ok("ps", "-q")) === "");
   },
