@@ -86,6 +86,7 @@ function addDocs(root) {
   for (const file of [
     "docs",
     "examples/shop",
+    "bench/README.md",
     "examples/backup",
     "examples/database",
     "examples/front-door",
