@@ -5,8 +5,8 @@ import { ExitError } from "../failures.ts";
 import { type Deployment, findChange, rolloutsOf } from "./deploy-in-order.ts";
 
 /**
- * Rolls a stack back and waits for it. The old version may need the services that the deploy pruned, and the new one
- * those that it added, so the former return first and the latter go last. `detach` skips only the final wait.
+ * Rolls a stack back and waits for it. Pruned services are restored first, because the old version may need them.
+ * Added services are removed last, because the new version may still use them. `detach` skips only the final wait.
  */
 export async function rollBackInOrder(
   context: CliContext,
