@@ -56,11 +56,19 @@ export function startFailureIn(log: string): 125 | 126 | 127 | undefined {
 export function messageOf(error: unknown): string {
   // Node throws an AggregateError with no message when connecting fails on all of a host's addresses.
   if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join("; ");
+  if (error instanceof SuppressedError) return asWeftError(error).message;
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Returns `error` if it is a WeftError, and otherwise wraps it in an INTERNAL error. */
+/**
+ * Returns `error` if it is a WeftError, and otherwise wraps it in an INTERNAL error. If a `using` block and its
+ * cleanup both failed, returns a TEARDOWN error that lists both failures.
+ */
 export function asWeftError(error: unknown): WeftError {
+  if (error instanceof SuppressedError) {
+    const message = `${messageOf(error.suppressed)}; cleanup also failed: ${messageOf(error.error)}`;
+    return new WeftError("TEARDOWN", message, { cause: new AggregateError([error.suppressed, error.error]) });
+  }
   return isWeftError(error) ? error : new WeftError("INTERNAL", messageOf(error), { cause: error });
 }
 

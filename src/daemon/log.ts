@@ -1,7 +1,7 @@
 import { copyFileSync, statSync, truncateSync } from "node:fs";
 import { format } from "node:util";
 import { pino } from "pino";
-import type { DaemonLog } from "../core/index.ts";
+import { asWeftError, type DaemonLog } from "../core/index.ts";
 
 /** Fields that are redacted from the log. */
 const secrets = [
@@ -40,6 +40,11 @@ export function openLog(level: string): DaemonLog {
       level,
       base: { pid: process.pid },
       redact: { paths: secrets, censor: "(secret)" },
+      serializers: {
+        // A SuppressedError's own message and stack describe neither of its two failures.
+        err: (error) =>
+          pino.stdSerializers.err(error instanceof SuppressedError ? asWeftError(error) : error),
+      },
       hooks: { streamWrite },
       timestamp: pino.stdTimeFunctions.isoTime,
       formatters: { level: (label) => ({ level: label }) },

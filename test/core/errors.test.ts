@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isWeftError, messageOf, runAll, throwAll, WeftError } from "../../src/core/index.ts";
+import { asWeftError, isWeftError, messageOf, runAll, throwAll, WeftError } from "../../src/core/index.ts";
 
 const failing = (message: string) => () => {
   throw new Error(message);
@@ -50,4 +50,18 @@ test("runAll() continues after a cleanup step fails and reports all the errors",
       message: "four: error 1; error 2",
     },
   );
+});
+
+test("reports every failure when a using block and its cleanup both throw", () => {
+  const work = () => {
+    using _dir = { [Symbol.dispose]: failing("cannot remove") };
+    using _file = { [Symbol.dispose]: failing("cannot close") };
+    throw new WeftError("STORE", "cannot write");
+  };
+  const message = "cannot write; cleanup also failed: cannot close; cleanup also failed: cannot remove";
+  assert.throws(work, (error) => {
+    assert.equal(messageOf(error), message);
+    assert.deepEqual([asWeftError(error).code, asWeftError(error).message], ["TEARDOWN", message]);
+    return true;
+  });
 });

@@ -45,3 +45,11 @@ test("keeps the last 500 log entries in memory", () => {
     process.stdout.write([recentLog().length, recentLog()[0].line].join());`;
   assert.equal(String(spawnSync(process.execPath, ["--input-type=module", "-e", program]).stdout), "500,101");
 });
+
+test("logs both failures when a using block and its cleanup throw", () => {
+  const program = `
+    import { openLog } from "${new URL("../../src/daemon/log.js", import.meta.url)}";
+    openLog("info").error({ err: new SuppressedError(new Error("cannot close"), new Error("cannot write")) });`;
+  const { stderr } = spawnSync(process.execPath, ["--input-type=module", "-e", program]);
+  assert.match(JSON.parse(String(stderr)).err.message, /^cannot write; cleanup also failed: cannot close/);
+});
