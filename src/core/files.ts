@@ -46,20 +46,23 @@ export function renameDurably(from: string, to: string): void {
 
 /** Fsyncs a directory so that its entries survive a power failure. */
 export function syncDir(path: string): void {
-  withFile(path, "r", fsyncSync);
+  using dir = openDescriptor(path, "r");
+  fsyncSync(dir.fd);
 }
 
 /** Fsyncs a file so that its contents survive a power failure. */
 export function syncFile(path: string): void {
-  withFile(path, "r+", fsyncSync);
+  using file = openDescriptor(path, "r+");
+  fsyncSync(file.fd);
 }
 
-/** Calls `use` with a descriptor for `path`, and closes it afterward. */
-export function withFile<T>(path: string, flags: string, use: (fd: number) => T): T {
-  const fd = openSync(path, flags);
-  try {
-    return use(fd);
-  } finally {
-    closeSync(fd);
-  }
+/** A file descriptor that `using` closes at the end of the block. */
+export interface Descriptor extends Disposable {
+  readonly fd: number;
+}
+
+/** Like `openSync`, for a `using` declaration. For a descriptor from a raw system call, see `sys.own`. */
+export function openDescriptor(path: string, flags: string | number, mode?: number): Descriptor {
+  const fd = openSync(path, flags, mode);
+  return { fd, [Symbol.dispose]: () => closeSync(fd) };
 }

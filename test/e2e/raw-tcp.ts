@@ -88,13 +88,11 @@ export async function sendStraySegment(end: TcpEnd, distance: number): Promise<v
   const before = received();
   const segment = tcp(own.port, peer.port, ["psh", "ack"], "stray", numbers);
   const family = isIpv4(peer.address) ? sys.AF_INET : sys.AF_INET6;
-  sys.withFd(
-    netns.run(() => sys.socket(family, sys.SOCK_RAW, IPPROTO_RAW)),
-    (raw) => {
-      sys.connect(raw, socketAddress(peer.address, 0), peer.address);
-      sys.send(raw, packet({ source: own.address, target: peer.address }, segment), "send", "stray segment");
-    },
-  );
+  {
+    using raw = sys.own(netns.run(() => sys.socket(family, sys.SOCK_RAW, IPPROTO_RAW)));
+    sys.connect(raw.fd, socketAddress(peer.address, 0), peer.address);
+    sys.send(raw.fd, packet({ source: own.address, target: peer.address }, segment), "send", "stray segment");
+  }
   await until("the peer has rejected the stray segment", () => received() > before);
 }
 

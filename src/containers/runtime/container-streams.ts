@@ -81,15 +81,13 @@ export function resizeTerminal(controlPath: string, columns: number, rows: numbe
 
 /** Connects via a directory descriptor, because Unix socket paths are limited to 107 bytes. */
 function connectTo(path: string, flags = 0): number {
-  const dir = sys.open(dirname(path), sys.O_PATH);
+  using dir = sys.own(sys.open(dirname(path), sys.O_PATH));
   const fd = sys.socket(sys.AF_UNIX, sys.SOCK_SEQPACKET | flags, 0);
   try {
-    sys.connect(fd, unixAddress(`/proc/self/fd/${dir}/${basename(path)}`), path);
+    sys.connect(fd, unixAddress(`/proc/self/fd/${dir.fd}/${basename(path)}`), path);
     return fd;
   } catch (error) {
     sys.close(fd);
     throw error;
-  } finally {
-    sys.close(dir);
   }
 }

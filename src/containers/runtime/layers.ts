@@ -140,10 +140,10 @@ export function mergedPath({ upper }: OverlayLayer): string {
 function mountLayer(layer: OverlayLayer, path: string, flags: number): void {
   mkdirSync(path, { recursive: true });
   // Mount options must fit in one page. Short /proc/self/fd paths keep any image within that limit.
-  const descriptors: number[] = [];
+  using opened = new DisposableStack();
   try {
-    for (const dir of layer.below ?? []) descriptors.push(sys.open(dir, sys.O_PATH));
-    const below = descriptors.map((fd) => `/proc/self/fd/${fd}`);
+    const dirs = (layer.below ?? []).map((dir) => opened.use(sys.own(sys.open(dir, sys.O_PATH))));
+    const below = dirs.map(({ fd }) => `/proc/self/fd/${fd}`);
     sys.mount("overlay", path, "overlay", flags, layerOptions({ ...layer, below }).join(","));
   } catch (error) {
     if (!isKernelError(error, "EINVAL")) throw error;
@@ -152,8 +152,6 @@ function mountLayer(layer: OverlayLayer, path: string, flags: number): void {
       `cannot mount ${layer.lower} for the container: ${layer.upper} must be on a disk or tmpfs, not on overlayfs`,
       { cause: error },
     );
-  } finally {
-    for (const fd of descriptors) sys.close(fd);
   }
 }
 

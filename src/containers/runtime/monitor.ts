@@ -1,9 +1,9 @@
 import { spawn } from "node:child_process";
-import { closeSync, constants, openSync } from "node:fs";
+import { constants } from "node:fs";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
-import { type Clock, readOrEmpty, sendSignal, WeftError, within } from "../../core/index.ts";
-import { closeFd, isKernelError, lockFile } from "../../linux/kernel/index.ts";
+import { type Clock, openDescriptor, readOrEmpty, sendSignal, WeftError, within } from "../../core/index.ts";
+import { closeFd, isKernelError, lockFile, sys } from "../../linux/kernel/index.ts";
 import type { RuntimeBinaries } from "./binaries.ts";
 import type { ContainerInit } from "./container-init.ts";
 import { startError } from "./start-error.ts";
@@ -33,26 +33,22 @@ export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
   // conmon inherits this lock, so a held lock means that conmon is alive. It also keeps the sandbox's files
   // open for writing, which stops the container from taking a lease on them (F_SETLEASE in fcntl(2)) and
   // blocking weft.
-  const lock = lockFile(join(dir, "lock"));
-  const files: number[] = [];
-  try {
-    for (const { source } of init.sandbox.files)
-      files.push(openSync(source, constants.O_WRONLY | constants.O_NONBLOCK));
-    const child = spawn(programs.monitor, argumentsOf(monitorInit), {
-      cwd: dir, // older versions of conmon create the `oom` marker here, newer ones in the bundle
-      stdio: ["ignore", "ignore", "ignore", "pipe", lock, ...files],
-      env: { PATH: process.env.PATH, TMPDIR: exitDir, _OCI_SYNCPIPE: "3" },
-    });
-    const failed = new Promise<never>((_, reject) => child.once("error", reject));
-    const reply = firstLine(child.stdio[3] as Readable); // "pipe" in stdio above
-    const line = await within(clock, createTimeoutMs, Promise.race([reply, failed]));
-    if (line !== undefined) return pidIn(line, init.command);
-    killMonitor(dir); // also kills the OCI runtime
-    throw new WeftError("LAUNCH", `container creation timed out after ${createTimeoutMs / 1000}s`);
-  } finally {
-    for (const fd of files) closeSync(fd);
-    closeFd(lock);
-  }
+  using lock = sys.own(lockFile(join(dir, "lock")));
+  using opened = new DisposableStack();
+  const files = init.sandbox.files.map(
+    ({ source }) => opened.use(openDescriptor(source, constants.O_WRONLY | constants.O_NONBLOCK)).fd,
+  );
+  const child = spawn(programs.monitor, argumentsOf(monitorInit), {
+    cwd: dir, // older versions of conmon create the `oom` marker here, newer ones in the bundle
+    stdio: ["ignore", "ignore", "ignore", "pipe", lock.fd, ...files],
+    env: { PATH: process.env.PATH, TMPDIR: exitDir, _OCI_SYNCPIPE: "3" },
+  });
+  const failed = new Promise<never>((_, reject) => child.once("error", reject));
+  const reply = firstLine(child.stdio[3] as Readable); // "pipe" in stdio above
+  const line = await within(clock, createTimeoutMs, Promise.race([reply, failed]));
+  if (line !== undefined) return pidIn(line, init.command);
+  killMonitor(dir); // also kills the OCI runtime
+  throw new WeftError("LAUNCH", `container creation timed out after ${createTimeoutMs / 1000}s`);
 }
 
 /** Builds the conmon(8) command line. */

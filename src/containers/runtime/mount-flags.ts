@@ -9,9 +9,8 @@ const restrictions: readonly string[] = ["ro", "nosuid", "nodev", "noexec"];
  * KernelError.
  */
 export function lockedMountFlags(path: string): readonly string[] {
-  return sys.withFd(sys.open(path, sys.O_PATH), (fd) => {
-    const id = /^mnt_id:\s*(\d+)$/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, "utf8"))?.[1];
-    const options = listMounts().find((mount) => mount.id === id)?.options ?? [];
-    return options.filter((option) => restrictions.includes(option));
-  });
+  using file = sys.own(sys.open(path, sys.O_PATH));
+  const id = /^mnt_id:\s*(\d+)$/m.exec(readFileSync(`/proc/self/fdinfo/${file.fd}`, "utf8"))?.[1];
+  const options = listMounts().find((mount) => mount.id === id)?.options ?? [];
+  return options.filter((option) => restrictions.includes(option));
 }

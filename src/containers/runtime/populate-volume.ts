@@ -5,6 +5,7 @@
 import { constants, existsSync, rmSync, type Stats, writeFileSync } from "node:fs";
 import * as fs from "node:fs/promises";
 import { dirname, join } from "node:path";
+import type { Descriptor } from "../../core/index.ts";
 import { sys, unlessErrno } from "../../linux/kernel/index.ts";
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
@@ -20,14 +21,10 @@ const partialName = "/.weft-partial";
  */
 export async function populateVolume(root: string, target: string, volume: string): Promise<void> {
   if (!existsSync(markerOf(volume)) && !(await isEmpty(volume))) return;
-  const source = openDirIn(root, target);
-  try {
-    writeFileSync(markerOf(volume), "");
-    if (source !== undefined) await copyDir(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
-    markPopulated(volume);
-  } finally {
-    if (source !== undefined) sys.close(source);
-  }
+  using source = openDirIn(root, target);
+  writeFileSync(markerOf(volume), "");
+  if (source !== undefined) await copyDir(Buffer.from(`/proc/self/fd/${source.fd}/.`), Buffer.from(volume));
+  markPopulated(volume);
 }
 
 /** Removes a volume's copy-in-progress marker, so that later starts leave its contents alone. */
@@ -44,9 +41,10 @@ async function isEmpty(dir: string): Promise<boolean> {
   return true;
 }
 
-function openDirIn(root: string, path: string): number | undefined {
-  return sys.withFd(sys.open(root, sys.O_PATH), (top) =>
-    unlessErrno(["ENOENT", "ENOTDIR", "ELOOP"], () => sys.openInRoot(top, path, O_RDONLY | O_DIRECTORY)),
+function openDirIn(root: string, path: string): Descriptor | undefined {
+  using top = sys.own(sys.open(root, sys.O_PATH));
+  return unlessErrno(["ENOENT", "ENOTDIR", "ELOOP"], () =>
+    sys.own(sys.openInRoot(top.fd, path, O_RDONLY | O_DIRECTORY)),
   );
 }
 
@@ -94,18 +92,10 @@ async function copyOpened(
   toFlags: number,
   copyContent: (source: fs.FileHandle, copy: fs.FileHandle) => Promise<void>,
 ): Promise<void> {
-  const source = await fs.open(from, fromFlags);
-  try {
-    const copy = await fs.open(to, toFlags, 0o600);
-    try {
-      await copyContent(source, copy);
-      await copyAttributes(await source.stat(), copy);
-    } finally {
-      await copy.close();
-    }
-  } finally {
-    await source.close();
-  }
+  await using source = await fs.open(from, fromFlags);
+  await using copy = await fs.open(to, toFlags, 0o600);
+  await copyContent(source, copy);
+  await copyAttributes(await source.stat(), copy);
 }
 
 async function copyAttributes({ uid, gid, mode, atime, mtime }: Stats, copy: fs.FileHandle): Promise<void> {

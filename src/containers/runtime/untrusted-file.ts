@@ -1,4 +1,4 @@
-import { closeSync, fstatSync, readSync } from "node:fs";
+import { fstatSync, readSync } from "node:fs";
 import { isKernelError, sys } from "../../linux/kernel/index.ts";
 
 const maxFileBytes = 1024 * 1024;
@@ -10,24 +10,17 @@ const maxFileBytes = 1024 * 1024;
  * if `root` does not exist.
  */
 export function readUntrustedFile(root: string, path: string): Buffer | undefined {
-  const opened: number[] = [];
-  const track = (fd: number) => {
-    opened.push(fd);
-    return fd;
-  };
-  const dir = track(sys.open(root, sys.O_PATH));
+  using dir = sys.own(sys.open(root, sys.O_PATH));
   try {
-    const pathFd = track(sys.openInRoot(dir, path, sys.O_PATH));
-    const found = fstatSync(pathFd);
+    using target = sys.own(sys.openInRoot(dir.fd, path, sys.O_PATH));
+    const found = fstatSync(target.fd);
     if (!found.isFile() || found.size > maxFileBytes) return undefined;
     // The container could grow the file concurrently, or hold a lease on it that would block a normal open.
-    const fd = track(sys.open(`/proc/self/fd/${pathFd}`, sys.O_RDONLY | sys.O_NONBLOCK));
+    using file = sys.own(sys.open(`/proc/self/fd/${target.fd}`, sys.O_RDONLY | sys.O_NONBLOCK));
     const bytes = Buffer.alloc(found.size);
-    return bytes.subarray(0, readSync(fd, bytes, 0, found.size, 0));
+    return bytes.subarray(0, readSync(file.fd, bytes, 0, found.size, 0));
   } catch (error) {
     if (!isKernelError(error)) throw error;
     return isKernelError(error, "ENOENT", "ENOTDIR") ? Buffer.alloc(0) : undefined;
-  } finally {
-    for (const fd of opened) closeSync(fd);
   }
 }

@@ -10,7 +10,7 @@ import {
   readSync,
 } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { syncDir, withFile } from "../index.ts";
+import { openDescriptor, syncDir } from "../index.ts";
 
 /** The files that LMDB keeps in a database directory. */
 export const dataFile = "data.mdb";
@@ -56,9 +56,8 @@ export function checkFiles(path: string): void {
   // Use access(2) rather than open(2). Closing any descriptor for the lock file would release all of this
   // process's POSIX locks on it, which LMDB relies on to detect other open handles.
   accessSync(join(path, lockFile), constants.R_OK | constants.W_OK);
-  withFile(join(path, dataFile), "r+", (fd) => {
-    if (fstatSync(fd).size > 0 && !isComplete(fd, dataFile)) ftruncateSync(fd);
-  });
+  using file = openDescriptor(join(path, dataFile), "r+");
+  if (fstatSync(file.fd).size > 0 && !isComplete(file.fd, dataFile)) ftruncateSync(file.fd);
 }
 
 /** Whether the directory holds a database, even a corrupt one. A partially created one does not count. */
@@ -66,7 +65,8 @@ export function hasDatabase(path: string): boolean {
   const file = join(path, dataFile);
   if (!existsSync(file)) return false;
   try {
-    return withFile(file, "r", (fd) => fstatSync(fd).size > 0 && isComplete(fd, dataFile));
+    using data = openDescriptor(file, "r");
+    return fstatSync(data.fd).size > 0 && isComplete(data.fd, dataFile);
   } catch {
     return true; // opening it will report the error
   }
@@ -74,9 +74,8 @@ export function hasDatabase(path: string): boolean {
 
 /** Throws if the file at `path` is truncated or is not an LMDB database. */
 export function checkDataFile(path: string): void {
-  withFile(path, "r", (fd) => {
-    if (!isComplete(fd, path)) throw new Error(`${path} is incomplete: its creation was interrupted`);
-  });
+  using file = openDescriptor(path, "r");
+  if (!isComplete(file.fd, path)) throw new Error(`${path} is incomplete: its creation was interrupted`);
 }
 
 /** Returns false if the file was only partially created. Throws if it is truncated or not LMDB. */

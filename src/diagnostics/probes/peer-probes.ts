@@ -175,18 +175,15 @@ export class PeerProbes {
   #connect(netns: string, address: IpAddress, port: number): Promise<ConnectResult> {
     const { clock } = this.#deps;
     return this.#withRetries(async (signal) => {
-      let fd: number | undefined;
       try {
-        fd = openTcpTo(netns, { address, port });
+        using socket = sys.own(openTcpTo(netns, { address, port }));
         for (; !signal.aborted; await clock.sleep(pollMs)) {
-          const state = connectionState(fd);
+          const state = connectionState(socket.fd);
           if (state === "connected" || state === "closed") return "accepted";
           if (state !== "pending") return state === "ECONNREFUSED" ? "refused" : undefined;
         }
       } catch (error) {
         if (!isKernelError(error) || error.call !== "connect") throw error; // connect error: no route
-      } finally {
-        if (fd !== undefined) sys.close(fd);
       }
       return undefined;
     });

@@ -90,15 +90,11 @@ export class ProbeTunnel {
     const message = Buffer.of(Number(isRequest), Number(noManager), 0, 0, 0, 0);
     message.writeUInt32BE(number, 2);
     const address = this.addressOf(peer, kind);
-    const fd = this.#openSocket(sys.SOCK_DGRAM);
-    try {
-      // Disable UDP checksums, so that broken checksum offload shows up as a TCP-only failure.
-      sys.setsockopt(fd, sys.SOL_SOCKET, SO_NO_CHECK, 1);
-      sys.connect(fd, socketAddress(address, echoPort), address);
-      sys.sendNow(fd, message, message.length);
-    } finally {
-      sys.close(fd);
-    }
+    using socket = sys.own(this.#openSocket(sys.SOCK_DGRAM));
+    // Disable UDP checksums, so that broken checksum offload shows up as a TCP-only failure.
+    sys.setsockopt(socket.fd, sys.SOL_SOCKET, SO_NO_CHECK, 1);
+    sys.connect(socket.fd, socketAddress(address, echoPort), address);
+    sys.sendNow(socket.fd, message, message.length);
   }
 
   /** Deletes the links synchronously, because a new cluster may need their ports right away. */

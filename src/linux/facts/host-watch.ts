@@ -1,6 +1,5 @@
 import { Events, runAll, type WeftError } from "../../core/index.ts";
 import {
-  closeFd,
   deletionLinkGroup,
   fdbIdentity,
   hostNetns,
@@ -16,6 +15,7 @@ import {
   neighborIdentity,
   openNetns,
   protocolNumber,
+  sys,
   unlessErrno,
 } from "../kernel/index.ts";
 import {
@@ -170,21 +170,19 @@ export class HostWatch {
    * {@link NetlinkMonitor}. Throws KernelError.
    */
   static open(netnsPath: string, receiveBufferBytes = defaultReceiveBufferBytes): HostWatch {
-    const fd = openNetns(netnsPath);
+    using netns = sys.own(openNetns(netnsPath));
     const opened: (() => unknown)[] = [];
     try {
-      const socket = inNetns(fd, () => NetlinkSocket.open(NETLINK_ROUTE));
+      const socket = inNetns(netns.fd, () => NetlinkSocket.open(NETLINK_ROUTE));
       opened.push(() => socket.close());
-      const rules = watchRules(fd, receiveBufferBytes);
+      const rules = watchRules(netns.fd, receiveBufferBytes);
       opened.push(() => rules.close());
-      const ipsec = watchIpsec(fd, receiveBufferBytes);
+      const ipsec = watchIpsec(netns.fd, receiveBufferBytes);
       opened.push(() => ipsec?.close());
-      return new HostWatch(rules, watchLinks(fd, receiveBufferBytes), ipsec, socket);
+      return new HostWatch(rules, watchLinks(netns.fd, receiveBufferBytes), ipsec, socket);
     } catch (error) {
       for (const close of opened) void close();
       throw error;
-    } finally {
-      closeFd(fd);
     }
   }
 

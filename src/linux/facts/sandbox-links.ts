@@ -40,7 +40,8 @@ export function readPortsInto(host: NetlinkSocket, path: string, bridge: string)
   if (master === undefined || !isNetns(path)) return [];
   // A container can create links with any index, so trust only the host end of a veth pair.
   const ports = rtnetlink.listLinks(host).filter((link) => link.master === master);
-  const id = sys.withFd(openNetns(path), (fd) => rtnetlink.namespaceIdOf(host, fd));
+  using netns = sys.own(openNetns(path));
+  const id = rtnetlink.namespaceIdOf(host, netns.fd);
   const own = ports.filter(({ lowerNetnsId }) => id !== undefined && lowerNetnsId === id);
   if (own.length === 0) return [];
   return NetlinkSocket.openAt(path, NETLINK_ROUTE).use((socket) =>

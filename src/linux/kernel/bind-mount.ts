@@ -8,28 +8,22 @@ import * as sys from "./syscalls.ts";
  * nothing. Throws KernelError.
  */
 export function renewBindMount(pid: number, source: string, target: string): void {
-  const descriptors: number[] = [];
-  const track = (fd: number) => {
-    descriptors.push(fd);
-    return fd;
-  };
   try {
-    const namespace = track(sys.open(`/proc/${pid}/ns/mnt`, sys.O_RDONLY));
-    const root = track(sys.open(`/proc/${pid}/root`, sys.O_PATH));
-    const current = fstatSync(track(sys.openInRoot(root, target, sys.O_PATH)));
-    const copy = track(sys.cloneMount(source));
-    if (isSameFile(current, fstatSync(copy))) return;
+    using namespace = sys.own(sys.open(`/proc/${pid}/ns/mnt`, sys.O_RDONLY));
+    using root = sys.own(sys.open(`/proc/${pid}/root`, sys.O_PATH));
+    using mounted = sys.own(sys.openInRoot(root.fd, target, sys.O_PATH));
+    const current = fstatSync(mounted.fd);
+    using copy = sys.own(sys.cloneMount(source));
+    if (isSameFile(current, fstatSync(copy.fd))) return;
     // Only unmount sockets: the container could redirect `target` to a mount that masks a host file.
     if (!current.isSocket()) return;
-    inMountNamespace(namespace, () => {
+    inMountNamespace(namespace.fd, () => {
       sys.umount(target, sys.MNT_DETACH | sys.UMOUNT_NOFOLLOW);
-      sys.attachMount(copy, target);
+      sys.attachMount(copy.fd, target);
       sys.mount(null, target, null, sys.MS_REMOUNT | sys.MS_BIND | sys.MS_RDONLY, null);
     });
   } catch (error) {
     if (existsSync(`/proc/${pid}/root/.`)) throw error;
-  } finally {
-    for (const fd of descriptors) sys.close(fd);
   }
 }
 
@@ -40,17 +34,13 @@ function isSameFile(a: Stats, b: Stats): boolean {
 /** Runs `work` with the calling thread in another mount namespace, where paths can't escape the root. */
 function inMountNamespace(namespace: number, work: () => void): void {
   const cwd = process.cwd();
-  const original = sys.open("/proc/thread-self/ns/mnt", sys.O_RDONLY);
+  using original = sys.own(sys.open("/proc/thread-self/ns/mnt", sys.O_RDONLY));
+  sys.unshare(sys.CLONE_FS); // setns fails while the root is shared with other threads
+  sys.setns(namespace, sys.CLONE_NEWNS, "a container's mount namespace");
   try {
-    sys.unshare(sys.CLONE_FS); // setns fails while the root is shared with other threads
-    sys.setns(namespace, sys.CLONE_NEWNS, "a container's mount namespace");
-    try {
-      work();
-    } finally {
-      returnToNamespace("mount", original);
-      process.chdir(cwd);
-    }
+    work();
   } finally {
-    sys.close(original);
+    returnToNamespace("mount", original.fd);
+    process.chdir(cwd);
   }
 }

@@ -43,7 +43,8 @@ export function inNetns<T>(fd: number, work: () => T): T {
 
 /** Like {@link inNetns}, for the namespace at `path`. */
 export function inNetnsAt<T>(path: string, work: () => T): T {
-  return sys.withFd(openNetns(path), (fd) => inNetns(fd, work));
+  using netns = sys.own(openNetns(path));
+  return inNetns(netns.fd, work);
 }
 
 /**
@@ -126,8 +127,8 @@ export function removeNetns(path: string): void {
  * Returning false in that case would make the caller replace a live namespace.
  */
 export function isNetns(path: string): boolean {
-  const fd = unlessErrno(notFoundErrnos, () => openNetns(path));
-  return fd !== undefined && sys.withFd(fd, identityIfNetns) !== undefined;
+  using file = unlessErrno(notFoundErrnos, () => sys.own(openNetns(path)));
+  return file !== undefined && identityIfNetns(file.fd) !== undefined;
 }
 
 /** Errors from {@link openNetns} that mean the path doesn't exist. */
@@ -143,7 +144,8 @@ function netnsDevice(): number {
 
 /** Returns a namespace's `DEVICE:INODE`, which is unique among live namespaces. Throws KernelError. */
 export function netnsIdentity(path: string): string {
-  return sys.withFd(openNetns(path), netnsIdentityOfFd);
+  using netns = sys.own(openNetns(path));
+  return netnsIdentityOfFd(netns.fd);
 }
 
 /**

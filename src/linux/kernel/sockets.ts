@@ -24,10 +24,9 @@ export function sendUnixDatagram(address: string, datagram: Uint8Array): void {
   if ((!isAbstract && !address.startsWith("/")) || Buffer.byteLength(address) >= maxPathBytes)
     throw new RangeError(`invalid Unix socket address ${JSON.stringify(address)}`);
   const bytes = isAbstract ? abstractAddress(address.slice(1)) : unixAddress(address);
-  sys.withFd(sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM, 0), (fd) => {
-    sys.connect(fd, bytes, address);
-    sys.send(fd, datagram, "send", address);
-  });
+  using socket = sys.own(sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM, 0));
+  sys.connect(socket.fd, bytes, address);
+  sys.send(socket.fd, datagram, "send", address);
 }
 
 /** Encodes a path as struct sockaddr_un. */
@@ -67,7 +66,8 @@ export function openUdpAndTcp(
 
 /** Whether an interface in the current namespace has legacy wireless extensions. Throws KernelError. */
 export function isWireless(name: string): boolean {
-  return sys.withFd(sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0), (fd) => sys.hasWirelessExtensions(fd, name));
+  using socket = sys.own(sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0));
+  return sys.hasWirelessExtensions(socket.fd, name);
 }
 
 /** Size of struct sockaddr_in6 in bytes. */

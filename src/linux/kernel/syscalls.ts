@@ -1,7 +1,7 @@
 // All system call wrappers are deliberately in one file. When they were split across ten files, loading them
 // took 10% more CPU time. This matters because other threads are blocked while a worker loads the wrappers.
 
-import { protocolNumbers } from "../../core/index.ts";
+import { type Descriptor, protocolNumbers } from "../../core/index.ts";
 import { isKernelError, KernelError } from "./kernel-error.ts";
 import { koffi, markKoffiLoaded } from "./koffi-loading.ts";
 
@@ -525,13 +525,12 @@ export function close(fd: number): void {
   check(raw.close(fd), "close", `fd ${fd}`);
 }
 
-/** Calls `use` with `fd`, then closes it. `use` must be synchronous. */
-export function withFd<T>(fd: number, use: (fd: number) => T): T {
-  try {
-    return use(fd);
-  } finally {
-    close(fd);
-  }
+/**
+ * Takes ownership of `fd` for a `using` declaration. Only for descriptors from this module: in a worker, Node
+ * tracks those that node:fs opened and would close them again on exit. Use `openDescriptor` for those.
+ */
+export function own(fd: number): Descriptor {
+  return { fd, [Symbol.dispose]: () => close(fd) };
 }
 
 /**
@@ -625,8 +624,8 @@ export async function mountAsync(...args: Parameters<typeof mount>): Promise<voi
 
 /** Flushes the file system containing `path` to disk (syncfs(2)). Rejects with KernelError. */
 export async function syncFileSystem(path: string): Promise<void> {
-  const fd = open(path, O_RDONLY);
-  await callAsync(raw.syncfs, [fd], "syncfs", path).finally(() => close(fd));
+  using file = own(open(path, O_RDONLY));
+  await callAsync(raw.syncfs, [file.fd], "syncfs", path);
 }
 
 /** Returns a close-on-exec fd for a detached bind mount of `path` (open_tree(2)). Throws KernelError. */
@@ -723,13 +722,9 @@ export function loadBpfProgram(type: number, program: Uint8Array, object: string
 /** Adds an eBPF device filter to a v2 cgroup. Access needs every filter's approval. Throws KernelError. */
 export function attachDeviceFilter(cgroup: string, program: Uint8Array): void {
   const [PROG_ATTACH, PROG_TYPE_CGROUP_DEVICE, CGROUP_DEVICE, F_ALLOW_MULTI] = [8, 15, 6, 2];
-  const fds = [open(cgroup, O_RDONLY)];
-  try {
-    fds.push(loadBpfProgram(PROG_TYPE_CGROUP_DEVICE, program, cgroup));
-    bpf(PROG_ATTACH, Uint32Array.of(...fds, CGROUP_DEVICE, F_ALLOW_MULTI), cgroup);
-  } finally {
-    for (const fd of fds) close(fd);
-  }
+  using dir = own(open(cgroup, O_RDONLY));
+  using filter = own(loadBpfProgram(PROG_TYPE_CGROUP_DEVICE, program, cgroup));
+  bpf(PROG_ATTACH, Uint32Array.of(dir.fd, filter.fd, CGROUP_DEVICE, F_ALLOW_MULTI), cgroup);
 }
 
 /** Sets an extended attribute on a file or directory. Throws KernelError. */

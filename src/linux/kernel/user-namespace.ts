@@ -53,15 +53,13 @@ function startChild(): number {
 /** Whether `path` is a namespace owned by a descendant of our user namespace. Throws KernelError. */
 export function hasOwnUserNamespace(path: string): boolean {
   // ENOTTY: the file is not a namespace. EPERM: its owner is not a descendant of our user namespace.
-  const owner = unlessErrno(["ENOTTY", "EPERM"], () => openOwnerOfNetns(path));
+  using owner = unlessErrno(["ENOTTY", "EPERM"], () => sys.own(openOwnerOfNetns(path)));
   if (owner === undefined) return false;
-  return sys.withFd(
-    owner,
-    (fd) => readlinkSync(`/proc/self/fd/${fd}`) !== readlinkSync("/proc/self/ns/user"),
-  );
+  return readlinkSync(`/proc/self/fd/${owner.fd}`) !== readlinkSync("/proc/self/ns/user");
 }
 
 /** Opens the user namespace that owns the network namespace at `path`. Throws KernelError. */
 export function openOwnerOfNetns(path: string): number {
-  return sys.withFd(sys.open(path, sys.O_RDONLY), (netns) => sys.openOwningNamespace(netns, path));
+  using netns = sys.own(sys.open(path, sys.O_RDONLY));
+  return sys.openOwningNamespace(netns.fd, path);
 }

@@ -52,6 +52,6 @@ export function ipsetName(netns: string, index: number): string {
 /** The kernel overwrites `request` with its response. */
 function query(netns: string, family: Family, option: number, request: Buffer): Buffer {
   const { domain, level } = families[family];
-  const fd = inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_STREAM, 0));
-  return sys.withFd(fd, () => sys.getsockopt(fd, level, option, request));
+  using socket = sys.own(inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_STREAM, 0)));
+  return sys.getsockopt(socket.fd, level, option, request);
 }

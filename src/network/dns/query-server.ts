@@ -66,16 +66,15 @@ export async function queryServer(
   const request = isTcp ? Buffer.of(message.length >> 8, message.length & 0xff, ...message) : message;
   const received = Buffer.alloc(maxTcpBytes);
   const framer = new Framer(maxTcpBytes);
-  let fd: number | undefined;
   try {
-    fd = (isTcp ? openTcpTo : openUdpTo)(netns, { ...server, port: 53 });
+    using socket = sys.own((isTcp ? openTcpTo : openUdpTo)(netns, { ...server, port: 53 }));
     const start = clock.monotonic();
     for (let sent = 0, leftMs = timeoutMs; leftMs > 0;) {
       const isDue = clock.monotonic() >= start + sent * retransmitMs;
-      if (isDue && sys.sendNow(fd, request, request.length) !== undefined) sent++;
+      if (isDue && sys.sendNow(socket.fd, request, request.length) !== undefined) sent++;
       await clock.sleep(pollMs);
       leftMs = start + timeoutMs - clock.monotonic();
-      const bytes = received.subarray(0, sys.recvNow(fd, received, "name server") ?? 0);
+      const bytes = received.subarray(0, sys.recvNow(socket.fd, received, "name server") ?? 0);
       const reply = readUpstreamReply(isTcp ? nextMessage(framer, bytes) : bytes, question, id);
       if (reply.kind === "stray") continue;
       if (reply.kind === "answer") return addressesIn(reply, question.type);
@@ -87,8 +86,6 @@ export async function queryServer(
   } catch (error) {
     if (!isKernelError(error)) throw error;
     return { kind: isTcp ? "truncated" : "unreachable" };
-  } finally {
-    if (fd !== undefined) sys.close(fd);
   }
 }
 

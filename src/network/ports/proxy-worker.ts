@@ -15,7 +15,10 @@ if (port === null) throw new WeftError("INTERNAL", "proxy-worker must run in a w
 const { netnsPath, proxies, limits, wakeFd, exiting, ledger }: ProxyWorkerStart = workerData; // set by startProxyThread
 const counter = Buffer.alloc(8);
 
-sys.withFd(sys.open(netnsPath, sys.O_RDONLY), (fd) => sys.setns(fd, sys.CLONE_NEWNET, netnsPath));
+{
+  using netns = sys.own(sys.open(netnsPath, sys.O_RDONLY));
+  sys.setns(netns.fd, sys.CLONE_NEWNET, netnsPath);
+}
 const descriptors = new DescriptorLedger(ledger);
 const engine = new ProxyEngine({ descriptors, limits, now: () => performance.now() });
 engine.serve(proxies);

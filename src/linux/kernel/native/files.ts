@@ -1,10 +1,8 @@
 import {
-  closeSync,
   constants,
   fstatSync,
   ftruncateSync,
   mkdirSync,
-  openSync,
   readFileSync,
   readSync,
   rmdirSync,
@@ -13,7 +11,7 @@ import {
   writeSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { ifExists } from "../../../core/index.ts";
+import { ifExists, openDescriptor } from "../../../core/index.ts";
 import { keepsValue } from "../compare.ts";
 import { asKernelError, isKernelError, KernelError } from "../kernel-error.ts";
 import type { FileObject, SysctlObject } from "../objects.ts";
@@ -73,30 +71,22 @@ export function writeFile({ path, content }: FileObject): void {
   const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_NONBLOCK | constants.O_NOFOLLOW;
   attempt("write", path, () => {
     mkdirSync(dirname(path), { recursive: true, mode: 0o755 });
-    const fd = openSync(path, flags, 0o644);
-    try {
-      const bytes = Buffer.from(content);
-      writeSync(fd, bytes, 0, bytes.length, 0);
-      ftruncateSync(fd, bytes.length);
-    } finally {
-      closeSync(fd);
-    }
+    using file = openDescriptor(path, flags, 0o644);
+    const bytes = Buffer.from(content);
+    writeSync(file.fd, bytes, 0, bytes.length, 0);
+    ftruncateSync(file.fd, bytes.length);
   });
 }
 
 /** Returns a file's first 64 KiB, or undefined if it doesn't exist. Throws like {@link writeFile}. */
 export function readFile(path: string): string | undefined {
   return attempt("read", path, () => {
-    const fd = ifExists(() =>
-      openSync(path, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW),
+    using file = ifExists(() =>
+      openDescriptor(path, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW),
     );
-    if (fd === undefined) return undefined;
-    try {
-      const bytes = Buffer.alloc(Math.min(fstatSync(fd).size, maxReadBytes));
-      return bytes.toString("utf8", 0, readSync(fd, bytes, 0, bytes.length, 0));
-    } finally {
-      closeSync(fd);
-    }
+    if (file === undefined) return undefined;
+    const bytes = Buffer.alloc(Math.min(fstatSync(file.fd).size, maxReadBytes));
+    return bytes.toString("utf8", 0, readSync(file.fd, bytes, 0, bytes.length, 0));
   });
 }
 

@@ -17,6 +17,7 @@ import {
   lockNetns,
   type NetnsRef,
   netnsLockHolder,
+  sys,
   writeLock,
 } from "../../../linux/kernel/index.ts";
 import { appPrefix } from "./app-records.ts";
@@ -149,12 +150,8 @@ export function hasRecords(root: string): boolean {
  */
 export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {
   const paths = new RootPaths(root);
-  const lock = lockRoot(paths);
-  try {
-    return await restoreStore(backup, { path: paths.store, schema });
-  } finally {
-    closeFd(lock);
-  }
+  using _lock = sys.own(lockRoot(paths));
+  return await restoreStore(backup, { path: paths.store, schema });
 }
 
 /** Reads an application's records without opening a controller. Throws CONTROLLER_RUNNING or STORE. */
