@@ -130,16 +130,12 @@ export async function sendLines(
 ): Promise<void> {
   outgoing.writeHead(200, { "Content-Type": "application/x-ndjson" });
   outgoing.flushHeaders();
-  const heartbeat = setInterval(() => {
+  using heartbeat = setInterval(() => {
     if (!outgoing.writableNeedDrain) outgoing.write("\n");
   }, heartbeatMs);
-  try {
-    for await (const item of items) {
-      if (!(await send(outgoing, `${jsonText(item)}\n`))) return;
-      heartbeat.refresh();
-    }
-  } finally {
-    clearInterval(heartbeat);
+  for await (const item of items) {
+    if (!(await send(outgoing, `${jsonText(item)}\n`))) return;
+    heartbeat.refresh();
   }
 }
 

@@ -197,14 +197,10 @@ function resolveAddress(facts: HostFacts, wanted: string): IpAddress {
 async function sourceTo(host: string): Promise<IpAddress | undefined> {
   try {
     const { address, family } = await lookup(host, { verbatim: false }); // most clusters use IPv4
-    const socket = createSocket(family === 6 ? "udp6" : "udp4");
-    try {
-      socket.connect(1, address);
-      await once(socket, "connect");
-      return parseAddress(socket.address().address);
-    } finally {
-      socket.close();
-    }
+    await using socket = createSocket(family === 6 ? "udp6" : "udp4");
+    socket.connect(1, address);
+    await once(socket, "connect");
+    return parseAddress(socket.address().address);
   } catch {
     return undefined; // join reports the unreachable manager
   }

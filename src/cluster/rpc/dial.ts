@@ -83,7 +83,7 @@ async function dial(address: IpAddress, options: DialOptions): Promise<Dialed> {
   outerContext ??= createSecureContext(outerTls);
   const tcp = openTcp(address, options);
   const failed = new AbortController();
-  const timer = setTimeout(() => failed.abort(new Error("TLS handshake timed out")), handshakeTimeoutMs);
+  using timer = setTimeout(() => failed.abort(new Error("TLS handshake timed out")), handshakeTimeoutMs);
   timer.unref();
   const layers: Socket[] = [];
   const watch = (layer: Socket) => {
@@ -110,8 +110,6 @@ async function dial(address: IpAddress, options: DialOptions): Promise<Dialed> {
     // A nested TLS socket never finishes closing if the layer below it closes first.
     for (const layer of layers.toReversed()) layer.destroy();
     throw failed.signal.reason ?? error;
-  } finally {
-    clearTimeout(timer);
   }
 }
 

@@ -1,7 +1,7 @@
 // Managers call nodes over the reverse connections that nodes keep open. If a node has none to the calling
 // manager, another manager relays the stream. Calls never write to the store, so they work without quorum.
 
-import { setMaxListeners } from "node:events";
+import { addAbortListener, setMaxListeners } from "node:events";
 import { type Duplex, PassThrough } from "node:stream";
 import {
   type Clock,
@@ -148,17 +148,13 @@ export class NodeRpc {
     const callNewNodes = () => {
       for (const node of this.#select(nodes)) if (!called.has(node)) void read(node);
     };
-    const unsubscribe = isEndless ? this.#init.records.changes.subscribe(callNewNodes) : undefined;
-    signal?.addEventListener("abort", end);
-    try {
-      if (signal?.aborted) return;
-      callNewNodes();
-      endIfDone();
-      yield* parts;
-    } finally {
-      signal?.removeEventListener("abort", end);
-      unsubscribe?.();
-    }
+    using listeners = new DisposableStack();
+    if (isEndless) listeners.defer(this.#init.records.changes.subscribe(callNewNodes));
+    if (signal !== undefined) listeners.use(addAbortListener(signal, end));
+    if (signal?.aborted) return;
+    callNewNodes();
+    endIfDone();
+    yield* parts;
   }
 
   /** Like {@link stream}, but returns whole responses, sorted by hostname. Each must end within `idleMs`. */
@@ -307,8 +303,7 @@ export class NodeRpc {
   /** Aborts `call` when the timer expires, `signal` aborts, or the node becomes unavailable. */
   async #supervise(node: Id, timer: IdleTimer, signal: AbortSignal, call: AbortController): Promise<void> {
     const { clock } = this.#init;
-    const cancel = () => call.abort(signal.reason);
-    signal.addEventListener("abort", cancel);
+    using _listener = addAbortListener(signal, () => call.abort(signal.reason));
     try {
       for (; ; await clock.sleep(pollMs, call.signal)) {
         signal.throwIfAborted();
@@ -318,8 +313,6 @@ export class NodeRpc {
       }
     } catch (error) {
       call.abort(error);
-    } finally {
-      signal.removeEventListener("abort", cancel);
     }
   }
 

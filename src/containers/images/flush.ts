@@ -24,8 +24,8 @@ export async function flush(root: string, trees: readonly string[], paths: reado
   const queue = [...contents, ...paths].values();
   const drain = async () => {
     for (const path of queue) {
-      const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-      await file.sync().finally(() => file.close());
+      await using file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+      await file.sync();
     }
   };
   await Promise.all(Array.from({ length: concurrency }, drain));

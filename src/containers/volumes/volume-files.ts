@@ -3,7 +3,7 @@
 
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { chmodSync, mkdirSync, mkdtempSync, renameSync, rmSync, statfsSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempDisposableSync, renameSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Bytes } from "../../api/index.ts";
@@ -105,14 +105,10 @@ export class VolumeFiles {
       capabilities: capabilities[mode],
     };
     mkdirSync(this.#runDir, { recursive: true, mode: 0o700 });
-    const bundle = mkdtempSync(join(this.#runDir, "tar-"));
-    try {
-      const code = yield* outputOf(new ConfinedProcess(confinement, bundle), input, signal);
-      if (code === changedExitCode && !mayChange)
-        throw new WeftError("VOLUME_COPY_FAILED", "a file changed while it was being copied");
-    } finally {
-      rmSync(bundle, { recursive: true, force: true });
-    }
+    using bundle = mkdtempDisposableSync(join(this.#runDir, "tar-"));
+    const code = yield* outputOf(new ConfinedProcess(confinement, bundle.path), input, signal);
+    if (code === changedExitCode && !mayChange)
+      throw new WeftError("VOLUME_COPY_FAILED", "a file changed while it was being copied");
   }
 }
 

@@ -1,4 +1,4 @@
-import { chmodSync, linkSync, mkdtempSync, rmSync } from "node:fs";
+import { chmodSync, linkSync, mkdtempDisposableSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { syncDir, syncFile, systemCodeOf, WeftError } from "../index.ts";
 import type { LmdbDatabase } from "./lmdb-database.ts";
@@ -9,17 +9,13 @@ import { dataFile } from "./lmdb-files.ts";
 export function writeBackup(database: LmdbDatabase, file: string): Promise<void> {
   const target = resolve(file);
   return withStoreErrorsAsync(database.path, `be backed up to ${target}`, async () => {
-    const dir = mkdtempSync(join(dirname(target), ".weft-backup-")); // mode 0700
-    const copy = join(dir, dataFile);
-    try {
-      await database.copyTo(dir);
-      chmodSync(copy, 0o600);
-      syncFile(copy);
-      linkIntoPlace(copy, target);
-      syncDir(dirname(target));
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
+    using dir = mkdtempDisposableSync(join(dirname(target), ".weft-backup-")); // mode 0700
+    const copy = join(dir.path, dataFile);
+    await database.copyTo(dir.path);
+    chmodSync(copy, 0o600);
+    syncFile(copy);
+    linkIntoPlace(copy, target);
+    syncDir(dirname(target));
   });
 }
 

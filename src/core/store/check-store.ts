@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync, statSync, symlinkSync } from "node:fs";
+import { existsSync, mkdtempDisposableSync, statSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
@@ -41,20 +41,16 @@ export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<Ch
 
 /** Reads the store in a subprocess, because LMDB can crash on a corrupt file. */
 async function readIsolated(path: string, file: string): Promise<CheckedStore> {
-  const dir = mkdtempSync(join(tmpdir(), "weft-check-"));
-  try {
-    symlinkSync(file, join(dir, dataFile));
-    // Share the lock file, where LMDB registers readers, so that writers don't reuse our pages.
-    const lock = join(resolve(path), lockFile);
-    if (existsSync(lock)) symlinkSync(lock, join(dir, lockFile));
-    const result = await runCheck(dir);
-    if (!("error" in result)) return result;
-    throw new WeftError("STORE", `the store at ${path} is corrupt: ${result.error}. Restore from a backup`, {
-      details: { path },
-    });
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-check-"));
+  symlinkSync(file, join(dir.path, dataFile));
+  // Share the lock file, where LMDB registers readers, so that writers don't reuse our pages.
+  const lock = join(resolve(path), lockFile);
+  if (existsSync(lock)) symlinkSync(lock, join(dir.path, lockFile));
+  const result = await runCheck(dir.path);
+  if (!("error" in result)) return result;
+  throw new WeftError("STORE", `the store at ${path} is corrupt: ${result.error}. Restore from a backup`, {
+    details: { path },
+  });
 }
 
 async function runCheck(dir: string): Promise<CheckResult> {

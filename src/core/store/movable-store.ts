@@ -61,6 +61,8 @@ export class MovableStore implements Store {
     const unwatch = source.watch("", ({ writes }) => {
       for (const write of writes) uncopied.set(write.key, write);
     });
+    using cleanup = new DisposableStack();
+    cleanup.defer(unwatch);
     const copy = () => {
       const writes = [...uncopied.values()];
       uncopied.clear();
@@ -73,19 +75,15 @@ export class MovableStore implements Store {
       this.#store = target;
       this.#moved.emit();
     };
-    try {
-      await deleteBatched(target);
-      await copy();
-      for (let round = 0; round < maxRounds && uncopied.size > entriesPerBatch; round++) await copy();
-      const finished = finish();
-      const resume = () => {
-        this.#moving = undefined;
-      };
-      this.#moving = finished.then(resume, resume); // the next line throws the error
-      await finished;
-    } finally {
-      unwatch();
-    }
+    await deleteBatched(target);
+    await copy();
+    for (let round = 0; round < maxRounds && uncopied.size > entriesPerBatch; round++) await copy();
+    const finished = finish();
+    const resume = () => {
+      this.#moving = undefined;
+    };
+    this.#moving = finished.then(resume, resume); // the next line throws the error
+    await finished;
   }
 
   close(): Promise<void> {

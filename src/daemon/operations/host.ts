@@ -1,5 +1,5 @@
 import { createReadStream } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtempDisposable } from "node:fs/promises";
 import os from "node:os";
 import { join } from "node:path";
 import {
@@ -242,14 +242,10 @@ export class Host implements HostOperations {
 
   async *backup(signal: AbortSignal): AsyncIterable<Uint8Array> {
     const { controller, dirs } = this.#init;
-    const dir = await mkdtemp(join(dirs.run, "backup-"));
-    try {
-      const copy = join(dir, "store");
-      await controller.backup(copy);
-      yield* createReadStream(copy, { signal });
-    } finally {
-      await rm(dir, { recursive: true, force: true });
-    }
+    await using dir = await mkdtempDisposable(join(dirs.run, "backup-"));
+    const copy = join(dir.path, "store");
+    await controller.backup(copy);
+    yield* createReadStream(copy, { signal });
   }
 
   readonly #filterKeys: FilterKeys<ContainerRecord> = {

@@ -4,8 +4,7 @@ import {
   existsSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
-  rmSync,
+  mkdtempDisposableSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
@@ -88,19 +87,17 @@ export async function restoreStore({ root, run }: Dirs, backup: Uint8Array): Pro
   // LMDB can only check a file. The run directory is normally a tmpfs, which keeps this plaintext copy off
   // the disk.
   mkdirSync(run, { recursive: true, mode: 0o755 });
-  const directory = mkdtempSync(join(run, "backup-"));
+  using directory = mkdtempDisposableSync(join(run, "backup-"));
   try {
-    writeFileSync(join(directory, "backup"), backup);
-    await restoreRecords(join(directory, "backup"), root);
+    writeFileSync(join(directory.path, "backup"), backup);
+    await restoreRecords(join(directory.path, "backup"), root);
   } catch (cause) {
     if (!isWeftError(cause, "STORE")) throw cause;
     throw new WeftError(
       "STORE",
-      `cannot restore this file. Check that it was written by weft store backup (${cause.message.replaceAll(`${directory}/`, "")})`,
+      `cannot restore this file. Check that it was written by weft store backup (${cause.message.replaceAll(`${directory.path}/`, "")})`,
       { cause },
     );
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
   }
 }
 

@@ -135,14 +135,10 @@ async function readTree(root: string, isFile: boolean): Promise<readonly TreeEnt
 
 /** Never blocks, even if the file has just been replaced with a named pipe. */
 async function readSmallFile(path: string, maxBytes: number, isRoot: boolean): Promise<Buffer | undefined> {
-  const file = await open(
+  await using file = await open(
     path,
     constants.O_RDONLY | constants.O_NONBLOCK | (isRoot ? 0 : constants.O_NOFOLLOW),
   );
-  try {
-    const { size } = await file.stat();
-    return size > maxBytes ? undefined : (await file.read(Buffer.alloc(size), 0, size, 0)).buffer;
-  } finally {
-    await file.close();
-  }
+  const { size } = await file.stat();
+  return size > maxBytes ? undefined : (await file.read(Buffer.alloc(size), 0, size, 0)).buffer;
 }

@@ -1,3 +1,4 @@
+import { addAbortListener } from "node:events";
 import { type ManagerDeps, nodeTable, statusTables } from "../../cluster/index.ts";
 import { closedPortTable, serviceTable, taskTable, virtualTable } from "../model/records.ts";
 
@@ -24,21 +25,16 @@ export async function* followChanges(
 ): AsyncIterable<void> {
   let changed = new AbortController();
   const tables = [serviceTable, taskTable, virtualTable, closedPortTable, nodeTable, ...statusTables];
-  const stops = tables.map((table) => table.watch(store, () => changed.abort("changed")));
-  const onEnd = () => changed.abort("ended");
-  signal.addEventListener("abort", onEnd);
-  try {
-    while (!signal.aborted) {
-      changed = new AbortController();
-      const started = clock.monotonic();
-      yield;
-      const pauseMs = Math.max(minPauseMs, pauseFactor * (clock.monotonic() - started));
-      await clock.sleep(Math.min(pauseMs, maxPauseMs), signal);
-      await clock.sleep(idleMs, changed.signal).catch(() => {}); // something has changed
-    }
-    signal.throwIfAborted();
-  } finally {
-    signal.removeEventListener("abort", onEnd);
-    for (const stop of stops) stop();
+  using listeners = new DisposableStack();
+  for (const table of tables) listeners.defer(table.watch(store, () => changed.abort("changed")));
+  listeners.use(addAbortListener(signal, () => changed.abort("ended")));
+  while (!signal.aborted) {
+    changed = new AbortController();
+    const started = clock.monotonic();
+    yield;
+    const pauseMs = Math.max(minPauseMs, pauseFactor * (clock.monotonic() - started));
+    await clock.sleep(Math.min(pauseMs, maxPauseMs), signal);
+    await clock.sleep(idleMs, changed.signal).catch(() => {}); // something has changed
   }
+  signal.throwIfAborted();
 }

@@ -111,8 +111,8 @@ export class BlobStore {
       await file.close();
       await rm(partial, { force: true });
     }
-    const directory = await open(dirname(path));
-    await directory.sync().finally(() => directory.close());
+    await using directory = await open(dirname(path));
+    await directory.sync();
   }
 
   #missingLayers({ layers }: ShippedImage): readonly string[] {
