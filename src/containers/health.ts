@@ -1,6 +1,6 @@
 import { stripVTControlCharacters } from "node:util";
 import type { HealthCheck } from "../api/index.ts";
-import { type Clock, compact, messageOf, unprintable } from "../core/index.ts";
+import { abortOnDispose, type Clock, compact, messageOf, unprintable } from "../core/index.ts";
 
 /** A health check with defaults applied. A `StartInterval` of 0 selects the default backoff. */
 export type ResolvedCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
@@ -82,9 +82,8 @@ export class HealthChecker {
   async #runOnce(signal: AbortSignal): Promise<string | undefined> {
     const { Args, Timeout } = this.#check;
     signal.throwIfAborted();
-    const done = new AbortController();
+    using done = abortOnDispose(signal);
     const end = () => done.abort();
-    signal.addEventListener("abort", end);
     let output = Buffer.alloc(0);
     const keepTail = (chunk: Uint8Array) => {
       output = Buffer.concat([output, chunk]).subarray(-maxOutputBytes);
@@ -92,21 +91,16 @@ export class HealthChecker {
     const endAfter = (ms: number) => void this.#clock.sleep(ms, done.signal).then(end, end);
     const onStart = () => endAfter(Timeout * 1000);
     endAfter(launchMs + Timeout * 1000);
-    try {
-      // Wait for cleanup even after a timeout, so that checks never overlap.
-      const failure = await this.#container.exec(Args, done.signal, keepTail, onStart).then(
-        (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
-        (error: unknown) =>
-          done.signal.aborted ? `timed out after ${Timeout}s` : `could not run: ${messageOf(error)}`,
-      );
-      signal.throwIfAborted();
-      if (failure === undefined) return undefined;
-      const detail = printableLine(output.toString());
-      return `unhealthy: health check ${failure}${detail && `: ${detail}`}`;
-    } finally {
-      signal.removeEventListener("abort", end);
-      end();
-    }
+    // Wait for cleanup even after a timeout, so that checks never overlap.
+    const failure = await this.#container.exec(Args, done.signal, keepTail, onStart).then(
+      (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
+      (error: unknown) =>
+        done.signal.aborted ? `timed out after ${Timeout}s` : `could not run: ${messageOf(error)}`,
+    );
+    signal.throwIfAborted();
+    if (failure === undefined) return undefined;
+    const detail = printableLine(output.toString());
+    return `unhealthy: health check ${failure}${detail && `: ${detail}`}`;
   }
 }
 

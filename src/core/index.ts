@@ -2,6 +2,7 @@
 // Start with errors.ts.
 // May import: nothing.
 
+export { abortOnDispose } from "./abort.ts";
 export * from "./address.ts";
 export * from "./address-selector.ts";
 export * from "./architecture.ts";

@@ -1,4 +1,5 @@
 import {
+  abortOnDispose,
   type Clock,
   deepEqual,
   type Id,
@@ -209,7 +210,7 @@ export class Managers implements ManagerCaller {
     const host = this.#unrecorded;
     if (host === undefined) return undefined;
     this.#unrecorded = this.#current = undefined;
-    const done = new AbortController();
+    using done = abortOnDispose();
     const first = async () => {
       for await (const all of this.#connect(host).records(AbortSignal.any([signal, done.signal]))) return all;
       return undefined;
@@ -219,8 +220,6 @@ export class Managers implements ManagerCaller {
     } catch (error) {
       if (isWeftError(error, "NODE_REMOVED")) throw error;
       return undefined; // fall back to recorded managers; the next search may retry this host
-    } finally {
-      done.abort();
     }
   }
 

@@ -1,5 +1,5 @@
 import { type ClusterNode, etcdPort, type NodeRecord, votersAmong } from "../../cluster/index.ts";
-import { type Clock, type Id, type IpAddress, waitUntil, within } from "../../core/index.ts";
+import { abortOnDispose, type Clock, type Id, type IpAddress, waitUntil, within } from "../../core/index.ts";
 import { connectionState, isKernelError, openTcpTo, sys } from "../../linux/kernel/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import { tunnelPorts } from "../../network/drivers/index.ts";
@@ -193,21 +193,17 @@ export class PeerProbes {
   async #withRetries<T>(
     send: (signal: AbortSignal, isRetry: boolean) => Promise<T | undefined>,
   ): Promise<T | "silent"> {
-    const done = new AbortController();
+    using done = abortOnDispose();
     const replies: Promise<T>[] = [];
-    try {
-      for (let count = 1; count <= tries.count && !this.#isClosed; count++) {
-        replies.push(send(done.signal, count > 1).then((reply) => reply ?? new Promise<T>(() => {})));
-        const reply = await within(
-          this.#deps.clock,
-          count < tries.count ? tries.intervalMs : tries.lastMs,
-          Promise.race(replies),
-        );
-        if (reply !== undefined) return reply;
-      }
-      return "silent";
-    } finally {
-      done.abort();
+    for (let count = 1; count <= tries.count && !this.#isClosed; count++) {
+      replies.push(send(done.signal, count > 1).then((reply) => reply ?? new Promise<T>(() => {})));
+      const reply = await within(
+        this.#deps.clock,
+        count < tries.count ? tries.intervalMs : tries.lastMs,
+        Promise.race(replies),
+      );
+      if (reply !== undefined) return reply;
     }
+    return "silent";
   }
 }

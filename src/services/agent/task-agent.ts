@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { type ClusterNode, isManagerUnavailable, maxMessageLength } from "../../cluster/index.ts";
 import type { ContainerMounts } from "../../containers/index.ts";
 import {
+  abortOnDispose,
   type Clock,
   ConcurrencyLimit,
   deepEqual,
@@ -201,7 +202,7 @@ export class TaskAgent {
       job.succeed();
     };
     const attempt = async () => {
-      const ended = new AbortController();
+      using ended = abortOnDispose();
       if (job.failure !== undefined) clock.sleep(recoveredMs, ended.signal).then(recover, () => {}); // the attempt ended first
       try {
         await runTask(context, Task);
@@ -214,8 +215,6 @@ export class TaskAgent {
         if (failures >= maxFailures)
           report({ State: "failed", Message: messageOf(error), IsUnconfirmed: !hasExited || undefined });
         throw error;
-      } finally {
-        ended.abort();
       }
     };
     void job.retry(backoff, attempt).then(() => this.#tasks.delete(Task));
