@@ -9,8 +9,10 @@ import {
 
 /** Returns the support bundle's sources for the kernel state of the namespace at `netns`. */
 export function networkState(netns: string): BundleSources {
-  const dump = (protocol: number, list: (socket: NetlinkSocket) => unknown) => () =>
-    NetlinkSocket.openAt(netns, protocol).use(list);
+  const dump = (protocol: number, list: (socket: NetlinkSocket) => unknown) => () => {
+    using socket = NetlinkSocket.openAt(netns, protocol);
+    return list(socket);
+  };
   return {
     links: dump(NETLINK_ROUTE, rtnetlink.listLinks),
     addresses: dump(NETLINK_ROUTE, rtnetlink.listAddresses),

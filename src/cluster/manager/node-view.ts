@@ -67,7 +67,7 @@ export class NodeView {
     return changes;
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     for (const scope of this.#scopes) this.#onScope(scope, false);
   }
 

@@ -59,29 +59,25 @@ export class RecordStreams {
   /** Yields the records missing from `known` (see RecordsRequest), then changes until aborted. */
   async *open(node: Id, known: string, signal: AbortSignal): AsyncIterable<RecordChanges> {
     const stream: Stream = { changed: new Set(), hasOwn: false, wake: () => {} };
-    const view = new NodeView(this.#store, this.#tables, node, (scope, active) =>
+    using view = new NodeView(this.#store, this.#tables, node, (scope, active) =>
       this.#listen(stream, scope, active),
     );
     signal.addEventListener("abort", () => stream.wake(), { once: true });
-    try {
+    yield await this.#budget.run((spend) => {
+      const all = view.readAll();
+      spend(recordsPerMessage + all.length);
+      return firstMessage(all, known);
+    });
+    while (!signal.aborted) {
+      await this.#waitForSlot(stream, signal);
+      if (signal.aborted) return;
       yield await this.#budget.run((spend) => {
-        const all = view.readAll();
-        spend(recordsPerMessage + all.length);
-        return firstMessage(all, known);
+        const changes = view.readChanges(stream.changed);
+        stream.changed.clear();
+        stream.hasOwn = false;
+        spend(recordsPerMessage + changes.size);
+        return { Complete: false, Records: Object.fromEntries(changes) };
       });
-      while (!signal.aborted) {
-        await this.#waitForSlot(stream, signal);
-        if (signal.aborted) return;
-        yield await this.#budget.run((spend) => {
-          const changes = view.readChanges(stream.changed);
-          stream.changed.clear();
-          stream.hasOwn = false;
-          spend(recordsPerMessage + changes.size);
-          return { Complete: false, Records: Object.fromEntries(changes) };
-        });
-      }
-    } finally {
-      view.close();
     }
   }
 

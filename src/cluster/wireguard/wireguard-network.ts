@@ -31,9 +31,8 @@ export interface WireguardNetwork {
 /** The production implementation, backed by netlink and UDP sockets. */
 export const wireguardNetwork: WireguardNetwork = {
   wireguardPeers() {
-    return NetlinkSocket.open(NETLINK_GENERIC).use(
-      (socket) => getWireguard(socket, wireguardLink)?.peers ?? [],
-    );
+    using socket = NetlinkSocket.open(NETLINK_GENERIC);
+    return getWireguard(socket, wireguardLink)?.peers ?? [];
   },
   async openProbeSocket(address, onProbe) {
     const socket = createSocket("udp4");

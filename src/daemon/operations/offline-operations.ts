@@ -71,12 +71,8 @@ export async function removeDir(dir: string, keep?: string): Promise<void> {
 /** Runs the kernel and host checks of `weft doctor` without a daemon. Throws ROOT_REQUIRED or KernelError. */
 export async function examineHost(): Promise<readonly Finding[]> {
   requireRoot();
-  const facts = new LinuxFacts("/proc/self/ns/net", undefined, systemClock, ruleSets);
-  try {
-    return await diagnose(facts);
-  } finally {
-    facts.close();
-  }
+  using facts = new LinuxFacts("/proc/self/ns/net", undefined, systemClock, ruleSets);
+  return await diagnose(facts);
 }
 
 /**

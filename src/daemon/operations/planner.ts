@@ -26,64 +26,60 @@ export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "pl
  * kernel only records changes. The real host is not modified, and no container is started or signaled.
  */
 export async function planRequest(init: PlannerInit, request: PlanRequest): Promise<Plan> {
-  const dryRun = await init.controller.dryRun();
-  try {
-    const runner = new DryRunRunner();
-    const { clock, random, config } = init;
-    const { controller } = dryRun;
-    const registry = new ContainerRegistry(controller.own("containers"));
-    const manager = new ContainerManager({
-      controller,
-      registry,
-      runner,
-      images: init.images,
-      volumes: { open: async ({ Name }) => Name, release: async () => {} }, // don't create volumes
-      clock: withoutTimers(clock), // keep pending restarts out of the plan
-      jobs: new Jobs({ clock: withoutTimers(clock), random, log: { info: () => {}, warn: () => {} } }),
-      random,
-      config,
-      emit: () => {},
-      onError: () => {}, // the response carries the error
-    });
-    await manager.restore();
-    const networks = new HostNetworks({
-      controller,
-      registry,
-      manager,
-      cluster: dryRunCluster,
-      clock,
-      emit: () => {},
-    });
-    const host = new Host({
-      ...init,
-      controller,
-      registry,
-      manager,
-      plan: () => Promise.reject(new RangeError("dry runs cannot be nested")),
-    });
-    const before = { kernel: dryRun.steps().length, commands: runner.steps.length };
-    const service = {
-      host,
-      networks,
-      containers: manager,
-      checkOwner: checkOwner.bind(undefined, { registry, manager }),
-    };
-    const { Status, Response } = await hostApplication.dispatch(service, request);
-    await controller.idle();
-    await manager.close();
-    const kernel = dryRun.steps().slice(before.kernel);
-    return {
-      Status,
-      Response,
-      Steps: [
-        ...runner.steps.slice(before.commands).filter(({ Step }) => Step === "signal"),
-        ...kernel.map(({ step, identity, object }) => ({ Step: step, Object: identity, Value: object })),
-        ...runner.steps.slice(before.commands).filter(({ Step }) => Step === "start"),
-      ],
-    };
-  } finally {
-    await dryRun.close();
-  }
+  await using dryRun = await init.controller.dryRun();
+  const runner = new DryRunRunner();
+  const { clock, random, config } = init;
+  const { controller } = dryRun;
+  const registry = new ContainerRegistry(controller.own("containers"));
+  const manager = new ContainerManager({
+    controller,
+    registry,
+    runner,
+    images: init.images,
+    volumes: { open: async ({ Name }) => Name, release: async () => {} }, // don't create volumes
+    clock: withoutTimers(clock), // keep pending restarts out of the plan
+    jobs: new Jobs({ clock: withoutTimers(clock), random, log: { info: () => {}, warn: () => {} } }),
+    random,
+    config,
+    emit: () => {},
+    onError: () => {}, // the response carries the error
+  });
+  await manager.restore();
+  const networks = new HostNetworks({
+    controller,
+    registry,
+    manager,
+    cluster: dryRunCluster,
+    clock,
+    emit: () => {},
+  });
+  const host = new Host({
+    ...init,
+    controller,
+    registry,
+    manager,
+    plan: () => Promise.reject(new RangeError("dry runs cannot be nested")),
+  });
+  const before = { kernel: dryRun.steps().length, commands: runner.steps.length };
+  const service = {
+    host,
+    networks,
+    containers: manager,
+    checkOwner: checkOwner.bind(undefined, { registry, manager }),
+  };
+  const { Status, Response } = await hostApplication.dispatch(service, request);
+  await controller.idle();
+  await manager.close();
+  const kernel = dryRun.steps().slice(before.kernel);
+  return {
+    Status,
+    Response,
+    Steps: [
+      ...runner.steps.slice(before.commands).filter(({ Step }) => Step === "signal"),
+      ...kernel.map(({ step, identity, object }) => ({ Step: step, Object: identity, Value: object })),
+      ...runner.steps.slice(before.commands).filter(({ Step }) => Step === "start"),
+    ],
+  };
 }
 
 function unsupported(): never {

@@ -18,24 +18,20 @@ export async function* capture(
   { port, signal }: CaptureQuery,
 ): AsyncIterable<Uint8Array> {
   const resolverPort = sandbox.info().dnsPort;
-  const socket = new PacketCapture(
+  await using socket = new PacketCapture(
     sandbox.key,
     port === undefined ? [] : port === dnsPort ? [port, resolverPort] : [port],
   );
-  try {
-    yield fileHeader(sandbox.containerId);
-    for (let drops = 0; !signal.aborted;) {
-      const hasEnded = !controller.sandboxes().some(({ id }) => id === sandbox.id);
-      const blocks = readBatch(socket, resolverPort);
-      const newDrops = socket.drops();
-      drops += newDrops;
-      if (newDrops > 0) blocks.push(dropsBlock(1000 * clock.now(), drops));
-      if (blocks.length > 0) yield Buffer.concat(blocks);
-      else if (hasEnded) return;
-      await clock.sleep(blocks.length > 0 ? 1 : idleMs);
-    }
-  } finally {
-    await socket.close();
+  yield fileHeader(sandbox.containerId);
+  for (let drops = 0; !signal.aborted;) {
+    const hasEnded = !controller.sandboxes().some(({ id }) => id === sandbox.id);
+    const blocks = readBatch(socket, resolverPort);
+    const newDrops = socket.drops();
+    drops += newDrops;
+    if (newDrops > 0) blocks.push(dropsBlock(1000 * clock.now(), drops));
+    if (blocks.length > 0) yield Buffer.concat(blocks);
+    else if (hasEnded) return;
+    await clock.sleep(blocks.length > 0 ? 1 : idleMs);
   }
 }
 

@@ -69,14 +69,12 @@ async function conflictFindings(
 
 /** Uses a dry run to check that a subnet is still available for a new network. */
 async function newNetworkFindings(controller: Pick<Controller, "dryRun">): Promise<readonly Finding[]> {
-  const dryRun = await controller.dryRun();
+  await using dryRun = await controller.dryRun();
   try {
     await dryRun.controller.createNetwork("bridge", "one-more");
     return [];
   } catch (error) {
     if (!isWeftError(error, "POOLS_EXHAUSTED")) return [];
     return [finding("address-pools/exhausted")];
-  } finally {
-    await dryRun.close();
   }
 }

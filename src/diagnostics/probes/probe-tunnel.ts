@@ -110,18 +110,17 @@ export class ProbeTunnel {
   #addLink(own: Peer, kind: TunnelKind, port: number): void {
     const index = linkIndexes[kind];
     const vxlan = { kind: "vxlan", id: probeVni, local: own.vtep, port, ...vxlanSettings } as const;
-    NetlinkSocket.open(NETLINK_ROUTE).use((host) => {
-      host.execute(
-        rtnetlink.createLink({
-          name: `probe-${kind}`,
-          index,
-          kind: vxlan,
-          mac: nodeMac(own.number),
-          group: linkGroup,
-          netnsFd: this.#netnsFd,
-        }),
-      );
-    });
+    using host = NetlinkSocket.open(NETLINK_ROUTE);
+    host.execute(
+      rtnetlink.createLink({
+        name: `probe-${kind}`,
+        index,
+        kind: vxlan,
+        mac: nodeMac(own.number),
+        group: linkGroup,
+        netnsFd: this.#netnsFd,
+      }),
+    );
     this.#links.execute(
       rtnetlink.addAddress({ link: index, address: interfaceAddress(addressOf(own, kind), 16) }),
     );

@@ -385,6 +385,10 @@ export class LinuxFacts implements HostFacts {
     this.#socket.close();
     closeFd(this.#fd);
   }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
 }
 
 function summaryOf(links: readonly rtnetlink.Link[]): LinkSummary {

@@ -14,14 +14,13 @@ export interface SandboxLink {
  */
 export function readSandboxLinks(path: string): readonly SandboxLink[] | undefined {
   if (!isNetns(path)) return undefined;
-  return NetlinkSocket.openAt(path, NETLINK_ROUTE).use((socket) => {
-    const links = rtnetlink.listLinks(socket).filter(({ up }) => up);
-    const addresses = rtnetlink.listAddresses(socket);
-    return links.map(({ index, name }) => ({
-      name,
-      addresses: addresses.filter(({ link }) => link === index).map(({ address }) => addressPart(address)),
-    }));
-  });
+  using socket = NetlinkSocket.openAt(path, NETLINK_ROUTE);
+  const links = rtnetlink.listLinks(socket).filter(({ up }) => up);
+  const addresses = rtnetlink.listAddresses(socket);
+  return links.map(({ index, name }) => ({
+    name,
+    addresses: addresses.filter(({ link }) => link === index).map(({ address }) => addressPart(address)),
+  }));
 }
 
 /** A port on a host bridge, with the addresses of its veth peer inside a sandbox. */
@@ -44,13 +43,12 @@ export function readPortsInto(host: NetlinkSocket, path: string, bridge: string)
   const id = rtnetlink.namespaceIdOf(host, netns.fd);
   const own = ports.filter(({ lowerNetnsId }) => id !== undefined && lowerNetnsId === id);
   if (own.length === 0) return [];
-  return NetlinkSocket.openAt(path, NETLINK_ROUTE).use((socket) =>
-    own.flatMap(({ name, lower: link = 0 }) => {
-      const mac = rtnetlink.getLink(socket, link)?.mac;
-      const addresses = rtnetlink.listAddresses(socket, { link }).map(({ address }) => addressPart(address));
-      return mac === undefined
-        ? []
-        : { link: name, mac, addresses: addresses.filter((one) => !(isIpv6(one) && isLinkLocal(one))) };
-    }),
-  );
+  using socket = NetlinkSocket.openAt(path, NETLINK_ROUTE);
+  return own.flatMap(({ name, lower: link = 0 }) => {
+    const mac = rtnetlink.getLink(socket, link)?.mac;
+    const addresses = rtnetlink.listAddresses(socket, { link }).map(({ address }) => addressPart(address));
+    return mac === undefined
+      ? []
+      : { link: name, mac, addresses: addresses.filter((one) => !(isIpv6(one) && isLinkLocal(one))) };
+  });
 }

@@ -84,7 +84,7 @@ export class PacketCapture {
     return sys.getsockopt(this.#fd, SOL_PACKET, PACKET_STATISTICS, 8).readUInt32LE(4);
   }
 
-  close(): Promise<void> {
+  [Symbol.asyncDispose](): Promise<void> {
     return sys.closeAsync(this.#fd);
   }
 }

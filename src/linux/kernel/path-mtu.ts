@@ -39,12 +39,8 @@ export async function findPathMtu(
   { clock, random }: { readonly clock: Pick<Clock, "monotonic" | "sleep">; readonly random: Random },
   signal?: AbortSignal,
 ): Promise<number | undefined> {
-  const pinger = new EchoSocket(path, random);
-  try {
-    return await maxEcho(pinger, path.linkMtu, clock, signal);
-  } finally {
-    pinger.close();
-  }
+  using pinger = new EchoSocket(path, random);
+  return await maxEcho(pinger, path.linkMtu, clock, signal);
 }
 
 /** Packet size and timeout for a plain reachability ping. */
@@ -55,14 +51,10 @@ export async function canPing(
   to: IpAddress,
   { clock, random }: { readonly clock: Pick<Clock, "sleep">; readonly random: Random },
 ): Promise<boolean> {
-  const pinger = new EchoSocket({ to, linkMtu: ping.bytes }, random);
-  try {
-    pinger.request(ping.bytes);
-    await clock.sleep(ping.timeoutMs);
-    return pinger.replies().includes(ping.bytes);
-  } finally {
-    pinger.close();
-  }
+  using pinger = new EchoSocket({ to, linkMtu: ping.bytes }, random);
+  pinger.request(ping.bytes);
+  await clock.sleep(ping.timeoutMs);
+  return pinger.replies().includes(ping.bytes);
 }
 
 /**
@@ -150,7 +142,7 @@ class EchoSocket implements Pinger {
       if (from !== undefined) sys.bind(this.#fd, socketAddress(from, 0), from);
       sys.connect(this.#fd, socketAddress(to, 0), to);
     } catch (error) {
-      this.close();
+      sys.close(this.#fd);
       throw error;
     }
   }
@@ -183,7 +175,7 @@ class EchoSocket implements Pinger {
     return sizes;
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     sys.close(this.#fd);
   }
 }

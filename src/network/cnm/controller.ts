@@ -70,7 +70,7 @@ export interface NewSandbox extends SandboxOptions {
 }
 
 /** A dry-run controller that never modifies the host. See {@link Controller.dryRun}. */
-export interface DryRun {
+export interface DryRun extends AsyncDisposable {
   readonly controller: Controller;
   /** Returns the kernel changes simulated so far. */
   steps(): readonly DryRunStep[];
@@ -438,7 +438,8 @@ export class Controller {
       const controller = await Controller.assemble(deps);
       await controller.idle();
       begin();
-      return { controller, steps, close: () => controller.close() };
+      const close = () => controller.close();
+      return { controller, steps, close, [Symbol.asyncDispose]: close };
     }, "dry run");
   }
 

@@ -8,7 +8,7 @@ for (const address of ["127.0.0.1", "::1"])
   test(`captures full packets on ${address}, only to and from the selected ports`, () =>
     withNetns(1, async ([host]) => {
       host.exec("ip", "link", "set", "lo", "up");
-      const capture = new PacketCapture(host.path, [53, 80]);
+      await using capture = new PacketCapture(host.path, [53, 80]);
       const send = (text: string, sourcePort: number, port: number, hasOptions = false) =>
         sendFrom(host.path, { address, port, sourcePort, hasOptions }, Buffer.from(text.padStart(9000)));
       send("to", 1000, 80);
@@ -20,5 +20,4 @@ for (const address of ["127.0.0.1", "::1"])
         seen.add(packet.data.subarray(-10).toString().trim());
       }
       assert.deepEqual([[...seen], capture.drops()], [["to", "from"], 0]);
-      await capture.close();
     }));

@@ -56,16 +56,15 @@ export function monitorDrops(): (() => readonly DroppedFrame[]) | undefined {
 }
 
 function send(command: keyof typeof commands): boolean {
-  return NetlinkSocket.open(NETLINK_GENERIC).use((socket) => {
-    const type = familyId(socket, "NET_DM");
-    if (type === undefined) return false;
-    socket.execute({
-      ...{ type, flags: 0, call: `NET_DM_CMD_${command}`, object: "drop monitor" },
-      body(writer) {
-        genlmsghdr.write(writer, { command: commands[command], version: 2 });
-        if (command === "CONFIG") dropAttributes.write(writer, config);
-      },
-    });
-    return true;
+  using socket = NetlinkSocket.open(NETLINK_GENERIC);
+  const type = familyId(socket, "NET_DM");
+  if (type === undefined) return false;
+  socket.execute({
+    ...{ type, flags: 0, call: `NET_DM_CMD_${command}`, object: "drop monitor" },
+    body(writer) {
+      genlmsghdr.write(writer, { command: commands[command], version: 2 });
+      if (command === "CONFIG") dropAttributes.write(writer, config);
+    },
   });
+  return true;
 }

@@ -203,8 +203,7 @@ function listSockets<T>(
       }),
   });
   return [sys.AF_INET, sys.AF_INET6].flatMap((family) => {
-    return NetlinkSocket.openAt(netnsPath, NETLINK_SOCK_DIAG).use((socket) =>
-      socket.partialDump(request(family), decode, limit),
-    );
+    using socket = NetlinkSocket.openAt(netnsPath, NETLINK_SOCK_DIAG);
+    return socket.partialDump(request(family), decode, limit);
   });
 }

@@ -235,6 +235,10 @@ export class NetlinkSocket {
     sys.close(this.#fd);
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   /** Like {@link close}, but runs on another thread. Use it when closing may block in the kernel. */
   async closeAsync(): Promise<void> {
     if (this.#closed) return;
