@@ -11,7 +11,7 @@ import {
   nftables,
   rtnetlink,
 } from "../src/linux/kernel/netlink/index.ts";
-import { close } from "../src/linux/kernel/syscalls.ts";
+import { close, own } from "../src/linux/kernel/syscalls.ts";
 import { resolverTable } from "../src/network/cnm/plans/resolver/resolver-table.ts";
 import { element, hostTable } from "../src/network/drivers/firewall/table.ts";
 
@@ -97,36 +97,32 @@ export class BareNetlink {
    */
   join(n: number, bridge: number, sandbox: string, host: number): number {
     const index = this.#index++;
-    const fd = openNetns(sandbox);
-    try {
-      const peer = { name: "eth0", index: 10, netnsFd: fd };
-      request(this.#route, [
-        createLink({
-          name: `veth${n}`,
-          kind: { kind: "veth", peer },
-          index,
-          group: 7,
-          master: bridge,
-          up: true,
-        }),
-        setBridgePort(index, { hairpin: false, isolated: false }),
-        changeLink(index, { addrGenMode: "none" }),
-      ]);
-      inNetns(fd, () => writeFileSync("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", "1"));
-      const subnet = `11.${host >> 8}.${host & 0xff}`;
-      withSocket(sandbox, NETLINK_ROUTE, (socket) =>
-        request(socket, [
-          addAddress({ link: 10, address: parseInterfaceAddress(`${subnet}.2/24`) }),
-          changeLink(10, { up: true }),
-          addRoute({ destination: parsePrefix("0.0.0.0/0"), gateway: parseAddress(`${subnet}.1`), link: 10 }),
-        ]),
-      );
-      withSocket(sandbox, NETLINK_NETFILTER, (socket) =>
-        nftables.commit(socket, nftables.createTable(resolverTable(sandbox, 61053).definition)),
-      );
-    } finally {
-      close(fd);
-    }
+    using netns = own(openNetns(sandbox));
+    const peer = { name: "eth0", index: 10, netnsFd: netns.fd };
+    request(this.#route, [
+      createLink({
+        name: `veth${n}`,
+        kind: { kind: "veth", peer },
+        index,
+        group: 7,
+        master: bridge,
+        up: true,
+      }),
+      setBridgePort(index, { hairpin: false, isolated: false }),
+      changeLink(index, { addrGenMode: "none" }),
+    ]);
+    inNetns(netns.fd, () => writeFileSync("/proc/sys/net/ipv6/conf/eth0/disable_ipv6", "1"));
+    const subnet = `11.${host >> 8}.${host & 0xff}`;
+    withSocket(sandbox, NETLINK_ROUTE, (socket) =>
+      request(socket, [
+        addAddress({ link: 10, address: parseInterfaceAddress(`${subnet}.2/24`) }),
+        changeLink(10, { up: true }),
+        addRoute({ destination: parsePrefix("0.0.0.0/0"), gateway: parseAddress(`${subnet}.1`), link: 10 }),
+      ]),
+    );
+    withSocket(sandbox, NETLINK_NETFILTER, (socket) =>
+      nftables.commit(socket, nftables.createTable(resolverTable(sandbox, 61053).definition)),
+    );
     return index;
   }
 
@@ -152,10 +148,6 @@ function request(socket: NetlinkSocket, requests: Parameters<NetlinkSocket["requ
 }
 
 function withSocket(netns: string, family: number, work: (socket: NetlinkSocket) => void): void {
-  const socket = inNetnsAt(netns, () => NetlinkSocket.open(family));
-  try {
-    work(socket);
-  } finally {
-    socket.close();
-  }
+  using socket = inNetnsAt(netns, () => NetlinkSocket.open(family));
+  work(socket);
 }

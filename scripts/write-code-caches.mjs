@@ -2,7 +2,7 @@
 //  node scripts/write-code-caches.mjs DIR
 // V8 compiles functions lazily, so each bundle is first warmed up against a stub daemon.
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -20,21 +20,16 @@ const commands = {
 await writeCodeCaches(resolve(process.argv[2]));
 
 async function writeCodeCaches(dir) {
-  const socketDir = mkdtempSync(join(tmpdir(), "weft-build-"));
-  const socket = join(socketDir, "socket");
-  const server = createServer((_request, response) => response.end("[]")).listen(socket);
-  try {
-    await once(server, "listening");
-    for (const [name, run] of Object.entries(commands)) {
-      const bundle = join(dir, name);
-      const { exports, script } = loadBundle(bundle);
-      if ((await run(exports, environmentFor(socket))) !== 0)
-        throw new Error(`warm-up command for ${name} failed`);
-      writeFileSync(codeCachePath(bundle), script.createCachedData());
-    }
-  } finally {
-    server.close();
-    rmSync(socketDir, { recursive: true });
+  using socketDir = mkdtempDisposableSync(join(tmpdir(), "weft-build-"));
+  const socket = join(socketDir.path, "socket");
+  await using server = createServer((_request, response) => response.end("[]")).listen(socket);
+  await once(server, "listening");
+  for (const [name, run] of Object.entries(commands)) {
+    const bundle = join(dir, name);
+    const { exports, script } = loadBundle(bundle);
+    if ((await run(exports, environmentFor(socket))) !== 0)
+      throw new Error(`warm-up command for ${name} failed`);
+    writeFileSync(codeCachePath(bundle), script.createCachedData());
   }
 }
 

@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../../test/e2e/until.ts";
@@ -15,20 +15,16 @@ const container = `${"0".repeat(63)}1`;
  * namespace, so they bypass NAT and the veth pair that a real container would use.
  */
 export async function withAardvark(host: TestNetns, work: (peer: DnsTarget) => Promise<void>): Promise<void> {
-  const dir = mkdtempSync(join(tmpdir(), "weft-bench-aardvark-"));
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-bench-aardvark-"));
+  // One config file per network: the listen addresses, then one line per container.
+  writeFileSync(join(dir.path, "bench"), `${gateway}\n${container} 10.88.0.2  ${knownName}\n`);
+  host.exec("ip", "address", "add", `${gateway}/24`, "dev", "lo");
+  const [, version = ""] = (await runProgram(host.path, "aardvark-dns", ["--version"])).trim().split(" ");
+  const stop = await start(host, dir.path);
   try {
-    // One config file per network: the listen addresses, then one line per container.
-    writeFileSync(join(dir, "bench"), `${gateway}\n${container} 10.88.0.2  ${knownName}\n`);
-    host.exec("ip", "address", "add", `${gateway}/24`, "dev", "lo");
-    const [, version = ""] = (await runProgram(host.path, "aardvark-dns", ["--version"])).trim().split(" ");
-    const stop = await start(host, dir);
-    try {
-      await work({ name: `aardvark-dns ${version}`, netns: host.path, server: gateway });
-    } finally {
-      await stop();
-    }
+    await work({ name: `aardvark-dns ${version}`, netns: host.path, server: gateway });
   } finally {
-    rmSync(dir, { recursive: true });
+    await stop();
   }
 }
 

@@ -1,8 +1,9 @@
 import { once } from "node:events";
-import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { openDescriptor } from "../../src/core/index.ts";
 import { spawnIn } from "../../test/support/peers/programs.ts";
 import { type DnsTarget, knownName } from "./peer.ts";
 
@@ -30,24 +31,19 @@ export async function load(
   { clients, outstanding }: DnsLoad,
   seconds: number,
 ): Promise<LoadFigures> {
-  const dir = mkdtempSync(join(tmpdir(), "weft-dnsperf-"));
-  const questions = join(dir, "questions"); // dnsperf loops over this file
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-dnsperf-"));
+  const questions = join(dir.path, "questions"); // dnsperf loops over this file
   writeFileSync(questions, `${knownName} A\n`);
-  const output = openSync(join(dir, "output"), "w");
+  using output = openDescriptor(join(dir.path, "output"), "w");
   const options = ["-v", "-W", "-t", "1", "-l", String(seconds), "-d", questions, "-s", peer.server];
-  try {
-    const child = spawnIn(
-      peer.netns,
-      "dnsperf",
-      [...options, "-c", String(clients), "-q", String(outstanding)],
-      { stdio: ["ignore", output, output] },
-    );
-    await once(child, "close");
-    return figuresOf(await readFile(join(dir, "output"), "latin1"));
-  } finally {
-    closeSync(output);
-    rmSync(dir, { recursive: true });
-  }
+  const child = spawnIn(
+    peer.netns,
+    "dnsperf",
+    [...options, "-c", String(clients), "-q", String(outstanding)],
+    { stdio: ["ignore", output.fd, output.fd] },
+  );
+  await once(child, "close");
+  return figuresOf(await readFile(join(dir.path, "output"), "latin1"));
 }
 
 function figuresOf(output: string): LoadFigures {

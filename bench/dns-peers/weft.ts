@@ -1,4 +1,4 @@
-import { mkdtempSync, realpathSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync, realpathSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller } from "../../src/index.ts";
@@ -11,22 +11,18 @@ export interface WeftDnsTarget extends DnsTarget {
 
 /** Runs `work` against weft in the given host namespace, then tears everything down. */
 export async function withWeft(host: string, work: (peer: WeftDnsTarget) => Promise<void>): Promise<void> {
-  const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-bench-dns-"));
+  using dir = mkdtempDisposableSync(join(realpathSync(tmpdir()), "weft-bench-dns-"));
+  const controller = await Controller.open({
+    root: join(dir.path, "root"),
+    hostNetns: host,
+    defaultAddressPools: [{ base: "10.0.0.0/8", size: 24 }],
+  });
   try {
-    const controller = await Controller.open({
-      root: join(dir, "root"),
-      hostNetns: host,
-      defaultAddressPools: [{ base: "10.0.0.0/8", size: 24 }],
-    });
-    try {
-      const network = await controller.createNetwork("bridge", "bench");
-      await controller.createSandbox(knownName, { endpoints: [{ network }] });
-      const client = await controller.createSandbox("client", { endpoints: [{ network }] });
-      await work({ name: "weft", netns: client.key, server: "127.0.0.11", controller });
-    } finally {
-      await controller.purge();
-    }
+    const network = await controller.createNetwork("bridge", "bench");
+    await controller.createSandbox(knownName, { endpoints: [{ network }] });
+    const client = await controller.createSandbox("client", { endpoints: [{ network }] });
+    await work({ name: "weft", netns: client.key, server: "127.0.0.11", controller });
   } finally {
-    rmSync(dir, { recursive: true });
+    await controller.purge();
   }
 }

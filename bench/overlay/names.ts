@@ -1,6 +1,6 @@
 import type { Socket } from "node:dgram";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
-import { bindUdp, closed } from "../../test/network/ports/netns-sockets.ts";
+import { bindUdp } from "../../test/network/ports/netns-sockets.ts";
 import { namedNetns } from "../../test/support/named-netns.ts";
 import { ownNetns, runProgram } from "../../test/support/peers/programs.ts";
 import type { Command, OverlayHosts } from "./hosts.ts";
@@ -16,17 +16,13 @@ export async function startTimes(
   { clientNetns, commands: { run, remove } }: OverlayHosts,
   name: string,
 ): Promise<{ readonly returned: number; readonly answered: number }> {
-  const socket = await bindUdp(namedNetns("client", clientNetns), "127.0.0.1");
-  try {
-    const start = performance.now();
-    const returned = execute(run(name)).then(() => performance.now() - start);
-    const answered = firstAnswer(socket, name).then(() => performance.now() - start);
-    const times = { returned: await returned, answered: await answered };
-    await execute(remove(name));
-    return times;
-  } finally {
-    await closed(socket);
-  }
+  await using socket = await bindUdp(namedNetns("client", clientNetns), "127.0.0.1");
+  const start = performance.now();
+  const returned = execute(run(name)).then(() => performance.now() - start);
+  const answered = firstAnswer(socket, name).then(() => performance.now() - start);
+  const times = { returned: await returned, answered: await answered };
+  await execute(remove(name));
+  return times;
 }
 
 async function execute([program, ...args]: Command): Promise<void> {

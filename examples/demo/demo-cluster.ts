@@ -66,22 +66,18 @@ export class DemoCluster {
     work: (orders: readonly Order[]) => Promise<void>,
   ): Promise<readonly Order[]> {
     const args = [clientProgram, addressesOf(1).ipv4, String(orderTimeoutMs)];
-    const client = inNetnsAt(netnsOf(join(this.#lab, "run"), "switch"), () =>
+    using client = inNetnsAt(netnsOf(join(this.#lab, "run"), "switch"), () =>
       spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] }),
     );
     const closed = once(client, "close");
     const orders: Order[] = [];
     createInterface(client.stdout).on("line", (line) => orders.push(JSON.parse(line)));
-    try {
-      await this.until("the client has started", () => orders.length > 0);
-      await work(orders);
-      client.stdin.end();
-      const [code] = await closed; // after the orders in progress, which count too
-      if (code !== 0) throw new Error("the client exited early");
-      return orders;
-    } finally {
-      client.kill();
-    }
+    await this.until("the client has started", () => orders.length > 0);
+    await work(orders);
+    client.stdin.end();
+    const [code] = await closed; // after the orders in progress, which count too
+    if (code !== 0) throw new Error("the client exited early");
+    return orders;
   }
 
   /** Disconnects a node and then kills all of its processes, so that it can't notify anyone. */

@@ -74,10 +74,6 @@ function withAddress(link: number, address: InterfaceAddress): NetlinkRequest {
 }
 
 function request(netns: string, requests: readonly NetlinkRequest[]): void {
-  const socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_ROUTE));
-  try {
-    for (const outcome of socket.request(requests)) if (outcome !== undefined) throw outcome;
-  } finally {
-    socket.close();
-  }
+  using socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+  for (const outcome of socket.request(requests)) if (outcome !== undefined) throw outcome;
 }

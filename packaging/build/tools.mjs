@@ -1,7 +1,7 @@
 // File and process helpers for the package build.
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 
@@ -24,12 +24,8 @@ export function isInstalled(program) {
 
 /** Runs synchronous `work` with a temporary directory. */
 export function withTempDir(work) {
-  const dir = mkdtempSync(join(tmpdir(), "weft-build-"));
-  try {
-    return work(dir);
-  } finally {
-    rmSync(dir, { recursive: true });
-  }
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-build-"));
+  return work(dir.path);
 }
 
 /** Copies a file or directory, leaving out source maps, V8 code caches and .gitignore files. */
