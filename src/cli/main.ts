@@ -10,7 +10,7 @@
 import { dirname, join } from "node:path";
 import { disableDebugger } from "../core/index.ts";
 import { loadBundle } from "./code-cache.ts";
-import { signalExitCode } from "./failures.ts";
+import { signalExitCode } from "./messages/failures.ts";
 
 disableDebugger();
 

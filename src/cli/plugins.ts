@@ -1,8 +1,8 @@
 import { cni } from "../engines/cni/index.ts";
 import { netavark } from "../engines/netavark/index.ts";
-import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
 import { defaultContext } from "./contexts/context-file.ts";
 import { localHost } from "./contexts/selected-daemon.ts";
+import { CliContext, type CliEnvironment, processEnvironment } from "./framework/context.ts";
 
 /** Runs the CNI or netavark plugin and returns its exit code. Errors use the plugin protocol's format. */
 export function runPlugin(

@@ -49,10 +49,10 @@ import { traceCommand } from "./commands/trace.ts";
 import { uiCommand } from "./commands/ui.ts";
 import { upCommand } from "./commands/up.ts";
 import { volumeCommand } from "./commands/volume.ts";
-import { CliContext, type CliEnvironment, processEnvironment } from "./context.ts";
-import { ExitError, UsageError } from "./failures.ts";
+import { CliContext, type CliEnvironment, processEnvironment } from "./framework/context.ts";
+import { WeftCommand } from "./framework/weft-command.ts";
+import { ExitError, UsageError } from "./messages/failures.ts";
 import { serveConnections } from "./ssh/serve-connections.ts";
-import { WeftCommand } from "./weft-command.ts";
 
 interface CommandEntry {
   readonly name: string;

@@ -1,5 +1,5 @@
 import { Readable, Writable } from "node:stream";
-import type { CliEnvironment, Terminals } from "../../src/cli/context.ts";
+import type { CliEnvironment, Terminals } from "../../src/cli/framework/context.ts";
 import { runCli } from "../../src/cli/program.ts";
 import { type AllOperations, type Call, fakeService } from "../api/fake-service.ts";
 import { withServer } from "../api/http-fixture.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Writable } from "node:stream";
 import { suite, test } from "node:test";
 import type { Command, Option } from "commander";
-import { CliContext } from "../../src/cli/context.ts";
+import { CliContext } from "../../src/cli/framework/context.ts";
 import { weftProgram } from "../../src/cli/program.ts";
 import { weft } from "./cli-fixture.ts";
 

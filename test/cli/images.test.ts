@@ -4,7 +4,7 @@ import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { type PullProgress, type RegistryAccess, ServiceSpec, type StackSpec } from "../../src/api/index.ts";
-import { CliContext } from "../../src/cli/context.ts";
+import { CliContext } from "../../src/cli/framework/context.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { type Call, sampleImage, sampleTask, sampleWebService } from "../api/fake-service.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";

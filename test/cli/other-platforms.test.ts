@@ -8,7 +8,7 @@ import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { formatProjectPath, localPathOf } from "../../src/cli/compose/project-path.ts";
 import { readBundle } from "../../src/cli/compose/read-bundle.ts";
-import { processEnvironment } from "../../src/cli/context.ts";
+import { processEnvironment } from "../../src/cli/framework/context.ts";
 import { runCli } from "../../src/cli/program.ts";
 
 function usePlatform(t: TestContext, value: NodeJS.Platform): void {

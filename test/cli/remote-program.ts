@@ -1,7 +1,7 @@
 // Runs `weft` as a non-root remote client that has only a byte stream to the daemon at WEFT_HOST.
 import { connect } from "node:net";
 import { Duplex } from "node:stream";
-import { CliContext, processEnvironment } from "../../src/cli/context.ts";
+import { CliContext, processEnvironment } from "../../src/cli/framework/context.ts";
 import { runCli } from "../../src/cli/program.ts";
 
 const open = async () => {

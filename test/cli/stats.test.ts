@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clusterFindings } from "../../src/cli/commands/doctor.ts";
 import { withRates } from "../../src/cli/commands/stats.ts";
-import { linesText } from "../../src/cli/text/color.ts";
+import { linesText } from "../../src/cli/messages/color.ts";
 import { fakeService } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 

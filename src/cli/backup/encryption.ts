@@ -3,10 +3,10 @@
 
 import { resolve } from "node:path";
 import { type Command, Option } from "commander";
-import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collect } from "../framework/weft-command.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
 import { readUserFile } from "../options/user-file.ts";
-import { collect } from "../weft-command.ts";
 
 /** Parsed options from {@link addEncryptionOptions} and {@link addDecryptionOptions}. */
 export interface KeyOptions {

@@ -1,6 +1,6 @@
 import type { NodeList } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import type { Listing } from "../text/listing.ts";
 
 export const allNodesOption = ["--all-nodes", "Query all cluster nodes (managers only)"] as const;

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import type { CliContext } from "../context.ts";
 import { attach } from "../foreground/attach.ts";
+import type { CliContext } from "../framework/context.ts";
 
 interface AttachCommandOptions {
   /** False for `--no-stdin`. */

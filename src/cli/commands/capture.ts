@@ -2,9 +2,9 @@ import { promises as files } from "node:fs"; // lazily loaded, unlike node:fs/pr
 import type { FileHandle } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
-import { withContainerOrTask } from "./resolve-task.ts";
+import { withContainerOrTask } from "../foreground/resolve-task.ts";
+import type { CliContext } from "../framework/context.ts";
+import { UsageError } from "../messages/failures.ts";
 
 const help = `
 Captures packets in pcapng format until you press Ctrl-C or the container stops.

@@ -2,19 +2,7 @@ import { Argument, type Command } from "commander";
 import type { AddressPool, ClusterInitInput, ClusterJoin, ClusterKeys, NodeRole } from "../../api/index.ts";
 import { familyOf, isWeftError, parsePrefix, systemClock, waitUntil } from "../../core/index.ts";
 import { addDecryptionOptions, decryptBackup, type KeyOptions } from "../backup/encryption.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
-import { choice } from "../options/service-options.ts";
-import {
-  addColumnFilter,
-  filteredByColumns,
-  idText,
-  type Listing,
-  type ListingOptions,
-  listingRenderer,
-} from "../text/listing.ts";
-import { Progress } from "../text/progress.ts";
-import { addFormatOption, objectRenderer } from "../text/template.ts";
+import type { CliContext } from "../framework/context.ts";
 import {
   addFieldOptions,
   collect,
@@ -27,7 +15,19 @@ import {
   seconds,
   text,
   time,
-} from "../weft-command.ts";
+} from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
+import { choice } from "../options/service-options.ts";
+import {
+  addColumnFilter,
+  filteredByColumns,
+  idText,
+  type Listing,
+  type ListingOptions,
+  listingRenderer,
+} from "../text/listing.ts";
+import { Progress } from "../text/progress.ts";
+import { addFormatOption, objectRenderer } from "../text/template.ts";
 import { withRetryCommand } from "./retry-command.ts";
 import { backupCommand } from "./store.ts";
 

@@ -1,8 +1,8 @@
 import type { Command, Option } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
-import type { CliContext } from "../context.ts";
 import { defaultContext, readContexts } from "../contexts/context-file.ts";
-import { optionOf } from "../weft-command.ts";
+import type { CliContext } from "../framework/context.ts";
+import { optionOf } from "../framework/weft-command.ts";
 
 /** Daemon timeout for completions. Kept short because the user is waiting at the prompt. */
 const namesTimeoutMs = 1000;

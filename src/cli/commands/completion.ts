@@ -1,5 +1,5 @@
 import { Argument, type Command } from "commander";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 
 const completionShells = ["bash", "zsh", "fish"] as const;
 export type CompletionShell = (typeof completionShells)[number];

@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import type { CliContext } from "../context.ts";
 import { defaultContext, type NamedContext, readContexts, writeContexts } from "../contexts/context-file.ts";
 import { parseHost } from "../contexts/selected-daemon.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
 import {
   addColumnFilter,
   filteredByColumns,

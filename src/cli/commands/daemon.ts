@@ -1,12 +1,12 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { isWeftError, socketPath } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
 import { defaultContext } from "../contexts/context-file.ts";
-import { markLocalOnly } from "../contexts/local-only.ts";
 import { ServiceManager } from "../daemon-process/service-manager.ts";
 import { ReadinessReport, spawnDaemon } from "../daemon-process/spawn-weft.ts";
-import { ExitError, errorLine, UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { markLocalOnly } from "../framework/local-only.ts";
+import { ExitError, errorLine, UsageError } from "../messages/failures.ts";
 import { addDaemonOptions, type DaemonOptions, daemonArguments, dirsOf } from "../options/daemon-options.ts";
 
 export function daemonCommand(command: Command, context: CliContext): void {

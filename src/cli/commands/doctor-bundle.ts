@@ -6,9 +6,9 @@ import { dirname, join, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
 import type { BundlePart, BundleSources } from "../../api/index.ts";
 import { isWeftError, weftVersion } from "../../core/index.ts";
-import { bundleParts } from "../api-checks.ts";
-import type { CliContext } from "../context.ts";
-import { errorLine } from "../failures.ts";
+import { bundleParts } from "../framework/api-checks.ts";
+import type { CliContext } from "../framework/context.ts";
+import { errorLine } from "../messages/failures.ts";
 import { tarArchive } from "../node-add/tar-archive.ts";
 
 /** A directory in the archive. `failure` is free text, so it is only shown on the terminal. */

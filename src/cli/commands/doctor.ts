@@ -2,9 +2,9 @@ import { type Command, Option } from "commander";
 import type { Finding, NodeList } from "../../api/index.ts";
 import { defineFindings } from "../../api/status/index.ts";
 import { groupBy, howToStart, isWeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, errorLine } from "../failures.ts";
-import type { OutputLine } from "../text/color.ts";
+import type { CliContext } from "../framework/context.ts";
+import type { OutputLine } from "../messages/color.ts";
+import { ExitError, errorLine } from "../messages/failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";
@@ -124,7 +124,7 @@ async function findingsOf(context: CliContext): Promise<readonly Finding[]> {
 }
 
 async function localFindings(): Promise<readonly Finding[]> {
-  const { programFindings, runChecks } = await import("../api-checks.ts");
+  const { programFindings, runChecks } = await import("../framework/api-checks.ts");
   // The import is part of the check, because it fails if the native modules can't be loaded.
   const examineHost = async () => (await import("../../daemon/index.ts")).examineHost();
   return runChecks({ programs: programFindings, "kernel, network and cgroups": examineHost }, errorLine);

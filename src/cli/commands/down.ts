@@ -10,11 +10,11 @@ import {
   systemClock,
   waitUntil,
 } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { markLocalOnly } from "../contexts/local-only.ts";
 import { spawnWeft, waitForExit } from "../daemon-process/spawn-weft.ts";
-import { ExitError, UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
+import type { CliContext } from "../framework/context.ts";
+import { markLocalOnly } from "../framework/local-only.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
 import {
   addDaemonOptions,
   addDirOptions,

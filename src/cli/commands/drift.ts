@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { DriftItem } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
+import { shorten } from "../messages/printable.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
-import { shorten } from "../text/printable.ts";
 import { addFormatOption } from "../text/template.ts";
 
 const listing: Listing<DriftItem> = {

@@ -1,6 +1,6 @@
 import { Argument, type Command } from "commander";
 import type { Engine, EngineChanges, EngineName } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 import {
   addColumnFilter,
   filteredByColumns,

@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { Event, Filters } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { printable } from "../text/printable.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collectFilters } from "../framework/weft-command.ts";
+import { printable } from "../messages/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
-import { collectFilters } from "../weft-command.ts";
 
 interface EventsOptions {
   readonly since?: string;

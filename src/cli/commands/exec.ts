@@ -2,13 +2,13 @@ import type { Command } from "commander";
 import type { Channel } from "../../api/client/index.ts";
 import type { ExecCreateInput } from "../../api/index.ts";
 import { type AttachedProcess, type TerminalSize, taskLabel } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
 import { requireTerminal, runInForeground } from "../foreground/attach.ts";
 import { followProcess } from "../foreground/follow-process.ts";
+import { withContainerOrAnyTask } from "../foreground/resolve-task.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
+import type { CliContext } from "../framework/context.ts";
+import { addFieldOptions, type FieldsOf } from "../framework/weft-command.ts";
 import { processOptions } from "../options/container-options.ts";
-import { addFieldOptions, type FieldsOf } from "../weft-command.ts";
-import { withContainerOrAnyTask } from "./resolve-task.ts";
 
 export function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)

@@ -2,9 +2,9 @@ import type { Command } from "commander";
 import type { Flow, FlowEnd, FlowReport } from "../../api/index.ts";
 import { shortTaskName } from "../../api/status/index.ts";
 import { byteSizeText } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { printable } from "../messages/printable.ts";
 import { alignColumns } from "../text/listing.ts";
-import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 
 interface FlowsOptions {

@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDuration, systemClock, systemRandom } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 
 interface GraphOptions {
   readonly format: "dot" | "mermaid";

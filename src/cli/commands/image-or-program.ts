@@ -4,8 +4,8 @@
 import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
 import { findExecutable, messageOf, shellQuote } from "../../core/index.ts";
-import type { CliEnvironment } from "../context.ts";
-import { commandPath } from "../weft-command.ts";
+import type { CliEnvironment } from "../framework/context.ts";
+import { commandPath } from "../framework/weft-command.ts";
 
 /** Splits positional arguments into an image and a command. */
 export function imageAndCommand(args: readonly string[], rootfs: string | undefined) {

@@ -5,8 +5,8 @@ import type { Command } from "commander";
 import type { Image, ImageRemoval } from "../../api/index.ts";
 import { findLogins, helperOf, parseImageName } from "../../containers/images/registry/index.ts";
 import { byteSizeText, durationText, UnnamedFile, WeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
 import { streamUserFile } from "../options/user-file.ts";
 import {
   addListingOptions,

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { isWeftError, weftVersion } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { fieldLines } from "../text/printable.ts";
+import type { CliContext } from "../framework/context.ts";
+import { fieldLines } from "../messages/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 
 export function infoCommand(command: Command, context: CliContext): void {

@@ -1,8 +1,8 @@
 import { type Command, Option } from "commander";
 import type { Task } from "../../api/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import { idText } from "../text/listing.ts";
 import { addFormatOption, parseTemplate, renderTemplate } from "../text/template.ts";
 

@@ -3,12 +3,13 @@ import { type Command, InvalidArgumentError } from "commander";
 import type { ExecCreateInput } from "../../api/index.ts";
 import type { ExecInit } from "../../containers/runtime/index.ts";
 import { compact, defaultLabDir } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { requireLinux } from "../contexts/local-only.ts";
 import { localHost } from "../contexts/selected-daemon.ts";
-import { UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
+import type { CliContext } from "../framework/context.ts";
+import { requireLinux } from "../framework/local-only.ts";
+import { addFieldOptions, count, splitAtEquals } from "../framework/weft-command.ts";
 import type { Lab, LabNode, LabNodeState } from "../lab/index.ts";
+import { UsageError } from "../messages/failures.ts";
 import { processOptions } from "../options/container-options.ts";
 import {
   addColumnFilter,
@@ -18,7 +19,6 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
 import { buildExecSpec, execInForeground, type ProcessValues } from "./exec.ts";
 import { addUiOptions, showUi, type UiOptions } from "./ui.ts";
 

@@ -1,6 +1,6 @@
 import { type Command, Option } from "commander";
-import type { CliContext } from "../context.ts";
-import { addFieldOptions, count, markPlannable, renamed } from "../weft-command.ts";
+import type { CliContext } from "../framework/context.ts";
+import { addFieldOptions, count, markPlannable, renamed } from "../framework/weft-command.ts";
 
 export function startCommand(command: Command, context: CliContext): void {
   defineChange(command, context, (container) => context.client.startContainer(container));

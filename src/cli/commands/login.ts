@@ -10,8 +10,8 @@ import {
   runHelper,
   saveLogin,
 } from "../../containers/images/registry/index.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { UsageError } from "../messages/failures.ts";
 
 interface LoginOptions {
   readonly username?: string;

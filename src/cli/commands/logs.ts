@@ -1,12 +1,12 @@
 import type { Command } from "commander";
 import { logLinesOf, type WeftClient } from "../../api/client/index.ts";
 import { parseTime } from "../../core/index.ts";
-import { type CliContext, write } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import { withContainerOrAnyTask } from "../foreground/resolve-task.ts";
+import { type CliContext, write } from "../framework/context.ts";
+import { count } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 import { taskOutputLine } from "../text/task-output.ts";
-import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
-import { withContainerOrAnyTask } from "./resolve-task.ts";
 
 export interface LogsOptions {
   readonly follow?: boolean;

@@ -11,8 +11,7 @@ import {
   parseAddress,
   parsePrefix,
 } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
 import {
   addFieldOptions,
   collect,
@@ -26,7 +25,8 @@ import {
   markPlannable,
   type OptionsFor,
   text,
-} from "../weft-command.ts";
+} from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 
 /** Options for `weft network create`, keyed by API request field. */
 const networkOptions = {

@@ -1,7 +1,8 @@
 import type { Command } from "commander";
 import type { Filters, Network } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { addFieldOptions, collectFilters, type FieldsOf, markPlannable } from "../framework/weft-command.ts";
+import { ExitError } from "../messages/failures.ts";
 import { endpointOptions } from "../options/network-attachment.ts";
 import {
   addListingOptions,
@@ -12,7 +13,6 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { addFieldOptions, collectFilters, type FieldsOf, markPlannable } from "../weft-command.ts";
 import { printObjects } from "./inspect.ts";
 import { networkCreateCommand } from "./network-create.ts";
 

@@ -1,11 +1,11 @@
 import { type Command, Option } from "commander";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { count } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 import { addNode } from "../node-add/add-node.ts";
 import { localInstallation, packageSource } from "../node-add/weft-package.ts";
 import { parseSshAddress } from "../ssh/ssh-address.ts";
 import { idText } from "../text/listing.ts";
-import { count } from "../weft-command.ts";
 import { warnAboutQuorum } from "./cluster.ts";
 
 interface NodeAddOptions {

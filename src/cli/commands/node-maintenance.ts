@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { MoveProgress, ReplicaMove } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import { addWaitOptions, type WaitOptions } from "../deploy/wait-for-services.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import { Progress } from "../text/progress.ts";
-import { addWaitOptions, type WaitOptions } from "./wait-for-services.ts";
 
 export function nodeDrainCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)

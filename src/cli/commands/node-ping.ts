@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { NodePing } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 

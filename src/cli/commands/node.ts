@@ -1,16 +1,6 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { Node, NodeRole, NodeUpdate } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
-import {
-  addListingOptions,
-  idText,
-  type Listing,
-  type ListingOptions,
-  labelsText,
-  printListing,
-  withFilter,
-} from "../text/listing.ts";
+import type { CliContext } from "../framework/context.ts";
 import {
   addFieldOptions,
   commandPath,
@@ -20,7 +10,17 @@ import {
   list,
   type OptionsFor,
   text,
-} from "../weft-command.ts";
+} from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
+import {
+  addListingOptions,
+  idText,
+  type Listing,
+  type ListingOptions,
+  labelsText,
+  printListing,
+  withFilter,
+} from "../text/listing.ts";
 import { warnAboutQuorum } from "./cluster.ts";
 import { defineInspect } from "./inspect.ts";
 import { nodeAddCommand } from "./node-add.ts";

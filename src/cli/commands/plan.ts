@@ -1,12 +1,12 @@
 import type { Command } from "commander";
 import { PlanningClient } from "../../api/client/index.ts";
 import type { Plan } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { commandPath, isPlannable } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
+import { shorten } from "../messages/printable.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
-import { shorten } from "../text/printable.ts";
 import { addFormatOption } from "../text/template.ts";
-import { commandPath, isPlannable } from "../weft-command.ts";
 
 const listing: Listing<Plan["Steps"][number]> = {
   columns: [

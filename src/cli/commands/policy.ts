@@ -4,8 +4,10 @@ import { type Command, InvalidArgumentError } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
 import type { Flow, PolicyInfo, PolicyMatrix, PolicyReport } from "../../api/index.ts";
 import { durationText, parseDuration, WeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collect } from "../framework/weft-command.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 import { readUserFile } from "../options/user-file.ts";
 import {
   addListingOptions,
@@ -15,9 +17,7 @@ import {
   printListing,
 } from "../text/listing.ts";
 import { failWithLocations, withLocation } from "../text/locations.ts";
-import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
-import { collect } from "../weft-command.ts";
 import { flowTable, warnIfFlowsMissing } from "./flows.ts";
 import { printObjects } from "./inspect.ts";
 

@@ -1,11 +1,11 @@
 import { createServer, isIP, type Server, type Socket } from "node:net";
 import type { Command } from "commander";
 import { isWeftError, messageOf, parseAddress, resetSocket, splice, systemCodeOf } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
 import { ForwardTarget } from "../foreground/forward-target.ts";
 import { addressOf, hostPortOf, listenOn } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
+import type { CliContext } from "../framework/context.ts";
+import { UsageError } from "../messages/failures.ts";
 
 /** A parsed `weft port-forward` argument. */
 interface Forward {

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 
 export function portCommand(command: Command, context: CliContext): void {
   command

@@ -1,7 +1,8 @@
 import type { Command } from "commander";
 import type { ContainerSummary } from "../../api/index.ts";
 import { durationText } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { printable, shorten } from "../messages/printable.ts";
 import {
   addListingOptions,
   idText,
@@ -11,7 +12,6 @@ import {
   listingRenderer,
   printListing,
 } from "../text/listing.ts";
-import { printable, shorten } from "../text/printable.ts";
 import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
 import { imageText } from "./tasks.ts";
 

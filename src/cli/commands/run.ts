@@ -1,8 +1,9 @@
 import { type Command, Option } from "commander";
 import { isWeftError, multipleWritersLabel, WeftError } from "../../core/index.ts";
-import type { CliContext, CliEnvironment } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
 import { runInForeground } from "../foreground/attach.ts";
+import type { CliContext, CliEnvironment } from "../framework/context.ts";
+import { addFieldOptions, type FieldsOf, markPlannable } from "../framework/weft-command.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
 import {
   addCommandOptions,
   addContainerOptions,
@@ -13,7 +14,6 @@ import {
 } from "../options/container-options.ts";
 import { healthFields, healthOptions } from "../options/health-options.ts";
 import { multipleWritersOption } from "../options/service-options.ts";
-import { addFieldOptions, type FieldsOf, markPlannable } from "../weft-command.ts";
 import { pull } from "./image.ts";
 import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 

@@ -1,10 +1,10 @@
 import type { Command } from "commander";
 import type { ContainerCreateInput } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { daemonPath } from "../contexts/daemon-path.ts";
-import { UsageError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { daemonPath } from "../framework/daemon-path.ts";
+import { count, markPlannable } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 import { addContainerOptions, type ContainerValues, containerRequest } from "../options/container-options.ts";
-import { count, markPlannable } from "../weft-command.ts";
 import { containerInspectCommand } from "./inspect.ts";
 import { rmCommand } from "./lifecycle.ts";
 import { sandboxListCommand } from "./ps.ts";

@@ -4,11 +4,11 @@ import type { Command } from "commander";
 import type { DataOptions, Service } from "../../api/index.ts";
 import { runTimeText } from "../../api/status/index.ts";
 import { durationText } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import { addWaitOptions, type WaitOptions, waitForServices } from "../deploy/wait-for-services.ts";
+import type { CliContext } from "../framework/context.ts";
+import { printable } from "../messages/printable.ts";
 import { abandonDataOption } from "../options/service-options.ts";
 import { alignColumns } from "../text/listing.ts";
-import { printable } from "../text/printable.ts";
-import { addWaitOptions, type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 export function triggerCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)

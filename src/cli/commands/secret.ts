@@ -3,7 +3,8 @@ import { buffer } from "node:stream/consumers";
 import type { Command } from "commander";
 import type { Secret } from "../../api/index.ts";
 import { durationText } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collectKeyValues } from "../framework/weft-command.ts";
 import { readUserFile } from "../options/user-file.ts";
 import {
   addListingOptions,
@@ -13,7 +14,6 @@ import {
   labelsText,
   printListing,
 } from "../text/listing.ts";
-import { collectKeyValues } from "../weft-command.ts";
 import { defineInspect } from "./inspect.ts";
 
 /** Returns the setup function for `weft secret` or `weft config`. */

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { addFieldOptions, type FieldsOf, givenFields } from "../framework/weft-command.ts";
 import { multipleWritersOption, taskCommandOptions } from "../options/service-options.ts";
-import { addFieldOptions, type FieldsOf, givenFields } from "../weft-command.ts";
 import { execInForeground } from "./exec.ts";
 
 const { Env, User, WorkingDir, Entrypoint } = taskCommandOptions;

@@ -2,8 +2,16 @@ import type { Command } from "commander";
 import type { DataOptions, Service, ServiceSpecInput } from "../../api/index.ts";
 import { isGlobal, replicasText, serviceModes } from "../../api/status/index.ts";
 import { isWeftError, messageOf } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import {
+  addWaitOptions,
+  type PendingChange,
+  type WaitOptions,
+  waitForServices,
+} from "../deploy/wait-for-services.ts";
+import type { CliContext } from "../framework/context.ts";
+import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../framework/weft-command.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
+import { shorten } from "../messages/printable.ts";
 import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { changedSpec } from "../options/service-change.ts";
 import {
@@ -23,8 +31,6 @@ import {
   printListing,
   withFilter,
 } from "../text/listing.ts";
-import { shorten } from "../text/printable.ts";
-import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
 import { serviceExecCommand } from "./exec.ts";
 import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 import { defineInspect } from "./inspect.ts";
@@ -32,12 +38,6 @@ import { scheduleText, triggerCommand } from "./scheduled-jobs.ts";
 import { serviceRunCommand } from "./service-run.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
-import {
-  addWaitOptions,
-  type PendingChange,
-  type WaitOptions,
-  waitForServices,
-} from "./wait-for-services.ts";
 
 export function serviceCommand(command: WeftCommand, context: CliContext): void {
   createCommand(command.command("create"), context);

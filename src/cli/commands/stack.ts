@@ -10,13 +10,15 @@ import type {
 } from "../../api/index.ts";
 import { isWeftError, stackLabel } from "../../core/index.ts";
 import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
-import type { CliContext } from "../context.ts";
 import { dependenciesFirst, deployInOrder } from "../deploy/deploy-in-order.ts";
 import { withDiscoverySocket } from "../deploy/discovery-socket.ts";
 import { mountNotes } from "../deploy/mount-notes.ts";
 import { withReplicaCounts } from "../deploy/replica-counts.ts";
 import { rollBackInOrder, withRollbackAdvice } from "../deploy/roll-back.ts";
-import { ExitError, UsageError } from "../failures.ts";
+import { addWaitOptions, type WaitOptions } from "../deploy/wait-for-services.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collect } from "../framework/weft-command.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
 import { addRegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { abandonDataOption } from "../options/service-options.ts";
 import type { ShipOptions } from "../ship/ship-images.ts";
@@ -31,11 +33,9 @@ import {
   withFilter,
 } from "../text/listing.ts";
 import { failWithLocations, withLocation } from "../text/locations.ts";
-import { collect } from "../weft-command.ts";
 import { serviceListing } from "./service.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
-import { addWaitOptions, type WaitOptions } from "./wait-for-services.ts";
 
 export function stackCommand(command: Command, context: CliContext): void {
   deployCommand(command.command("deploy").alias("up"), context);

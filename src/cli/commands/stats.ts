@@ -1,8 +1,8 @@
 import type { Command } from "commander";
 import type { ContainerStats, NodeList } from "../../api/index.ts";
 import { byteSizeText, systemClock } from "../../core/index.ts";
-import { type CliContext, write } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import { type CliContext, write } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import {

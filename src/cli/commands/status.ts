@@ -11,11 +11,11 @@ import type {
 } from "../../api/index.ts";
 import { isClusterCheck, percentUsed, replicasText } from "../../api/status/index.ts";
 import { byteSizeText, isWeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
-import type { OutputLine } from "../text/color.ts";
+import type { CliContext } from "../framework/context.ts";
+import type { OutputLine } from "../messages/color.ts";
+import { ExitError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 import { alignColumns } from "../text/listing.ts";
-import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 import { itemsOf, type OnNode } from "./all-nodes.ts";
 import { clusterFindings, worstFirst } from "./doctor.ts";

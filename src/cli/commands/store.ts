@@ -11,10 +11,10 @@ import {
   encryptBackup,
   type KeyOptions,
 } from "../backup/encryption.ts";
-import type { CliContext } from "../context.ts";
-import { markLocalOnly } from "../contexts/local-only.ts";
+import type { CliContext } from "../framework/context.ts";
+import { markLocalOnly } from "../framework/local-only.ts";
+import { fieldLines } from "../messages/printable.ts";
 import { addDirOptions, type DirOptions, dirsOf } from "../options/daemon-options.ts";
-import { fieldLines } from "../text/printable.ts";
 
 export function storeCommand(command: Command, context: CliContext): void {
   backupCommand(command.command("backup").description("Back up the running daemon's store"), context, () =>

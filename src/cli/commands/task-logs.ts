@@ -1,6 +1,6 @@
 // Shared by `weft service logs` and `weft stack logs`.
 import type { Command } from "commander";
-import { type CliContext, write } from "../context.ts";
+import { type CliContext, write } from "../framework/context.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
 

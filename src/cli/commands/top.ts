@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { ContainerProcess } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
+import { withContainerOrTask } from "../foreground/resolve-task.ts";
+import type { CliContext } from "../framework/context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { withContainerOrTask } from "./resolve-task.ts";
 
 const listing: Listing<ContainerProcess> = {
   columns: [

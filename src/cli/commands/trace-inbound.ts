@@ -1,8 +1,8 @@
 import { isIP } from "node:net";
 import type { InboundTraceRequest, Trace } from "../../api/index.ts";
-import { type CliContext, write } from "../context.ts";
-import { ExitError } from "../failures.ts";
-import { printable } from "../text/printable.ts";
+import { type CliContext, write } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 
 /** Whether a trace's source is a client outside the cluster, which the user must connect from. */
 export function isOutsideClient(from: string): boolean {

@@ -1,10 +1,10 @@
 import { type Command, InvalidArgumentError } from "commander";
 import type { InboundTraceRequest, Trace, TraceHop, TraceRequest } from "../../api/index.ts";
 import { parseDuration } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, UsageError } from "../failures.ts";
-import type { OutputLine } from "../text/color.ts";
-import { printable } from "../text/printable.ts";
+import type { CliContext } from "../framework/context.ts";
+import type { OutputLine } from "../messages/color.ts";
+import { ExitError, UsageError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 import { isOutsideClient, traceOutsideClient } from "./trace-inbound.ts";
 

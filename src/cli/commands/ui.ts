@@ -2,9 +2,9 @@ import { isIPv4 } from "node:net";
 import { type Command, InvalidArgumentError } from "commander";
 import { type ClientOptions, WeftClient } from "../../api/client/index.ts";
 import { systemClock, systemRandom } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
 import { hostPortOf, listenOn } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
+import type { CliContext } from "../framework/context.ts";
 
 /** Options shared by `weft ui` and `weft lab ui`. */
 export interface UiOptions {

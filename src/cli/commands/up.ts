@@ -3,10 +3,10 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
 import { type Dirs, enableUnitCommand, hasSystemdUnit, isWeftError, socketPath } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { markLocalOnly } from "../contexts/local-only.ts";
 import { spawnDaemon } from "../daemon-process/spawn-weft.ts";
-import { ExitError, errorLine } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { markLocalOnly } from "../framework/local-only.ts";
+import { ExitError, errorLine } from "../messages/failures.ts";
 import { addDaemonOptions, type DaemonOptions, daemonArguments, dirsOf } from "../options/daemon-options.ts";
 
 /** `weft up` starts the daemon in the background and waits until it is ready. */

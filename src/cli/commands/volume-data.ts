@@ -7,13 +7,13 @@ import type { Command } from "commander";
 import { type Bytes, transfer, WeftClient } from "../../api/client/index.ts";
 import type { Service, VolumeMoveProgress } from "../../api/index.ts";
 import { byteSizeText, isWeftError, messageOf, readText } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError, signalExitCode, UsageError } from "../failures.ts";
+import { waitForServices } from "../deploy/wait-for-services.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError, signalExitCode, UsageError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 import { streamUserFile } from "../options/user-file.ts";
-import { printable } from "../text/printable.ts";
 import { Progress } from "../text/progress.ts";
 import { replaceFile } from "./store.ts";
-import { waitForServices } from "./wait-for-services.ts";
 
 const maxNodeNameBytes = 512;
 /** RFC 1952 §2.3.1. No tar archive starts with this control character. */

@@ -2,8 +2,9 @@ import { type Command, Option } from "commander";
 import type { ClusterVolume, Filters, Volume, VolumeReleaseRequest } from "../../api/index.ts";
 import { shortTaskName } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collectFilters, collectKeyValues, collectPairs } from "../framework/weft-command.ts";
+import { ExitError } from "../messages/failures.ts";
 import {
   addListingOptions,
   type Listing,
@@ -12,7 +13,6 @@ import {
   listingRenderer,
   printListing,
 } from "../text/listing.ts";
-import { collectFilters, collectKeyValues, collectPairs } from "../weft-command.ts";
 import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
 import { defineInspect } from "./inspect.ts";
 import { exportCommand, importCommand, moveCommand } from "./volume-data.ts";

@@ -1,5 +1,5 @@
 import { ServiceSpec, type StackChange, type StackSpecInput } from "../../api/index.ts";
-import type { CliEnvironment } from "../context.ts";
+import type { CliEnvironment } from "../framework/context.ts";
 import { composeText, type Diagnostic, formatDiagnostics, formatLocation } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
 import { declarationsOf, type StackContext } from "./declarations.ts";

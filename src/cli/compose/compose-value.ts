@@ -1,5 +1,5 @@
 import { messageOf, parseByteSize, parseDuration } from "../../core/index.ts";
-import { splitAtEquals } from "../weft-command.ts";
+import { splitAtEquals } from "../framework/weft-command.ts";
 import { type ComposeNode, composeText, type Diagnostic, type SourceLocation } from "./compose-node.ts";
 
 /**

@@ -3,8 +3,8 @@
 
 import { existsSync } from "node:fs";
 import { messageOf } from "../../core/index.ts";
+import { splitAtEquals } from "../framework/weft-command.ts";
 import { readUserFile } from "../options/user-file.ts";
-import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import { parseDotenv } from "./dotenv.ts";
 import { type Variables, variableIn } from "./interpolate.ts";

@@ -2,7 +2,7 @@
 
 import { resolve } from "node:path";
 import { splitPortMapping } from "../../core/index.ts";
-import { splitAtEquals } from "../weft-command.ts";
+import { splitAtEquals } from "../framework/weft-command.ts";
 import { type ComposeNode, changeAt, composeText, itemsOf, memberOf, textOf } from "./compose-node.ts";
 
 /** List keys that are replaced instead of appended to. */

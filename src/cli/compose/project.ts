@@ -5,8 +5,8 @@ import { homedir } from "node:os";
 import { basename, delimiter, dirname, isAbsolute, join, resolve } from "node:path";
 import { text as readStream } from "node:stream/consumers";
 import { messageOf, shellQuote } from "../../core/index.ts";
-import type { CliEnvironment } from "../context.ts";
-import { checkRemotePath } from "../contexts/daemon-path.ts";
+import type { CliEnvironment } from "../framework/context.ts";
+import { checkRemotePath } from "../framework/daemon-path.ts";
 import { readUserFile } from "../options/user-file.ts";
 import {
   type ComposeNode,

@@ -1,4 +1,4 @@
-import { noGpus } from "../docker-hints.ts";
+import { noGpus } from "../framework/docker-hints.ts";
 import type { ComposeValue } from "./compose-value.ts";
 
 const likeDocker = "Docker stacks also ignore it";

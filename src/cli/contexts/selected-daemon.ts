@@ -1,6 +1,6 @@
 import type { ClientOptions } from "../../api/client/index.ts";
 import { defaultDirs, socketPath } from "../../core/index.ts";
-import { UsageError } from "../failures.ts";
+import { UsageError } from "../messages/failures.ts";
 import { parseSshAddress, type SshAddress, sshAddressText } from "../ssh/ssh-address.ts";
 import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
 import { connectionFailure } from "../ssh/ssh-failure.ts";

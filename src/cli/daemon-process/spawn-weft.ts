@@ -3,7 +3,7 @@ import { closeSync, writeSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { tryParseJson } from "../../core/index.ts";
-import { signalExitCode } from "../failures.ts";
+import { signalExitCode } from "../messages/failures.ts";
 
 /** Spawns weft in the network namespace at `netns`, if given. Throws KernelError if it is missing. */
 export async function spawnWeft(

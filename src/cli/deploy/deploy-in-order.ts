@@ -2,6 +2,10 @@
 // affect restarts or rescheduling. If the command is interrupted, running it again finishes the deploy.
 import type { Service, ServiceSpecInput, StackChange, StackSpecInput, Task } from "../../api/index.ts";
 import { shippedIdOf } from "../../containers/images/registry/index.ts";
+import type { Dependency } from "../compose/index.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
+import { readOnlyHint } from "./mount-notes.ts";
 import {
   explainFailure,
   follow,
@@ -11,11 +15,7 @@ import {
   rolloutState,
   type WaitOptions,
   waitForServices,
-} from "../commands/wait-for-services.ts";
-import type { Dependency } from "../compose/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
-import { readOnlyHint } from "./mount-notes.ts";
+} from "./wait-for-services.ts";
 
 export interface Deployment {
   readonly stack: StackSpecInput;

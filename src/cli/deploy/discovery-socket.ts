@@ -1,7 +1,7 @@
 import type { ServiceSpecInput } from "../../api/index.ts";
 import { discoverySocketPath, isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 
 /** Only managers can list the cluster's tasks. */
 const onManager = "node.role==manager";

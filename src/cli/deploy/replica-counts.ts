@@ -2,7 +2,7 @@
 // the last deploy asked for, so removing `replicas: 3` from a file still returns to the default.
 import type { ServiceSpecInput } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 
 /** Holds the count that the file asked for, unless it is the default. */
 const countLabel = `${stackLabel}.replicas`;

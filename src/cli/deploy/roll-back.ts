@@ -1,8 +1,8 @@
 import type { StackChange, StackRollback } from "../../api/index.ts";
-import { type WaitOptions, waitForServices } from "../commands/wait-for-services.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import { type Deployment, findChange, rolloutsOf } from "./deploy-in-order.ts";
+import { type WaitOptions, waitForServices } from "./wait-for-services.ts";
 
 /**
  * Rolls a stack back and waits for it. Pruned services are restored first, because the old version may need them.

@@ -9,8 +9,8 @@ import {
   tryRead,
   WeftError,
 } from "../../core/index.ts";
-import type { CliContext, CliEnvironment } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext, CliEnvironment } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 import { followProcess } from "./follow-process.ts";
 import { detachSequence } from "./input-forwarder.ts";
 import { SignalForwarder } from "./signal-forwarder.ts";

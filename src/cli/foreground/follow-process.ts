@@ -1,6 +1,6 @@
 import { type AttachedProcess, systemCodeOf, type TerminalSize } from "../../core/index.ts";
-import { type CliContext, write } from "../context.ts";
-import { ExitError, signalExitCode } from "../failures.ts";
+import { type CliContext, write } from "../framework/context.ts";
+import { ExitError, signalExitCode } from "../messages/failures.ts";
 import { forwardInput } from "./input-forwarder.ts";
 import type { SignalForwarder } from "./signal-forwarder.ts";
 

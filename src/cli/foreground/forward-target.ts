@@ -1,8 +1,8 @@
 import type { Duplex } from "node:stream";
 import { type Channel, WeftClient } from "../../api/client/index.ts";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import { noSuchTask } from "../commands/resolve-task.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { noSuchTask } from "./resolve-task.ts";
 
 /** Node treats a burst of 1,000 HTTP/2 resets as an attack (CVE-2023-44487) and closes the session. */
 const resetsPerChannel = 500;

@@ -1,7 +1,7 @@
 import type { Readable, Writable } from "node:stream";
 import { ReadStream } from "node:tty";
-import { write } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import { write } from "../framework/context.ts";
+import { UsageError } from "../messages/failures.ts";
 
 export interface InputOptions {
   /** The detach key sequence from {@link detachSequence}. Only used if `stdin` is a terminal. */

@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { type AddressInfo, isIP, type Server } from "node:net";
-import { ExitError } from "../failures.ts";
+import { ExitError } from "../messages/failures.ts";
 
 const listenFailures: Readonly<Record<string, string>> = {
   EADDRINUSE: "address already in use. Choose another port, or 0 for any free port",

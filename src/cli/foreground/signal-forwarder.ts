@@ -1,4 +1,4 @@
-import { ExitError, signalExitCode } from "../failures.ts";
+import { ExitError, signalExitCode } from "../messages/failures.ts";
 
 const forwardedSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
 

@@ -1,6 +1,6 @@
 import { Readable } from "node:stream";
 import { byteSizeText, shellQuote, WeftError, weftVersion } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 import { Progress } from "../text/progress.ts";
 import { type InspectedHost, stagingPrefix } from "./inspect-host.ts";
 import { installerCommand } from "./installer.ts";

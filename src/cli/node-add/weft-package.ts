@@ -1,7 +1,7 @@
 import { createReadStream, existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { architectureOf, hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/index.ts";
-import { UsageError } from "../failures.ts";
+import { UsageError } from "../messages/failures.ts";
 import type { InspectedHost } from "./inspect-host.ts";
 
 /** Entry point and list of installed paths in the packages built by packaging/build.mjs. */

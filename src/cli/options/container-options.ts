@@ -2,9 +2,8 @@ import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { ContainerCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
-import type { CliEnvironment } from "../context.ts";
-import { daemonPath } from "../contexts/daemon-path.ts";
-import { UsageError } from "../failures.ts";
+import type { CliEnvironment } from "../framework/context.ts";
+import { daemonPath } from "../framework/daemon-path.ts";
 import {
   addFieldOptions,
   byteSize,
@@ -20,7 +19,8 @@ import {
   type OptionsFor,
   splitAtEquals,
   text,
-} from "../weft-command.ts";
+} from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 import { deviceOf, longMount, tmpfsMount, volumeMount } from "./mounts.ts";
 import { firstNetworkOptions, networkFields, parseNetwork } from "./network-attachment.ts";
 import { readUserFile } from "./user-file.ts";

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
 import { type Dirs, defaultDirs, socketPath } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 
 export interface DirOptions {
   readonly root?: string;

@@ -1,5 +1,5 @@
 import type { HealthCheck } from "../../api/index.ts";
-import { count, type FieldsOf, givenFields, time, withoutPrefix } from "../weft-command.ts";
+import { count, type FieldsOf, givenFields, time, withoutPrefix } from "../framework/weft-command.ts";
 
 export const healthOptions = {
   HealthArgs: [

@@ -1,10 +1,10 @@
 import type { ContainerCreateInput } from "../../api/index.ts";
 import { messageOf } from "../../core/index.ts";
-import type { CliEnvironment } from "../context.ts";
-import { daemonPath } from "../contexts/daemon-path.ts";
-import { noGpus } from "../docker-hints.ts";
-import { UsageError } from "../failures.ts";
-import { csvFields, splitAtEquals } from "../weft-command.ts";
+import type { CliEnvironment } from "../framework/context.ts";
+import { daemonPath } from "../framework/daemon-path.ts";
+import { noGpus } from "../framework/docker-hints.ts";
+import { csvFields, splitAtEquals } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 
 type CommandFields = NonNullable<ContainerCreateInput["Command"]>;
 /** A mount in an API request, before defaults are applied. */

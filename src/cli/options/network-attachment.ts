@@ -1,6 +1,5 @@
 import type { ContainerCreateInput, EndpointConfig } from "../../api/index.ts";
-import type { CliEnvironment } from "../context.ts";
-import { UsageError } from "../failures.ts";
+import type { CliEnvironment } from "../framework/context.ts";
 import {
   csvFields,
   type FieldOption,
@@ -14,7 +13,8 @@ import {
   type OptionTable,
   splitAtEquals,
   text,
-} from "../weft-command.ts";
+} from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 
 /** Options for `weft network connect`. Also valid as keys in `--network name=NETWORK,KEY=VALUE`. */
 export const endpointOptions = {

@@ -7,7 +7,7 @@ import {
   shippedRegistry,
 } from "../../containers/images/registry/index.ts";
 import { unlessError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 
 /** Registry options for commands that deploy services. */
 export interface RegistryOptions {

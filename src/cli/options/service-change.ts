@@ -1,8 +1,8 @@
 import { posix } from "node:path";
 import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
 import { selectorPrefix } from "../../core/index.ts";
-import { UsageError } from "../failures.ts";
-import { givenFields, splitAtEquals, withoutPrefix } from "../weft-command.ts";
+import { givenFields, splitAtEquals, withoutPrefix } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
 import { commandOptions } from "./container-options.ts";
 import { healthFields } from "./health-options.ts";
 import type { MountInput } from "./mounts.ts";

@@ -10,7 +10,7 @@ import {
   rangeMismatch,
   splitPortMapping,
 } from "../../core/index.ts";
-import type { CliEnvironment } from "../context.ts";
+import type { CliEnvironment } from "../framework/context.ts";
 import {
   addFieldOptions,
   byteSize,
@@ -29,7 +29,7 @@ import {
   splitAtEquals,
   text,
   time,
-} from "../weft-command.ts";
+} from "../framework/weft-command.ts";
 import {
   commandOptions,
   lifecycleOptions,

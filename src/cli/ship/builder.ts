@@ -6,7 +6,7 @@ import type { LocalImage } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/registry/index.ts";
 import { findExecutable, WeftError } from "../../core/index.ts";
 import type { Build } from "../compose/index.ts";
-import type { CliEnvironment } from "../context.ts";
+import type { CliEnvironment } from "../framework/context.ts";
 
 const builderNames = ["docker", "podman"] as const;
 type BuilderName = (typeof builderNames)[number];

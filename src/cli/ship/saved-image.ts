@@ -7,7 +7,7 @@ import { extract, ReadEntry } from "tar";
 import { z } from "zod";
 import { type ShippedImage, sendImage, shippedImageOf } from "../../api/index.ts";
 import { byteSizeText, WeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 import { Progress } from "../text/progress.ts";
 import type { Builder } from "./builder.ts";
 

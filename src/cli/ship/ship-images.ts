@@ -15,7 +15,7 @@ import {
 } from "../../containers/images/registry/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { Build } from "../compose/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 import { type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { Builder } from "./builder.ts";
 import { type SavedImage, saveImage, uploadImage } from "./saved-image.ts";

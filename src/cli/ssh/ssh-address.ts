@@ -1,5 +1,5 @@
 import { shellQuote } from "../../core/index.ts";
-import { UsageError } from "../failures.ts";
+import { UsageError } from "../messages/failures.ts";
 
 /** The address of a remote daemon reached over SSH. */
 export interface SshAddress {

@@ -1,5 +1,5 @@
 import { shellQuote, WeftError } from "../../core/index.ts";
-import { shorten } from "../text/printable.ts";
+import { shorten } from "../messages/printable.ts";
 import { destinationOf, type SshAddress, sshAddressText, sshLine } from "./ssh-address.ts";
 
 /** How the ssh process exited. */

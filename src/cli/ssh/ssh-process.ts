@@ -1,6 +1,6 @@
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
-import { printable } from "../text/printable.ts";
+import { printable } from "../messages/printable.ts";
 import { destinationOf, portOptionOf, type SshAddress } from "./ssh-address.ts";
 import { sshConfigOf } from "./ssh-config.ts";
 import { loginFailure, needsPrompt, type SshExit } from "./ssh-failure.ts";

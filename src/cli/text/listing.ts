@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { Filters } from "../../api/index.ts";
-import type { CliContext } from "../context.ts";
-import { UsageError } from "../failures.ts";
-import { collectFilters } from "../weft-command.ts";
-import { printable } from "./printable.ts";
+import type { CliContext } from "../framework/context.ts";
+import { collectFilters } from "../framework/weft-command.ts";
+import { UsageError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 import { parseTemplate, renderTemplate, type TemplatePart, unknownField } from "./template.ts";
 
 export interface CellContext {
@@ -73,7 +73,7 @@ export async function filteredByColumns<Item>(
   { filter }: ListingOptions,
 ): Promise<readonly Item[]> {
   if (filter === undefined) return items;
-  const { filterBy, identityKeys } = await import("../api-checks.ts"); // lazy, to keep zod out of CLI startup
+  const { filterBy, identityKeys } = await import("../framework/api-checks.ts"); // lazy, to keep zod out of CLI startup
   const keys = columns.map(({ name, value }) => {
     const key = name.toLowerCase();
     const matches = (item: Item, wanted: string) => {

@@ -1,7 +1,7 @@
 import type { PolicyWarning } from "../../api/index.ts";
 import { isWeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import type { CliContext } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
 
 /** Formats a warning, starting with the `FILE:LINE` of the policy field that it refers to. */
 export function withLocation(locations: ReadonlyMap<string, string>, warning: PolicyWarning): string {

@@ -1,7 +1,7 @@
 import { systemClock } from "../../core/index.ts";
-import { type CliEnvironment, write } from "../context.ts";
+import { type CliEnvironment, write } from "../framework/context.ts";
+import { printable, shorten } from "../messages/printable.ts";
 import { alignColumns } from "./listing.ts";
-import { printable, shorten } from "./printable.ts";
 
 /** One row of the progress table. The first cell identifies the row. */
 export type ProgressRow = readonly [string, ...string[]];

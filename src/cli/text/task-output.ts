@@ -1,5 +1,5 @@
 import type { TaskOutput } from "../../api/index.ts";
-import { printable } from "./printable.ts";
+import { printable } from "../messages/printable.ts";
 
 export interface TaskOutputStyle {
   readonly timestamps: boolean;

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { UsageError } from "../failures.ts";
+import { UsageError } from "../messages/failures.ts";
 
 /** A part of a `--format` template. */
 export type TemplatePart =

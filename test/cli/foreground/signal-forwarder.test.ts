@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ExitError } from "../../../src/cli/failures.ts";
 import { SignalForwarder } from "../../../src/cli/foreground/signal-forwarder.ts";
+import { ExitError } from "../../../src/cli/messages/failures.ts";
 
 function withForwarder(work: (forwarder: SignalForwarder) => void): void {
   const forwarder = new SignalForwarder();

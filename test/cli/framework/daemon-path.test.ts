@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostExecutable } from "../../../src/cli/commands/image-or-program.ts";
-import { CliContext, processEnvironment } from "../../../src/cli/context.ts";
-import { checkRemotePath } from "../../../src/cli/contexts/daemon-path.ts";
+import { CliContext, processEnvironment } from "../../../src/cli/framework/context.ts";
+import { checkRemotePath } from "../../../src/cli/framework/daemon-path.ts";
 import { commandFields } from "../../../src/cli/options/container-options.ts";
 import { weftAt } from "../cli-fixture.ts";
 

@@ -1,5 +1,5 @@
 import { type ErrorCode, isWeftError } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
+import type { CliContext } from "../framework/context.ts";
 
 /** Matches the suffix of a full task name: the slot (absent for global services) and the short ID. */
 const slotAndId = /(\.\d+)?\.[0-9a-f]{12}$/;

@@ -1,11 +1,11 @@
 import { closeSync, openSync } from "node:fs";
 import { type Readable, Writable } from "node:stream";
 import { isatty } from "node:tty";
-import { type ClientOptions, PlanningClient, WeftClient } from "../api/client/index.ts";
-import { SelectedDaemon } from "./contexts/selected-daemon.ts";
-import { ExitError, errorLine, UsageError } from "./failures.ts";
-import { linesText, type OutputLine } from "./text/color.ts";
-import { printable } from "./text/printable.ts";
+import { type ClientOptions, PlanningClient, WeftClient } from "../../api/client/index.ts";
+import { SelectedDaemon } from "../contexts/selected-daemon.ts";
+import { linesText, type OutputLine } from "../messages/color.ts";
+import { ExitError, errorLine, UsageError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 
 /** Which standard streams are TTYs, and the terminal size in characters. */
 export interface Terminals {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Service } from "../../src/api/index.ts";
-import { listenAdvice } from "../../src/api/status/index.ts";
-import { sampleWebService } from "../api/fake-service.ts";
-import { weft } from "./cli-fixture.ts";
+import type { Service } from "../../../src/api/index.ts";
+import { listenAdvice } from "../../../src/api/status/index.ts";
+import { sampleWebService } from "../../api/fake-service.ts";
+import { weft } from "../cli-fixture.ts";
 
 const Message = "task web.1 failed";
 const failed = (reason: string) => `weft: service web: ${reason}. See weft service ps web`;

@@ -1,9 +1,9 @@
 // Paths in requests refer to the daemon's host, which is easy to forget when the daemon is remote.
 
 import { posix, resolve } from "node:path";
-import type { CliEnvironment } from "../context.ts";
-import { UsageError } from "../failures.ts";
-import { printable } from "../text/printable.ts";
+import { UsageError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
+import type { CliEnvironment } from "./context.ts";
 
 /** Reports a path that looks local but would be sent to a remote daemon. `dir` is the working directory. */
 export function checkRemotePath(

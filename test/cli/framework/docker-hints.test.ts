@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Command } from "commander";
-import { CliContext, processEnvironment } from "../../src/cli/context.ts";
-import { dockerHintFor } from "../../src/cli/docker-hints.ts";
-import { weftProgram } from "../../src/cli/program.ts";
-import { commandPath } from "../../src/cli/weft-command.ts";
-import { readFixture } from "../support/fixture-file.ts";
-import { weft } from "./cli-fixture.ts";
+import { CliContext, processEnvironment } from "../../../src/cli/framework/context.ts";
+import { dockerHintFor } from "../../../src/cli/framework/docker-hints.ts";
+import { commandPath } from "../../../src/cli/framework/weft-command.ts";
+import { weftProgram } from "../../../src/cli/program.ts";
+import { readFixture } from "../../support/fixture-file.ts";
+import { weft } from "../cli-fixture.ts";
 
 const subcommand = (command: Command, word: string) =>
   command.commands.find((one) => one.name() === word || one.aliases().includes(word));

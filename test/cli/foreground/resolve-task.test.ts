@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { WeftError } from "../../src/core/index.ts";
-import { sampleSummary } from "../api/fake-service.ts";
-import { weft } from "./cli-fixture.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import { sampleSummary } from "../../api/fake-service.ts";
+import { weft } from "../cli-fixture.ts";
 
 const id = "0123456789ab";
 const names = [

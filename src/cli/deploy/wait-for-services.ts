@@ -1,9 +1,9 @@
 import type { Command } from "commander";
 import type { Service, Task } from "../../api/index.ts";
 import { hasEnded, listenAdvice, runText, runTimeText } from "../../api/status/index.ts";
-import { type CliContext, write } from "../context.ts";
-import { ExitError } from "../failures.ts";
-import { printable } from "../text/printable.ts";
+import { type CliContext, write } from "../framework/context.ts";
+import { ExitError } from "../messages/failures.ts";
+import { printable } from "../messages/printable.ts";
 import { Progress, type ProgressRow } from "../text/progress.ts";
 
 /** Options for commands that wait for a service to converge. */

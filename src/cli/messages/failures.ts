@@ -1,5 +1,5 @@
 import os from "node:os";
-import { isWeftError, messageOf } from "../core/index.ts";
+import { isWeftError, messageOf } from "../../core/index.ts";
 
 /** Invalid command-line usage; nothing was changed. Exits with code 2, or 125 for `run` and `exec`. */
 export class UsageError extends Error {

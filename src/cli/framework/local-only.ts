@@ -1,10 +1,10 @@
 import type { Command } from "commander";
 import { remoteHostAdvice } from "../../core/index.ts";
-import type { CliContext } from "../context.ts";
-import { ExitError } from "../failures.ts";
+import { defaultContext } from "../contexts/context-file.ts";
+import { ExitError } from "../messages/failures.ts";
 import { sshLine } from "../ssh/ssh-address.ts";
-import { commandPath } from "../weft-command.ts";
-import { defaultContext } from "./context-file.ts";
+import type { CliContext } from "./context.ts";
+import { commandPath } from "./weft-command.ts";
 
 /**
  * Marks a command that bypasses the API and acts on this machine. If a remote daemon is selected, the command

@@ -1,9 +1,9 @@
 import { Command, InvalidArgumentError, Option } from "commander";
-import type { Filters } from "../api/index.ts";
-import { parseByteSize, parseDuration } from "../core/index.ts";
+import type { Filters } from "../../api/index.ts";
+import { parseByteSize, parseDuration } from "../../core/index.ts";
+import { UsageError } from "../messages/failures.ts";
 import type { CliEnvironment } from "./context.ts";
 import { dockerHintFor } from "./docker-hints.ts";
-import { UsageError } from "./failures.ts";
 
 /** A Commander command that accepts Docker-style booleans (`--rm=false`) and throws UsageError. */
 export class WeftCommand extends Command {

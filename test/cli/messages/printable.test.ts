@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { printable, shorten } from "../../../src/cli/text/printable.ts";
+import { printable, shorten } from "../../../src/cli/messages/printable.ts";
 import { unprintable } from "../../../src/core/index.ts";
 
 test("escapes all control characters", async () => {
