@@ -34,7 +34,7 @@ import { containerStats } from "./stats/container-stats.ts";
 import type { ContainerSources } from "./trace/application/container-state.ts";
 import { diagnose } from "./trace/application/diagnose.ts";
 import { serveApplications } from "./trace/application/handlers.ts";
-import { traceInbound } from "./trace/inbound.ts";
+import { traceInbound } from "./trace/application/inbound.ts";
 import { serveInboundTraces } from "./trace/node/inbound-watch.ts";
 import { serveTraces } from "./trace/node/rpc-handlers.ts";
 import type { TraceDeps } from "./trace/node/trace-deps.ts";

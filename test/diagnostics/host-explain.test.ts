@@ -5,7 +5,7 @@ import { z } from "zod";
 import { type Finding, InboundTraceRequest, TraceRequest } from "../../src/api/index.ts";
 import { HostExplain, type HostExplainInit } from "../../src/diagnostics/host-explain.ts";
 import { EventLog, type Loss, lossFindings } from "../../src/diagnostics/index.ts";
-import { watchInboundRpc } from "../../src/diagnostics/trace/inbound-rpcs.ts";
+import { watchInboundRpc } from "../../src/diagnostics/trace/protocol/inbound-rpcs.ts";
 import { collectAll } from "../api/fake-service.ts";
 import { MemoryCluster, type MemoryHost } from "../cluster/simulation/memory-cluster.ts";
 import { unavailable } from "../linux/facts/fixed-facts.ts";

@@ -1,8 +1,8 @@
 import type { TraceHop } from "../../api/index.ts";
 import type { IpAddress } from "../../core/index.ts";
-import { findMatches, findNameOwner, rpcTimeoutMs, type TraceSource } from "./find.ts";
 import type { TraceDeps } from "./node/trace-deps.ts";
-import type { TraceTarget } from "./rpcs.ts";
+import { findMatches, findNameOwner, rpcTimeoutMs, type TraceSource } from "./probing/find.ts";
+import type { TraceTarget } from "./protocol/rpcs.ts";
 import { evaluateName, nameHops } from "./verdict/names.ts";
 import type { TraceFailure } from "./verdict/trace-context.ts";
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { publishedPorts } from "../../../src/cli/options/service-options.ts";
 import { parseAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
 import { meshProxyTarget, meshServicesAt } from "../../../src/diagnostics/trace/node/trace-deps.ts";
-import type { Sender } from "../../../src/diagnostics/trace/rpcs.ts";
+import type { Sender } from "../../../src/diagnostics/trace/protocol/rpcs.ts";
 import { addressForProxy } from "../../../src/network/load-balancer/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import type { TraceCause } from "../../../src/api/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { RuleMatch, TraceEvent } from "../../../src/diagnostics/trace/evidence.ts";
+import type { RuleMatch, TraceEvent } from "../../../src/diagnostics/trace/protocol/evidence.ts";
 import { firstDeviation } from "../../../src/diagnostics/trace/verdict/deviation.ts";
 import { pathOf } from "../../../src/diagnostics/trace/verdict/path.ts";
 import { contextOf, type Evidence } from "../../../src/diagnostics/trace/verdict/trace-context.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseMac } from "../../../src/core/index.ts";
-import type { DriftedObject } from "../../../src/diagnostics/trace/evidence.ts";
+import type { DriftedObject } from "../../../src/diagnostics/trace/protocol/evidence.ts";
 import type { Evidence } from "../../../src/diagnostics/trace/verdict/trace-context.ts";
 import { evaluateTrace, needsDriftCheck } from "../../../src/diagnostics/trace/verdict/verdict.ts";
 import { recorded, recordingOf } from "./recordings.ts";

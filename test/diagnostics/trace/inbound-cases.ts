@@ -1,6 +1,6 @@
 import type { Trace } from "../../../src/api/index.ts";
 
-/** An outside client's attempt to connect to node1. The lab is set up in inbound.full.test.ts. */
+/** An outside client's attempt to connect to node1. The lab is set up in application/inbound.full.test.ts. */
 export interface InboundCase {
   readonly name: string;
   readonly port: number;

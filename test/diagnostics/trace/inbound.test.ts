@@ -7,7 +7,7 @@ import { evaluateAttempts, type InboundEvidence } from "../../../src/diagnostics
 import { repositoryDir } from "../../support/fixture-file.ts";
 import { inboundCases, inboundSummary } from "./inbound-cases.ts";
 
-/** Traces from real kernels. Regenerate with `WEFT_RECORD_TRACES=1 npm run test:full -- trace/inbound.full`. */
+/** Traces from real kernels. Regenerate with `WEFT_RECORD_TRACES=1 npm run test:full -- application/inbound`. */
 const recorded: readonly { readonly name: string; readonly evidence?: InboundEvidence }[] = gunzipSync(
   readFileSync(join(repositoryDir(), "test/fixtures/inbound-traces.jsonl.gz")),
 )

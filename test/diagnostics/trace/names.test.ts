@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { DnsQuery, TracedLookup, TraceTarget } from "../../../src/diagnostics/trace/rpcs.ts";
+import type { DnsQuery, TracedLookup, TraceTarget } from "../../../src/diagnostics/trace/protocol/rpcs.ts";
 import { evaluateName, nameHops, type TraceOrigin } from "../../../src/diagnostics/trace/verdict/names.ts";
 
 const web: TraceOrigin = { name: "web", node: "node1", isHost: false, isTask: false };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TraceEvent } from "../../../src/diagnostics/trace/evidence.ts";
 import { decisionsOf, nameDenial } from "../../../src/diagnostics/trace/node/policy-decisions.ts";
+import type { TraceEvent } from "../../../src/diagnostics/trace/protocol/evidence.ts";
 import { evaluateTrace } from "../../../src/diagnostics/trace/verdict/verdict.ts";
 import { dbPolicy, policyFixture } from "../../policy/policy-fixture.ts";
 import { recordingOf } from "./recordings.ts";

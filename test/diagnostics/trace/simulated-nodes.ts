@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { systemRandom } from "../../../src/core/index.ts";
-import type { NodeReport, ProbeOutcome } from "../../../src/diagnostics/trace/evidence.ts";
 import type { TraceDeps } from "../../../src/diagnostics/trace/node/trace-deps.ts";
-import * as rpcs from "../../../src/diagnostics/trace/rpcs.ts";
+import type { NodeReport, ProbeOutcome } from "../../../src/diagnostics/trace/protocol/evidence.ts";
+import * as rpcs from "../../../src/diagnostics/trace/protocol/rpcs.ts";
 import { recordingOf } from "./recordings.ts";
 
 export type Sent = rpcs.ProbeSpec & rpcs.Packet & { readonly count: number };

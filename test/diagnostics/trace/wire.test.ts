@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { NetnsReport, TraceEvent } from "../../../src/diagnostics/trace/evidence.ts";
+import type { NetnsReport, TraceEvent } from "../../../src/diagnostics/trace/protocol/evidence.ts";
 import { evaluateTrace } from "../../../src/diagnostics/trace/verdict/verdict.ts";
 import { recordingOf } from "./recordings.ts";
 

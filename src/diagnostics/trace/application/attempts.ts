@@ -2,13 +2,13 @@
 
 import type { TraceRequest } from "../../../api/index.ts";
 import { attemptKey, attemptText, type FailedAttempt, isRepeated } from "../../../policy/index.ts";
-import { rpcTimeoutMs, type TraceSource } from "../find.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
-import { callSource, failed } from "../prober.ts";
-import { resolveRpc, type TargetRequest } from "../rpcs.ts";
+import { rpcTimeoutMs, type TraceSource } from "../probing/find.ts";
+import { callSource, failed } from "../probing/prober.ts";
+import { attemptsRpc } from "../protocol/application-rpcs.ts";
+import { resolveRpc, type TargetRequest } from "../protocol/rpcs.ts";
 import { type TraceResult, traceConnection } from "../trace.ts";
 import { explainDeadEnd } from "./dead-end.ts";
-import { attemptsRpc } from "./rpcs.ts";
 
 /** How many attempts are probed in search of one that still fails, and how many others are listed. */
 const maxProbed = 10;

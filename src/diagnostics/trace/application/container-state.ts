@@ -7,9 +7,9 @@ import { type ContainerRegistry, isEngineOwned } from "../../../containers/index
 import { composeServiceLabel } from "../../../core/index.ts";
 import type { EngineApi } from "../../../engines/index.ts";
 import { logPieces, type OutputLine, wholeLines } from "../../../services/index.ts";
-import { limits } from "../evidence.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
-import type { ContainerState } from "./rpcs.ts";
+import type { ContainerState } from "../protocol/application-rpcs.ts";
+import { limits } from "../protocol/evidence.ts";
 
 export interface ContainerSources {
   readonly registry: Pick<ContainerRegistry, "all">;

@@ -3,9 +3,9 @@
 import type { Trace } from "../../../api/index.ts";
 import { capitalized, type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { agoText, attemptText, currentMs } from "../../../policy/index.ts";
+import type { ContainerState, Neighbor } from "../protocol/application-rpcs.ts";
 import { hostGatewayAdvice } from "../verdict/names.ts";
 import type { TraceFailure } from "../verdict/trace-context.ts";
-import type { ContainerState, Neighbor } from "./rpcs.ts";
 
 /** A container, or a service and the task that best explains its state. */
 export interface Subject {

@@ -4,14 +4,14 @@
 import type { Trace } from "../../../api/index.ts";
 import { type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { Services } from "../../../services/index.ts";
-import type { TraceSource } from "../find.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
-import type { TargetRequest } from "../rpcs.ts";
+import type { TraceSource } from "../probing/find.ts";
+import { type Neighbor, neighborsRpc, stateRpc } from "../protocol/application-rpcs.ts";
+import type { TargetRequest } from "../protocol/rpcs.ts";
 import type { TraceResult } from "../trace.ts";
 import { contextOf, type Evidence } from "../verdict/trace-context.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
 import { type Subject, withDeadEnd } from "./dead-end-text.ts";
-import { type Neighbor, neighborsRpc, stateRpc } from "./rpcs.ts";
 
 /** A node that doesn't respond only means less detail. */
 const idleMs = 3000;

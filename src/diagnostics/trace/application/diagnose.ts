@@ -4,10 +4,10 @@
 import type { Trace, TraceRequest } from "../../../api/index.ts";
 import { isWeftError, WeftError } from "../../../core/index.ts";
 import { currentMs, type FailedAttempt, isRepeated } from "../../../policy/index.ts";
-import { findSources, type TraceSource } from "../find.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
-import { failed } from "../prober.ts";
-import type { TargetRequest } from "../rpcs.ts";
+import { findSources, type TraceSource } from "../probing/find.ts";
+import { failed } from "../probing/prober.ts";
+import type { TargetRequest } from "../protocol/rpcs.ts";
 import { type TraceResult, withFindings } from "../trace.ts";
 import { mentionsOf, type Observed, observe, probeAttempts, traceTarget } from "./attempts.ts";
 import { describe, neighborsOf, serviceBehind } from "./dead-end.ts";

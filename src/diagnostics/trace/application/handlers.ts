@@ -1,10 +1,10 @@
 import { listenersIn } from "../../../containers/index.ts";
 import { addressPart, isLoopback } from "../../../core/index.ts";
 import type { Endpoint, Sandbox } from "../../../network/cnm/index.ts";
-import { limits } from "../evidence.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
+import { attemptsRpc, type Neighbor, neighborsRpc, stateRpc } from "../protocol/application-rpcs.ts";
+import { limits } from "../protocol/evidence.ts";
 import { type ContainerSources, containerState } from "./container-state.ts";
-import { attemptsRpc, type Neighbor, neighborsRpc, stateRpc } from "./rpcs.ts";
 
 /** Serves the RPCs about this host's applications. */
 export function serveApplications(deps: TraceDeps & ContainerSources): void {

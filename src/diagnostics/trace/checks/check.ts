@@ -1,8 +1,8 @@
 import type { TraceTimings } from "../../../api/index.ts";
 import type { IpAddress } from "../../../core/index.ts";
-import type { HttpOutcome } from "../evidence.ts";
-import type { Prober, TracedProbe } from "../prober.ts";
-import type { TargetRequest, TraceTarget } from "../rpcs.ts";
+import type { Prober, TracedProbe } from "../probing/prober.ts";
+import type { HttpOutcome } from "../protocol/evidence.ts";
+import type { TargetRequest, TraceTarget } from "../protocol/rpcs.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
 
 /** The input to each check that follows the first probes. */

@@ -1,6 +1,6 @@
 import { STATUS_CODES } from "node:http";
-import type { ProbeOutcome } from "../evidence.ts";
-import { withFailure, worstOf } from "../prober.ts";
+import { withFailure, worstOf } from "../probing/prober.ts";
+import type { ProbeOutcome } from "../protocol/evidence.ts";
 import type { TraceFailure } from "../verdict/trace-context.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
 import type { CheckContext, CheckResult } from "./check.ts";

@@ -2,7 +2,7 @@
 // flow, so that it also finds loss that affects only some flows.
 
 import type { TraceCause } from "../../../api/index.ts";
-import { type TracedProbe, withFailure, worstOf } from "../prober.ts";
+import { type TracedProbe, withFailure, worstOf } from "../probing/prober.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
 import { type CheckContext, type CheckResult, ping, pingable } from "./check.ts";
 

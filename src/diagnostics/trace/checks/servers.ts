@@ -1,5 +1,5 @@
-import type { Symptom } from "../evidence.ts";
-import { withFailure } from "../prober.ts";
+import { withFailure } from "../probing/prober.ts";
+import type { Symptom } from "../protocol/evidence.ts";
 import { contextOf } from "../verdict/trace-context.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
 import type { CheckContext, CheckResult } from "./check.ts";

@@ -1,9 +1,9 @@
 // Finds MTU black holes without sending application data. A padded SYN tests the forward path of a TCP
 // connection. The server decides the size of its own packets, so a large ping stands in for them.
 
-import type { ProbeOutcome } from "../evidence.ts";
-import { type TracedProbe, withFailure, worstOf } from "../prober.ts";
-import type { Sender } from "../rpcs.ts";
+import { type TracedProbe, withFailure, worstOf } from "../probing/prober.ts";
+import type { ProbeOutcome } from "../protocol/evidence.ts";
+import type { Sender } from "../protocol/rpcs.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
 import { type CheckContext, type CheckResult, ping, pingable } from "./check.ts";
 

@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { containerProcesses } from "../../../containers/index.ts";
 import { readUntrustedFile } from "../../../containers/runtime/index.ts";
 import type { Sandbox } from "../../../network/cnm/index.ts";
-import type { TraceTarget } from "../rpcs.ts";
+import type { TraceTarget } from "../protocol/rpcs.ts";
 
 /** Returns a reader for files as the container sees them, which may differ from what weft wrote. */
 export function sourceFiles(sandbox: Sandbox | undefined) {

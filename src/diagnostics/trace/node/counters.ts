@@ -1,6 +1,6 @@
 import { readOrEmpty } from "../../../core/index.ts";
 import { inNetnsAt } from "../../../linux/kernel/index.ts";
-import type { KernelCounter } from "../evidence.ts";
+import type { KernelCounter } from "../protocol/evidence.ts";
 
 /** The kernel's names for each counter, as printed by nstat(8). */
 const kernelNames: Readonly<Record<KernelCounter, readonly string[]>> = {

@@ -2,7 +2,7 @@ import { maxMessageLength } from "../../../cluster/index.ts";
 import { compact } from "../../../core/index.ts";
 import type { KernelObject } from "../../../linux/kernel/index.ts";
 import type { Controller, HostDrift } from "../../../network/cnm/index.ts";
-import { type DriftedObject, limits } from "../evidence.ts";
+import { type DriftedObject, limits } from "../protocol/evidence.ts";
 
 /** Lists the drift on this host that can stop a packet, with whose traffic it affects. */
 export async function driftedObjects(controller: Controller): Promise<DriftedObject[]> {

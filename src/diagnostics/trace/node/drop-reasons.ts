@@ -1,7 +1,7 @@
 import { type Clock, protocolNumbers, unlessError } from "../../../core/index.ts";
 import { monitorDrops } from "../../../linux/kernel/netlink/index.ts";
-import type { NodeReport } from "../evidence.ts";
-import type { ProbeRound } from "../rpcs.ts";
+import type { NodeReport } from "../protocol/evidence.ts";
+import type { ProbeRound } from "../protocol/rpcs.ts";
 
 /** Successful traces finish before this, and a lost probe is retransmitted after it. */
 const startAfterMs = 600;

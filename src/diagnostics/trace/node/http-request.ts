@@ -4,8 +4,8 @@ import { connect as connectTls, type SecureContext } from "node:tls";
 import type { TraceTimings } from "../../../api/index.ts";
 import { maxMessageLength } from "../../../cluster/index.ts";
 import { type Clock, within } from "../../../core/index.ts";
-import type { HttpOutcome } from "../evidence.ts";
-import type { ProbeSpec } from "../rpcs.ts";
+import type { HttpOutcome } from "../protocol/evidence.ts";
+import type { ProbeSpec } from "../protocol/rpcs.ts";
 
 /** Bounds the work that a server can cause. The rest of a longer response is skipped. */
 const maxBody = { bytes: 8 * 1024 ** 2, chunks: 10_000 } as const;

@@ -3,7 +3,7 @@
 
 import { type Family, familyOf, protocolNumbers } from "../../../core/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
-import type { InboundFilter } from "../inbound-rpcs.ts";
+import type { InboundFilter } from "../protocol/inbound-rpcs.ts";
 import type { Mark } from "./marks.ts";
 
 const { concat, fib, insert, limit, match, meta, payload, set } = nftables;

@@ -13,7 +13,7 @@ import {
 import { requireFeatures } from "../../../linux/facts/index.ts";
 import { EphemeralTables, traceTablePrefix } from "../../../linux/kernel/index.ts";
 import { NETLINK_NETFILTER, NetlinkSocket, nftables } from "../../../linux/kernel/netlink/index.ts";
-import { limits } from "../evidence.ts";
+import { limits } from "../protocol/evidence.ts";
 import {
   type Attempt,
   type InboundFilter,
@@ -21,8 +21,8 @@ import {
   type Publication,
   reportInboundRpc,
   watchInboundRpc,
-} from "../inbound-rpcs.ts";
-import type { Probe } from "../rpcs.ts";
+} from "../protocol/inbound-rpcs.ts";
+import type { Probe } from "../protocol/rpcs.ts";
 import { attemptsTable } from "./inbound-rules.ts";
 import { NodeTracer } from "./node-tracer.ts";
 import type { TraceDeps } from "./trace-deps.ts";

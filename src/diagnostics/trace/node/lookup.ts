@@ -16,8 +16,8 @@ import {
 import { type NameServer, parseResolvConf } from "../../../linux/facts/index.ts";
 import type { Sandbox } from "../../../network/cnm/index.ts";
 import { queryServer, type ServerQuery, type ServerReply } from "../../../network/dns/index.ts";
-import { limits } from "../evidence.ts";
-import type { DnsQuery, TracedLookup } from "../rpcs.ts";
+import { limits } from "../protocol/evidence.ts";
+import type { DnsQuery, TracedLookup } from "../protocol/rpcs.ts";
 import { firstFailedQuery, isAnswered } from "../verdict/dns-queries.ts";
 import { readResolverConfig } from "./resolver-config.ts";
 import type { TraceDeps } from "./trace-deps.ts";

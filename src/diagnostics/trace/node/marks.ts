@@ -4,8 +4,8 @@
 import { familyOf, protocolNumbers } from "../../../core/index.ts";
 import { nftables } from "../../../linux/kernel/netlink/index.ts";
 import type { TunnelPorts } from "../../../network/drivers/index.ts";
-import type { TraceEvent } from "../evidence.ts";
-import type { ProbeRound } from "../rpcs.ts";
+import type { TraceEvent } from "../protocol/evidence.ts";
+import type { ProbeRound } from "../protocol/rpcs.ts";
 
 const { jump, limit, match, meta, payload, payloadBits, rules, setMeta } = nftables;
 

@@ -14,8 +14,8 @@ import {
   nftables,
 } from "../../../linux/kernel/netlink/index.ts";
 import type { TunnelPorts } from "../../../network/drivers/index.ts";
-import type { RuleMatch, TraceEvent } from "../evidence.ts";
-import type { ProbeRound } from "../rpcs.ts";
+import type { RuleMatch, TraceEvent } from "../protocol/evidence.ts";
+import type { ProbeRound } from "../protocol/rpcs.ts";
 import { inboundMarks, markBudget } from "./inbound-rules.ts";
 import { type Mark, markChain, marksFor, markTable, usualTimeoutsTable } from "./marks.ts";
 import { ownerOfDrop } from "./rule-owner.ts";

@@ -9,8 +9,8 @@ import {
   type NetnsReport,
   type NodeReport,
   type TraceEvent,
-} from "../evidence.ts";
-import type { ProbeRound, ReportRequest } from "../rpcs.ts";
+} from "../protocol/evidence.ts";
+import type { ProbeRound, ReportRequest } from "../protocol/rpcs.ts";
 import { watchDrops } from "./drop-reasons.ts";
 import { decisionsOf } from "./policy-decisions.ts";
 import { backendsOf } from "./resolve-target.ts";

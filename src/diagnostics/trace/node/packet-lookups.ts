@@ -10,8 +10,8 @@ import {
   rtnetlink,
   xfrm,
 } from "../../../linux/kernel/netlink/index.ts";
-import { type AddressOwner, limits, type PacketLookup, type TraceEvent } from "../evidence.ts";
-import type { ProbeRound } from "../rpcs.ts";
+import { type AddressOwner, limits, type PacketLookup, type TraceEvent } from "../protocol/evidence.ts";
+import type { ProbeRound } from "../protocol/rpcs.ts";
 import { optionsText, routeFinder } from "./packet-route.ts";
 
 /** A namespace's view of a failed round. */

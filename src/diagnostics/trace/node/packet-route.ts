@@ -3,7 +3,7 @@
 
 import { compact, contains, familyOf, type IpAddress, lengthOf, type Prefix } from "../../../core/index.ts";
 import { type NetlinkSocket, type PacketFlow, rtnetlink } from "../../../linux/kernel/netlink/index.ts";
-import type { PacketLookup, PacketRoute } from "../evidence.ts";
+import type { PacketLookup, PacketRoute } from "../protocol/evidence.ts";
 
 const FIB_RULE_INVERT = 2;
 const mainRulePriority = 32_766;

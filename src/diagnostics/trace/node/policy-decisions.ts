@@ -17,8 +17,8 @@ import {
   type PolicyPeer,
   peerText,
 } from "../../../network/policy-rules/index.ts";
-import { type Denial, isPolicyHook, type ProbeDecision, type TraceEvent } from "../evidence.ts";
-import type { ProbeRound, Sender } from "../rpcs.ts";
+import { type Denial, isPolicyHook, type ProbeDecision, type TraceEvent } from "../protocol/evidence.ts";
+import type { ProbeRound, Sender } from "../protocol/rpcs.ts";
 import type { TraceDeps } from "./trace-deps.ts";
 
 /** Returns this host's policy decision for each probe. `traceEvents` are the host's trace events. */

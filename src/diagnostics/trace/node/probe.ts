@@ -27,8 +27,8 @@ import {
   tcpInfoOf,
 } from "../../../linux/kernel/index.ts";
 import { localhostQuery } from "../../../network/dns/index.ts";
-import type { ProbeOutcome } from "../evidence.ts";
-import type { Packet, Probe, ProbeSpec, Sender } from "../rpcs.ts";
+import type { ProbeOutcome } from "../protocol/evidence.ts";
+import type { Packet, Probe, ProbeSpec, Sender } from "../protocol/rpcs.ts";
 import { timeRequest } from "./http-request.ts";
 
 /**

@@ -1,8 +1,8 @@
 import { addressPart, contains, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
 import type { Backend, VirtualService } from "../../../network/load-balancer/index.ts";
 import { nodesWithTasks } from "../../../services/index.ts";
-import { limits } from "../evidence.ts";
-import type { ProbeRound, Sender, TraceTarget } from "../rpcs.ts";
+import { limits } from "../protocol/evidence.ts";
+import type { ProbeRound, Sender, TraceTarget } from "../protocol/rpcs.ts";
 import { environmentOf, proxiesFor } from "./client-settings.ts";
 import { lookUp } from "./lookup.ts";
 import { nameDenial } from "./policy-decisions.ts";

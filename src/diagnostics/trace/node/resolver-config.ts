@@ -4,7 +4,7 @@ import { machine } from "node:os";
 import { parseAddress } from "../../../core/index.ts";
 import { ndotsOf, parseResolvConf, type ResolvConf } from "../../../linux/facts/index.ts";
 import type { Sandbox } from "../../../network/cnm/index.ts";
-import type { TracedLookup } from "../rpcs.ts";
+import type { TracedLookup } from "../protocol/rpcs.ts";
 import { sourceFiles } from "./client-settings.ts";
 
 /** Reads how libc would resolve `name` from the source's files. */

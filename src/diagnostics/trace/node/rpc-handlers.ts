@@ -7,7 +7,7 @@ import {
   WeftError,
 } from "../../../core/index.ts";
 import { requireFeatures } from "../../../linux/facts/index.ts";
-import { limits } from "../evidence.ts";
+import { limits } from "../protocol/evidence.ts";
 import {
   announceRpc,
   driftRpc,
@@ -19,7 +19,7 @@ import {
   resolveRpc,
   tagRpc,
   watchRpc,
-} from "../rpcs.ts";
+} from "../protocol/rpcs.ts";
 import { trustedCertificates } from "./client-settings.ts";
 import { driftedObjects } from "./drifted-objects.ts";
 import { NodeTracer } from "./node-tracer.ts";

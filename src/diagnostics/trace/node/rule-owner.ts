@@ -1,6 +1,6 @@
 import { firewallOf } from "../../../linux/facts/index.ts";
 import { type NetlinkSocket, nftables } from "../../../linux/kernel/netlink/index.ts";
-import type { RuleMatch } from "../evidence.ts";
+import type { RuleMatch } from "../protocol/evidence.ts";
 
 /** Identifies the software behind a drop. `rule` is undefined for a chain policy. Throws KernelError. */
 export function ownerOfDrop(

@@ -3,8 +3,8 @@
 
 import { type Clock, waitUntil } from "../../../core/index.ts";
 import { listTcpSockets, type TcpSocket, unreadUdpBytes } from "../../../linux/kernel/index.ts";
-import { limits, type NetnsReport, type Symptom, type TraceEvent } from "../evidence.ts";
-import type { ProbeRound } from "../rpcs.ts";
+import { limits, type NetnsReport, type Symptom, type TraceEvent } from "../protocol/evidence.ts";
+import type { ProbeRound } from "../protocol/rpcs.ts";
 import { hasArrived, isStart } from "../verdict/path.ts";
 
 /** How long a busy server may take to pick up a probe. */

@@ -14,7 +14,7 @@ import {
   type VirtualService,
 } from "../../../network/load-balancer/index.ts";
 import type { AttemptMonitor } from "../../../policy/index.ts";
-import type { Sender } from "../rpcs.ts";
+import type { Sender } from "../protocol/rpcs.ts";
 
 export interface TraceDeps {
   readonly node: ClusterNode;

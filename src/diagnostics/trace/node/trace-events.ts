@@ -7,7 +7,7 @@ import {
 } from "../../../core/index.ts";
 import { traceTablePrefix } from "../../../linux/kernel/index.ts";
 import type { nftables } from "../../../linux/kernel/netlink/index.ts";
-import { limits, type RuleMatch, type TraceEvent } from "../evidence.ts";
+import { limits, type RuleMatch, type TraceEvent } from "../protocol/evidence.ts";
 import { type Mark, markChain } from "./marks.ts";
 
 /** Per-namespace lookups that {@link traceEventsOf} uses to decode kernel events. */

@@ -8,8 +8,14 @@ import {
 } from "../../../linux/kernel/index.ts";
 import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../../../linux/kernel/netlink/index.ts";
 import type { TunnelPorts } from "../../../network/drivers/index.ts";
-import { type AddressOwner, limits, type NetnsReport, type TraceEvent, type TraceLink } from "../evidence.ts";
-import type { ProbeRound, ReportRequest } from "../rpcs.ts";
+import {
+  type AddressOwner,
+  limits,
+  type NetnsReport,
+  type TraceEvent,
+  type TraceLink,
+} from "../protocol/evidence.ts";
+import type { ProbeRound, ReportRequest } from "../protocol/rpcs.ts";
 import { readProcFiles, watchCounters } from "./counters.ts";
 import { NamespaceTracer } from "./namespace-tracer.ts";
 import { lookUpPackets } from "./packet-lookups.ts";

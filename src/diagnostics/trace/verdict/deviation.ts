@@ -2,7 +2,7 @@
 // chains, or reaches the wrong server. The cause is the first such change.
 
 import type { TraceCause } from "../../../api/index.ts";
-import type { RuleMatch } from "../evidence.ts";
+import type { RuleMatch } from "../protocol/evidence.ts";
 import { ruleLine } from "./hops.ts";
 import {
   destinationText,

@@ -1,5 +1,5 @@
 import type { IpAddress } from "../../../core/index.ts";
-import type { DnsQuery, TracedLookup } from "../rpcs.ts";
+import type { DnsQuery, TracedLookup } from "../protocol/rpcs.ts";
 import type { TraceFailure } from "./trace-context.ts";
 
 /** A query that makes clients stall or fail. */

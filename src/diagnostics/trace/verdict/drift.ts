@@ -2,7 +2,7 @@
 // them may be only a symptom, the drift on the packet's path replaces it. A definite cause is never replaced.
 
 import { capitalized } from "../../../core/index.ts";
-import type { DriftedObject } from "../evidence.ts";
+import type { DriftedObject } from "../protocol/evidence.ts";
 import { placeText, positionText } from "./findings.ts";
 import {
   type NetnsView,

@@ -8,7 +8,7 @@ import {
   tableName,
 } from "../../../linux/kernel/index.ts";
 import { allowedAddressesLabel } from "../../../network/policy-rules/index.ts";
-import type { RuleMatch, TraceEvent } from "../evidence.ts";
+import type { RuleMatch, TraceEvent } from "../protocol/evidence.ts";
 import { lookupOf, placeText, wrongRoute } from "./findings.ts";
 import { isOwnRule, ruleLine } from "./hops.ts";
 import {

@@ -2,7 +2,7 @@
 // the loss. Anything else that touches the packet is reported as a fact, without a conclusion.
 
 import { capitalized } from "../../../core/index.ts";
-import type { PacketLookup, PacketRoute, TraceLink } from "../evidence.ts";
+import type { PacketLookup, PacketRoute, TraceLink } from "../protocol/evidence.ts";
 import {
   containerAt,
   linkOf,

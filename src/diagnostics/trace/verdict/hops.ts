@@ -1,6 +1,6 @@
 import type { TraceHop } from "../../../api/index.ts";
 import { isOwnTable } from "../../../linux/kernel/index.ts";
-import { isPolicyHook, type RuleMatch } from "../evidence.ts";
+import { isPolicyHook, type RuleMatch } from "../protocol/evidence.ts";
 import { hasArrived, isExit } from "./path.ts";
 import {
   containerAt,

@@ -4,7 +4,7 @@
 import type { InboundTraceRequest, Trace, TraceHop } from "../../../api/index.ts";
 import type { Id, IpAddress } from "../../../core/index.ts";
 import { formatSocketAddress, isUnspecified } from "../../../network/ports/index.ts";
-import type { Attempt, Publication } from "../inbound-rpcs.ts";
+import type { Attempt, Publication } from "../protocol/inbound-rpcs.ts";
 import { locationOf } from "./hops.ts";
 import { hasArrived, isExit, pathOf } from "./path.ts";
 import {

@@ -1,7 +1,7 @@
 // Diagnoses packets lost between two netfilter hooks, such as on a link, bridge or tunnel.
 
 import { capitalized, type IpAddress } from "../../../core/index.ts";
-import type { PacketRoute, TraceLink } from "../evidence.ts";
+import type { PacketRoute, TraceLink } from "../protocol/evidence.ts";
 import { closedNetwork, dropAfter, firewallDrop } from "./drops.ts";
 import {
   filtered,

@@ -1,6 +1,6 @@
 import type { TraceHop } from "../../../api/index.ts";
 import { type IpAddress, isLoopback } from "../../../core/index.ts";
-import type { TracedLookup, TraceTarget } from "../rpcs.ts";
+import type { TracedLookup, TraceTarget } from "../protocol/rpcs.ts";
 import {
   describeQuery,
   explainQuery,

@@ -1,7 +1,7 @@
 // Reconstructs a packet's path by working out which events can follow each other. Kernel trace events have no
 // timestamps, and packet IDs change at each link.
 
-import type { TraceEvent } from "../evidence.ts";
+import type { TraceEvent } from "../protocol/evidence.ts";
 import {
   destinationText,
   hostOf,

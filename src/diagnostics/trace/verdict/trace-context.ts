@@ -9,8 +9,8 @@ import type {
   ProbeOutcome,
   TraceEvent,
   TraceLink,
-} from "../evidence.ts";
-import type { ProbeSpec } from "../rpcs.ts";
+} from "../protocol/evidence.ts";
+import type { ProbeSpec } from "../protocol/rpcs.ts";
 
 /** Everything collected about one probe. Plain data, so that tests can record it. */
 export interface Evidence {

@@ -1,5 +1,5 @@
 import { capitalized } from "../../../core/index.ts";
-import type { AddressOwner } from "../evidence.ts";
+import type { AddressOwner } from "../protocol/evidence.ts";
 import { dropAfter, firewallDrop, missingIpsec } from "./drops.ts";
 import { filtered, handlingText, opaquePrograms, rejected, unknownCause } from "./findings.ts";
 import {

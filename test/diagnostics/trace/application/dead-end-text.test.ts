@@ -8,7 +8,10 @@ import {
   type Subject,
   withDeadEnd,
 } from "../../../../src/diagnostics/trace/application/dead-end-text.ts";
-import type { ContainerState, Neighbor } from "../../../../src/diagnostics/trace/application/rpcs.ts";
+import type {
+  ContainerState,
+  Neighbor,
+} from "../../../../src/diagnostics/trace/protocol/application-rpcs.ts";
 import { idOf } from "../../../network/dns/samples.ts";
 
 const neighbor = (host: string, address: string, ...ports: number[]): Neighbor => ({

@@ -7,7 +7,7 @@ import { parseAddress } from "../../../../src/core/index.ts";
 import { excerptOf, isolationOf } from "../../../../src/diagnostics/trace/application/container-state.ts";
 import { diagnose } from "../../../../src/diagnostics/trace/application/diagnose.ts";
 import { backendHint } from "../../../../src/diagnostics/trace/application/follow-request.ts";
-import { attemptsRpc, stateRpc } from "../../../../src/diagnostics/trace/application/rpcs.ts";
+import { attemptsRpc, stateRpc } from "../../../../src/diagnostics/trace/protocol/application-rpcs.ts";
 import type { FailedAttempt } from "../../../../src/policy/index.ts";
 import { type Network, simulate } from "../simulated-nodes.ts";
 import { summaryOf } from "../trace-lab.ts";

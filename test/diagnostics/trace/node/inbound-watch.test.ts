@@ -3,14 +3,14 @@ import { test } from "node:test";
 import type { NodeMethod } from "../../../../src/cluster/index.ts";
 import type { MethodHandler } from "../../../../src/cluster/rpc/node-method.ts";
 import { newId, systemClock, systemRandom } from "../../../../src/core/index.ts";
+import { maxAttempts } from "../../../../src/diagnostics/trace/node/inbound-rules.ts";
+import { serveInboundTraces } from "../../../../src/diagnostics/trace/node/inbound-watch.ts";
+import type { TraceDeps } from "../../../../src/diagnostics/trace/node/trace-deps.ts";
 import {
   type Attempt,
   reportInboundRpc,
   watchInboundRpc,
-} from "../../../../src/diagnostics/trace/inbound-rpcs.ts";
-import { maxAttempts } from "../../../../src/diagnostics/trace/node/inbound-rules.ts";
-import { serveInboundTraces } from "../../../../src/diagnostics/trace/node/inbound-watch.ts";
-import type { TraceDeps } from "../../../../src/diagnostics/trace/node/trace-deps.ts";
+} from "../../../../src/diagnostics/trace/protocol/inbound-rpcs.ts";
 import { until } from "../../../e2e/until.ts";
 import { withNetns } from "../../../support/netns-fixture.ts";
 

@@ -1,7 +1,7 @@
 // An inbound trace follows a real client instead of a probe. A public address may be translated before it gets
 // to the cluster, so every node watches the port. The first attempts are then evaluated like probes.
 
-import type { InboundTraceProgress, InboundTraceRequest, Trace } from "../../api/index.ts";
+import type { InboundTraceProgress, InboundTraceRequest, Trace } from "../../../api/index.ts";
 import {
   addressPart,
   deepEqual,
@@ -11,24 +11,24 @@ import {
   parseAddress,
   WeftError,
   waitUntil,
-} from "../../core/index.ts";
-import { traceTarget } from "./application/attempts.ts";
-import { explainDeadEnd, explainServer } from "./application/dead-end.ts";
-import { followRequest } from "./application/follow-request.ts";
-import { rpcTimeoutMs } from "./find.ts";
-import { type InboundWatch, reportInboundRpc, watchInboundRpc } from "./inbound-rpcs.ts";
-import { maxAttempts } from "./node/inbound-rules.ts";
-import { nodeAddresses } from "./node/inbound-watch.ts";
-import type { TraceDeps } from "./node/trace-deps.ts";
-import { traceFrom } from "./trace.ts";
+} from "../../../core/index.ts";
+import { maxAttempts } from "../node/inbound-rules.ts";
+import { nodeAddresses } from "../node/inbound-watch.ts";
+import type { TraceDeps } from "../node/trace-deps.ts";
+import { rpcTimeoutMs } from "../probing/find.ts";
+import { type InboundWatch, reportInboundRpc, watchInboundRpc } from "../protocol/inbound-rpcs.ts";
+import { traceFrom } from "../trace.ts";
 import {
   evaluateAttempts,
   type InboundEvidence,
   nothingReceived,
   type WatchedNode,
   withOnwardProbe,
-} from "./verdict/inbound.ts";
-import type { Evidence } from "./verdict/trace-context.ts";
+} from "../verdict/inbound.ts";
+import type { Evidence } from "../verdict/trace-context.ts";
+import { traceTarget } from "./attempts.ts";
+import { explainDeadEnd, explainServer } from "./dead-end.ts";
+import { followRequest } from "./follow-request.ts";
 
 /** How long an attempt may take to complete. It covers one retransmission. */
 const settleMs = 2000;

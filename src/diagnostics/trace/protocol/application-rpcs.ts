@@ -4,7 +4,7 @@ import { z } from "zod";
 import { listOf, nodeMethod, StatusMessage } from "../../../cluster/index.ts";
 import { AddressText } from "../../../core/store/index.ts";
 import type { FailedAttempt } from "../../../policy/index.ts";
-import { Count, limits, Port } from "../evidence.ts";
+import { Count, limits, Port } from "./evidence.ts";
 
 const Destination = z.object({ address: AddressText, port: Port });
 

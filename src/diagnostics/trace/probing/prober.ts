@@ -1,9 +1,8 @@
-import type { Trace, TraceHop } from "../../api/index.ts";
-import type { NodeMethod, NodeResponse } from "../../cluster/index.ts";
-import { type Id, newId, WeftError } from "../../core/index.ts";
-import type { ProbeOutcome } from "./evidence.ts";
-import { rpcTimeoutMs, type TraceSource } from "./find.ts";
-import type { TraceDeps } from "./node/trace-deps.ts";
+import type { Trace, TraceHop } from "../../../api/index.ts";
+import type { NodeMethod, NodeResponse } from "../../../cluster/index.ts";
+import { type Id, newId, WeftError } from "../../../core/index.ts";
+import type { TraceDeps } from "../node/trace-deps.ts";
+import type { ProbeOutcome } from "../protocol/evidence.ts";
 import {
   announceRpc,
   driftRpc,
@@ -15,9 +14,10 @@ import {
   type Sender,
   tagRpc,
   watchRpc,
-} from "./rpcs.ts";
-import type { Evidence, TraceFailure } from "./verdict/trace-context.ts";
-import { evaluateTrace, needsDriftCheck } from "./verdict/verdict.ts";
+} from "../protocol/rpcs.ts";
+import type { Evidence, TraceFailure } from "../verdict/trace-context.ts";
+import { evaluateTrace, needsDriftCheck } from "../verdict/verdict.ts";
+import { rpcTimeoutMs, type TraceSource } from "./find.ts";
 
 /** One probe's diagnosis, and the evidence it was derived from. */
 export interface TracedProbe {

@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
-import type { InboundTraceRequest, Trace } from "../../../src/api/index.ts";
-import { type ClusterFixture, clusterTests, outsideAddresses } from "../../e2e/cluster/test-cluster.ts";
-import { until } from "../../e2e/until.ts";
-import { repositoryDir } from "../../support/fixture-file.ts";
-import { needsKernel } from "../../support/needs-kernel.ts";
-import { type InboundCase, inboundCases, inboundSummary } from "./inbound-cases.ts";
+import type { InboundTraceRequest, Trace } from "../../../../src/api/index.ts";
+import { type ClusterFixture, clusterTests, outsideAddresses } from "../../../e2e/cluster/test-cluster.ts";
+import { until } from "../../../e2e/until.ts";
+import { repositoryDir } from "../../../support/fixture-file.ts";
+import { needsKernel } from "../../../support/needs-kernel.ts";
+import { type InboundCase, inboundCases, inboundSummary } from "../inbound-cases.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

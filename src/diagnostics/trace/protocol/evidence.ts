@@ -2,9 +2,9 @@
 // and containers.
 
 import { z } from "zod";
-import { TraceTimings } from "../../api/index.ts";
-import { listOf, StatusMessage } from "../../cluster/index.ts";
-import { AddressText, MacText } from "../../core/store/index.ts";
+import { TraceTimings } from "../../../api/index.ts";
+import { listOf, StatusMessage } from "../../../cluster/index.ts";
+import { AddressText, MacText } from "../../../core/store/index.ts";
 
 /** Caps on addresses per trace, probes per round, containers traced per node, and the other lists in a report. */
 export const limits = {

@@ -1,6 +1,6 @@
-import type { NodeRpc } from "../../cluster/index.ts";
-import { type Id, type IpAddress, isWeftError, WeftError } from "../../core/index.ts";
-import type { Controller } from "../../network/cnm/index.ts";
+import type { NodeRpc } from "../../../cluster/index.ts";
+import { type Id, type IpAddress, isWeftError, WeftError } from "../../../core/index.ts";
+import type { Controller } from "../../../network/cnm/index.ts";
 import {
   hasEnded,
   matchTasks,
@@ -8,11 +8,11 @@ import {
   taskTable,
   templateTable,
   whereTasksRun,
-} from "../../services/index.ts";
+} from "../../../services/index.ts";
+import type { TraceDeps } from "../node/trace-deps.ts";
+import { locateRpc } from "../protocol/rpcs.ts";
+import type { NameOwner } from "../verdict/names.ts";
 import { pickComposeContainer } from "./compose-service.ts";
-import type { TraceDeps } from "./node/trace-deps.ts";
-import { locateRpc } from "./rpcs.ts";
-import type { NameOwner } from "./verdict/names.ts";
 
 /** Where probes are sent from: a container, or the node's host namespace if none is set. */
 export interface TraceSource {

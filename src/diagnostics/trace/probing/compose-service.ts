@@ -1,4 +1,4 @@
-import { WeftError } from "../../core/index.ts";
+import { WeftError } from "../../../core/index.ts";
 
 interface Candidate {
   readonly hostname: string;

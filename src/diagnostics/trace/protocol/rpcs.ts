@@ -1,10 +1,10 @@
 // The node RPCs that make up a trace, in the order they are called.
 
 import { z } from "zod";
-import { ProbeProtocol, TraceHttp, type TraceRequest } from "../../api/index.ts";
-import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
-import { AddressText, IdText } from "../../core/store/index.ts";
-import { replyKinds } from "../../network/dns/index.ts";
+import { ProbeProtocol, TraceHttp, type TraceRequest } from "../../../api/index.ts";
+import { listOf, nodeMethod, StatusMessage } from "../../../cluster/index.ts";
+import { AddressText, IdText } from "../../../core/store/index.ts";
+import { replyKinds } from "../../../network/dns/index.ts";
 import { Denial, DriftedObject, limits, NodeReport, ProbeOutcome } from "./evidence.ts";
 import type { InboundFilter } from "./inbound-rpcs.ts";
 

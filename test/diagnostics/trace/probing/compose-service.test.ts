@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pickComposeContainer } from "../../../src/diagnostics/trace/compose-service.ts";
+import { pickComposeContainer } from "../../../../src/diagnostics/trace/probing/compose-service.ts";
 
 const shop = { hostname: "one", project: "shop" };
 const pick = (...all: { hostname: string; project?: string }[]) =>

@@ -1,9 +1,9 @@
-// The node RPCs that trace an outside client. See inbound.ts.
+// The node RPCs that trace an outside client. See application/inbound.ts.
 
 import { z } from "zod";
-import { listOf, nodeMethod, StatusMessage } from "../../cluster/index.ts";
-import type { IpAddress, Prefix } from "../../core/index.ts";
-import { AddressText, IdText } from "../../core/store/index.ts";
+import { listOf, nodeMethod, StatusMessage } from "../../../cluster/index.ts";
+import type { IpAddress, Prefix } from "../../../core/index.ts";
+import { AddressText, IdText } from "../../../core/store/index.ts";
 import { limits, NodeReport, Port } from "./evidence.ts";
 
 /** The traffic that an inbound trace follows on one node. */
