@@ -97,6 +97,7 @@ export const layers = {
     "host-facts",
     "context",
     "commit",
+    "resources",
     "plans",
     "records",
   ],

@@ -25,12 +25,12 @@ import {
   RestartingProxies,
 } from "../ports/index.ts";
 import { type ControllerDeps, type ControllerOptions, nativeDriverNames } from "./controller-options.ts";
-import { engineFileHandler } from "./plans/engine-files.ts";
 import { sandboxOwner } from "./plans/owners.ts";
-import { portHandler } from "./plans/ports/port-holder.ts";
-import { nameHandlers } from "./plans/resolver/resolver.ts";
 import { lockController, RootPaths } from "./records/root-dir.ts";
 import { schema } from "./records/schema.ts";
+import { engineFileHandler } from "./resources/engine-files.ts";
+import { portHandler } from "./resources/port-holder.ts";
+import { nameHandlers } from "./resources/resolver.ts";
 import { networkRuleSets } from "./rule-sets.ts";
 
 const ownNetns = "/proc/self/ns/net";

@@ -17,10 +17,10 @@ import {
 import { type ControllerDeps, nativeDriverNames } from "../../../src/network/cnm/controller-options.ts";
 import { withOverrides } from "../../../src/network/cnm/dry-run/with-overrides.ts";
 import { Controller, type ControllerEvent } from "../../../src/network/cnm/index.ts";
-import { portHandler } from "../../../src/network/cnm/plans/ports/port-holder.ts";
-import { nameHandlers } from "../../../src/network/cnm/plans/resolver/resolver.ts";
 import { RootPaths } from "../../../src/network/cnm/records/root-dir.ts";
 import { schema } from "../../../src/network/cnm/records/schema.ts";
+import { portHandler } from "../../../src/network/cnm/resources/port-holder.ts";
+import { nameHandlers } from "../../../src/network/cnm/resources/resolver.ts";
 import { type NameLookup, RestartingResolver } from "../../../src/network/dns/index.ts";
 import {
   ephemeralSettings,

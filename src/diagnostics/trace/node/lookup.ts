@@ -161,7 +161,7 @@ function askUpstream(lookup: Lookup, name: string, family: Family): Promise<Exch
   return Promise.all(servers.slice(0, maxServers).map((server) => ask(lookup, { ...query, server })));
 }
 
-/** Returns the servers for external names; see `upstreamServers` in cnm/resolver/resolver.ts. */
+/** Returns the servers for external names; see `upstreamServers` in cnm/plans/resolver/resolver.ts. */
 function forwardingOf(lookup: Lookup): {
   from: TracedLookup["forwardsFrom"];
   servers: readonly NameServer[];

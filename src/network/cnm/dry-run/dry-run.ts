@@ -10,7 +10,8 @@ import type { ResourceHandler } from "../../../linux/reconciler/index.ts";
 import { ephemeralSettings, HostPorts, MemoryPortSockets } from "../../ports/index.ts";
 import type { CnmContext } from "../context/context.ts";
 import type { ControllerDeps } from "../controller-options.ts";
-import { portHandler, portsType } from "../plans/ports/port-holder.ts";
+import { portsType } from "../plans/ports/reserved-ports.ts";
+import { portHandler } from "../resources/port-holder.ts";
 import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./dry-run-drivers.ts";
 import { DryRunKernel, dryRunFacts } from "./dry-run-host.ts";
 

@@ -1,7 +1,5 @@
-import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { WeftError } from "../../../core/index.ts";
-import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../../linux/reconciler/index.ts";
+import type { ResourceObject } from "../../../linux/reconciler/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /** Directories where container engines look for network configs. Unset ones are skipped. */
@@ -12,9 +10,10 @@ export interface EngineDirs {
   readonly netavark?: string | undefined;
 }
 
-const engineFileType = "engine-file";
+/** The reconciler's type name for engine config files. */
+export const engineFileType = "engine-file";
 
-interface EngineFile {
+export interface EngineFile {
   readonly path: string;
   readonly content: object;
 }
@@ -48,32 +47,4 @@ export function engineFiles(
       },
     });
   return files.map((spec) => ({ kind: "resource", type: engineFileType, id: spec.path, spec, within: [] }));
-}
-
-/** Writes engine config files, and removes them on network deletion or controller shutdown. */
-export const engineFileHandler: ResourceHandler = {
-  type: engineFileType,
-  rank: resourceRanks.name,
-  acquire: async ({ spec }) => {
-    const { path, content } = spec as EngineFile; // always built by engineFiles
-    if (await isForeign(path))
-      throw new WeftError(
-        "FILE_EXISTS",
-        `${path} already defines a network with a different driver. Choose another name, or remove that network first`,
-      );
-    await mkdir(join(path, ".."), { recursive: true });
-    // Write to a temporary name that engines ignore, then rename, so they never see a partial file.
-    await writeFile(`${path}.new`, `${JSON.stringify(content, null, 2)}\n`);
-    await rename(`${path}.new`, path);
-  },
-  release: async ({ spec }) => {
-    const { path } = spec as EngineFile; // always built by engineFiles
-    if (!(await isForeign(path))) await rm(path, { force: true });
-  },
-};
-
-/** Whether the file exists and defines a network for a driver other than weft. */
-async function isForeign(path: string): Promise<boolean> {
-  const text = await readFile(path, "utf8").catch(() => undefined); // missing; other errors surface on write
-  return text !== undefined && !/: *"weft(-cni)?"/.test(text);
 }

@@ -8,7 +8,7 @@ import {
 import type { ResourceObject } from "../../../../src/linux/reconciler/index.ts";
 import type { JournalEntry } from "../../../../src/linux/reconciler/journal.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../../../src/network/cnm/index.ts";
-import type { PortsSpec } from "../../../../src/network/cnm/plans/ports/port-holder.ts";
+import type { PortsSpec } from "../../../../src/network/cnm/plans/ports/reserved-ports.ts";
 import type { ForwardingSpec } from "../../../../src/network/cnm/plans/resolver/resolver.ts";
 import { hostLinkName } from "../../../../src/network/drivers/bridge/plan.ts";
 import { formatHostPort } from "../../../../src/network/ports/index.ts";
@@ -256,7 +256,7 @@ function resourceLine({ type, id, spec }: ResourceObject): string {
       return `upstreams of ${id}: ${list.join(" ") || "none"}`;
     }
     case "host-ports": {
-      const { forwards } = spec as PortsSpec; // see port-holder.ts
+      const { forwards } = spec as PortsSpec; // see reserved-ports.ts
       return `ports of ${id}: ${forwards.map((one) => `${formatHostPort(one)} to ${formatSocketAddress(one.target, one.port)}`).join(" ")}`;
     }
     default:

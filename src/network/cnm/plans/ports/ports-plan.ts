@@ -13,7 +13,7 @@ import type { SandboxRecord } from "../../records/records.ts";
 import { gatewayFor, inGatewayOrder } from "../default-route.ts";
 import { driverNetwork } from "../driver-views.ts";
 import type { LostPorts, PlanView } from "../view.ts";
-import { reservedPorts } from "./port-holder.ts";
+import { reservedPorts } from "./reserved-ports.ts";
 import { isTaken, planTakenPort, takenPortsOf } from "./taken-ports.ts";
 
 /**

@@ -20,7 +20,7 @@ import {
 } from "../../../load-balancer/index.ts";
 import { formatHostPort, type PublishedPort } from "../../../ports/index.ts";
 import type { HostServiceRecord } from "../../records/records.ts";
-import { reservedPorts } from "../ports/port-holder.ts";
+import { reservedPorts } from "../ports/reserved-ports.ts";
 import { planTakenPort } from "../ports/taken-ports.ts";
 import type { PlanView } from "../view.ts";
 

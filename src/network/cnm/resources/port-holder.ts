@@ -1,33 +1,15 @@
-import { compact, deepEqual, type Family, familyOf, type Id } from "../../../../core/index.ts";
-import {
-  type ResourceHandler,
-  type ResourceObject,
-  resourceRanks,
-} from "../../../../linux/reconciler/index.ts";
+import { compact, deepEqual, type Family, familyOf, type Id } from "../../../core/index.ts";
+import { type ResourceHandler, type ResourceObject, resourceRanks } from "../../../linux/reconciler/index.ts";
 import {
   formatHostPort,
   type HostPorts,
   type PortProxies,
   type PortProxy,
   type PublishedPort,
-} from "../../../ports/index.ts";
+} from "../../ports/index.ts";
+import { type PortsSpec, portsType } from "../plans/ports/reserved-ports.ts";
 
-/** The reconciler's type name for host port reservations. */
-export const portsType = "host-ports";
-
-/** A sandbox's published ports, or a single routing mesh port. */
-export interface PortsSpec extends Pick<PortProxy, "keepsConnections"> {
-  /** The sandbox ID, or the name of the routing mesh port. */
-  readonly holder: Id;
-  readonly forwards: readonly PublishedPort[];
-}
-
-/** Returns a reconciler object that reserves host ports and proxies any traffic NAT can't handle. */
-export function reservedPorts(spec: PortsSpec): ResourceObject {
-  return { kind: "resource", type: portsType, id: spec.holder, spec, within: [] };
-}
-
-/** Returns the handler for {@link reservedPorts} objects. */
+/** Returns the handler for `reservedPorts` objects. */
 export function portHandler(
   hostPorts: HostPorts,
   proxies: Pick<PortProxies, "serve" | "stop">,

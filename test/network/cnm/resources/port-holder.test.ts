@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type IpAddress, newId, parseAddress } from "../../../../../src/core/index.ts";
-import { portHandler, reservedPorts } from "../../../../../src/network/cnm/plans/ports/port-holder.ts";
-import { HostPorts, type PublishedPort } from "../../../../../src/network/ports/index.ts";
-import { FakePortSockets } from "../../../ports/fake-port-sockets.ts";
-import { MemoryPortProxies } from "../../../ports/memory-port-proxies.ts";
-import { hostPortOf } from "../../../ports/samples.ts";
-import { seededRandom } from "../../deterministic.ts";
+import { type IpAddress, newId, parseAddress } from "../../../../src/core/index.ts";
+import { reservedPorts } from "../../../../src/network/cnm/plans/ports/reserved-ports.ts";
+import { portHandler } from "../../../../src/network/cnm/resources/port-holder.ts";
+import { HostPorts, type PublishedPort } from "../../../../src/network/ports/index.ts";
+import { FakePortSockets } from "../../ports/fake-port-sockets.ts";
+import { MemoryPortProxies } from "../../ports/memory-port-proxies.ts";
+import { hostPortOf } from "../../ports/samples.ts";
+import { seededRandom } from "../deterministic.ts";
 
 /** Parses a published port, such as `0.0.0.0:80/tcp 10.0.0.2:8080`. */
 function forward(text: string): PublishedPort {

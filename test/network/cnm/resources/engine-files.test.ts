@@ -3,7 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { engineFileHandler, engineFiles } from "../../../../src/network/cnm/plans/engine-files.ts";
+import { engineFiles } from "../../../../src/network/cnm/plans/engine-files.ts";
+import { engineFileHandler } from "../../../../src/network/cnm/resources/engine-files.ts";
 import { networkRecord } from "../samples.ts";
 
 test("writes CNI and netavark config files without touching those of other drivers", async () => {
