@@ -3,7 +3,6 @@ const imageNames: ReadonlyMap<string, string> = new Map([
   ["x64", "amd64"],
   ["x86_64", "amd64"],
   ["aarch64", "arm64"],
-  ["ppc64", "ppc64le"],
 ]);
 
 /** Returns the OCI name for an architecture, such as amd64 for x86_64. */

@@ -176,7 +176,7 @@ export const errorCatalog = {
   ),
   FEATURE_MISSING: entry(
     "NotImplemented",
-    "A required kernel feature is missing. The message identifies the kernel module.",
+    "A required kernel feature is missing, or the CPU is not supported. The message identifies the kernel module or CPU.",
   ),
   GOSSIP_UNREACHABLE: entry("Unavailable", "The node cannot listen on its gossip port."),
   INVALID_JOIN_TOKEN: entry(

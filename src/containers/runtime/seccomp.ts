@@ -20,11 +20,11 @@ interface SyscallRule {
 const EPERM = 1;
 const ENOSYS = 38;
 
-/** The seccomp architectures for each CPU type, including its 32-bit ABIs. */
-const architectures: Readonly<Record<string, readonly string[]>> = {
-  x64: ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"],
-  arm64: ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"],
-};
+/** The host's seccomp architectures, including the 32-bit ABIs that its containers can use. */
+const hostArchitectures =
+  process.arch === "x64"
+    ? ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"]
+    : ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"];
 
 /** The clone(2) flags CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET. */
 const namespaceFlags = 0x7e02_0000;
@@ -57,7 +57,7 @@ export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
   return {
     defaultAction: "SCMP_ACT_ERRNO",
     defaultErrnoRet: EPERM,
-    ...hostArchitectures(),
+    architectures: hostArchitectures,
     syscalls: [
       { names: allowedSyscalls(capabilities), action },
       allowIf("socket", "LT", AF_ALG),
@@ -78,11 +78,6 @@ export function crunSeccomp(capabilities: readonly string[]): SeccompFilter {
   const names = restrictedSyscalls().filter((name) => !listed.has(name));
   const denied = { names, action: "SCMP_ACT_ERRNO", errnoRet: EPERM };
   return { ...filter, defaultErrnoRet: ENOSYS, syscalls: [...filter.syscalls, denied] };
-}
-
-function hostArchitectures(): Pick<SeccompFilter, "architectures"> {
-  const known = architectures[process.arch];
-  return known === undefined ? {} : { architectures: known };
 }
 
 /** Restricts a rule in a Docker profile to certain capabilities, architectures or kernel versions. */
@@ -113,9 +108,7 @@ export function parseSeccomp(text: string, capabilities: readonly string[]): Sec
     return {
       defaultAction,
       ...(defaultErrnoRet !== undefined && { defaultErrnoRet }),
-      ...(profile.architectures === undefined
-        ? hostArchitectures()
-        : { architectures: profile.architectures }),
+      architectures: profile.architectures ?? hostArchitectures,
       syscalls: rules
         .filter(
           ({ includes, excludes }) =>

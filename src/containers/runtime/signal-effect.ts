@@ -57,15 +57,8 @@ function signalSet(status: string, field: string): bigint {
   return BigInt(`0x${hex ?? "0"}`);
 }
 
-/** The rt_sigtimedwait syscall number for each `process.arch`. Newer architectures all use 137. */
-const sigwaitNumbers: Readonly<Record<string, string>> = {
-  x64: "128",
-  arm: "177",
-  ia32: "177",
-  s390x: "177",
-  ppc64: "176",
-};
-const sigwaitNumber = sigwaitNumbers[process.arch] ?? "137";
+/** The rt_sigtimedwait syscall number on amd64 or arm64. */
+const sigwaitNumber = process.arch === "x64" ? 128 : 137;
 
 function isSigwait(call: string): boolean {
   return call.startsWith(`${sigwaitNumber} `);

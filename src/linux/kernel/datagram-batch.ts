@@ -140,7 +140,8 @@ export class DatagramBatch {
 /** Sizes and field offsets of struct mmsghdr and struct iovec, in pointer-sized words. */
 const header = { words: 8, name: 0, nameLength: 1, vector: 2, vectorCount: 3, received: 7 };
 const vector = { words: 2, base: 0, length: 1 };
-const uint32sPerWord = sys.pointerBytes / 4;
+const wordBytes = 8;
+const uint32sPerWord = 2;
 
 /** An array of struct mmsghdr. Each element has a single iovec and an address in `sockaddrs`. */
 class Headers {
@@ -152,21 +153,21 @@ class Headers {
   constructor(count: number, sockaddrs: number) {
     this.#sockaddrs = sockaddrs;
     // Use explicit ArrayBuffers; otherwise the garbage collector may move a small typed array.
-    this.#headers = new Uint32Array(new ArrayBuffer(count * header.words * sys.pointerBytes));
-    this.#vectors = new Uint32Array(new ArrayBuffer(count * vector.words * sys.pointerBytes));
+    this.#headers = new Uint32Array(new ArrayBuffer(count * header.words * wordBytes));
+    this.#vectors = new Uint32Array(new ArrayBuffer(count * vector.words * wordBytes));
     this.#bytes = Buffer.from(this.#headers.buffer);
     const vectors = sys.addressOf(this.#vectors);
     for (let i = 0; i < count; i++) {
       const word = i * header.words;
       this.#headers[(word + header.nameLength) * uint32sPerWord] = sockaddrBytes;
-      setWord(this.#headers, word + header.vector, vectors + i * vector.words * sys.pointerBytes);
+      setWord(this.#headers, word + header.vector, vectors + i * vector.words * wordBytes);
       this.#headers[(word + header.vectorCount) * uint32sPerWord] = 1;
     }
   }
 
   /** Returns a view of the array starting at element `index`, to pass to a system call. */
   from(index: number): Buffer {
-    const start = index * header.words * sys.pointerBytes;
+    const start = index * header.words * wordBytes;
     return start === 0 ? this.#bytes : this.#bytes.subarray(start);
   }
 
@@ -188,5 +189,5 @@ class Headers {
 /** Writes a pointer or a size_t in little-endian order, with the low half first. */
 function setWord(words: Uint32Array, word: number, value: number): void {
   words[word * uint32sPerWord] = value; // modulo 2^32
-  if (uint32sPerWord === 2) words[word * uint32sPerWord + 1] = value / 2 ** 32;
+  words[word * uint32sPerWord + 1] = value / 2 ** 32;
 }

@@ -1,5 +1,6 @@
 import { createRequire } from "node:module";
 import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worker_threads";
+import { hostArchitecture, WeftError } from "../../core/index.ts";
 
 /**
  * Loads koffi, and delays process exit while a worker thread is loading it (about 50 ms). Otherwise, exiting
@@ -14,6 +15,13 @@ const loading = 0;
 const exiting = 1;
 /** Max time to delay exit. A thread that is killed while loading koffi never reports completion. */
 const loadTimeoutMs = 2000;
+
+// npm installs weft on any CPU, but the system call numbers and struct layouts are only right for these two.
+if (hostArchitecture !== "amd64" && hostArchitecture !== "arm64")
+  throw new WeftError(
+    "FEATURE_MISSING",
+    `weft hosts must be amd64 or arm64, but this Node.js is built for ${hostArchitecture}. On this system, weft can only manage remote hosts`,
+  );
 
 const shared = sharedState();
 let isCounted = false;

@@ -258,10 +258,9 @@ export function setsockoptBytes(fd: number, level: number, name: number, value: 
 
 /** Makes receive calls on `fd` fail with EAGAIN after `ms` (SO_RCVTIMEO). Throws KernelError. */
 export function setReceiveTimeout(fd: number, ms: number): void {
-  const wordBytes = koffi.sizeof("long");
-  const timeval = Buffer.alloc(2 * wordBytes);
+  const timeval = Buffer.alloc(16);
   koffi.encode(timeval, "long", Math.trunc(ms / 1000));
-  koffi.encode(timeval, wordBytes, "long", (ms % 1000) * 1000);
+  koffi.encode(timeval, 8, "long", (ms % 1000) * 1000);
   setsockoptBytes(fd, SOL_SOCKET, SO_RCVTIMEO, timeval);
 }
 
@@ -475,9 +474,6 @@ export function growDescriptorTableAsync(highest: number): Promise<void> {
   return new Promise((resolve) => raw.dup2.async(-1, highest, () => resolve()));
 }
 
-/** Size of a pointer and of a size_t, in bytes. */
-export const pointerBytes: 4 | 8 = koffi.sizeof("void *") === 8 ? 8 : 4;
-
 /**
  * Returns the memory address of `bytes`, for use in structs passed to the kernel. It stays valid as long as
  * `bytes` is referenced. A number is precise enough, since addresses fit in 53 bits unless the process
@@ -687,9 +683,9 @@ export function attachFilter(fd: number, program: Uint8Array): void {
 
 /** Encodes a struct sock_fprog. It points into `program`, which must stay referenced while in use. */
 function filterProgram(program: Uint8Array): Buffer {
-  const header = Buffer.alloc(2 * pointerBytes);
+  const header = Buffer.alloc(16);
   header.writeUInt16LE(program.length / 8, 0);
-  koffi.encode(header, pointerBytes, "void *", program);
+  koffi.encode(header, 8, "void *", program);
   return header;
 }
 

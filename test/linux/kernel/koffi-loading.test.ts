@@ -25,3 +25,9 @@ test("preserves the exit code when exiting while the resolver thread is starting
   for (const { ms, status, signal } of exits)
     assert.deepEqual({ status, signal }, { status: 3, signal: null }, `after ${ms} ms`);
 });
+
+test("refuses to make system calls on an unsupported CPU", () => {
+  const asArm = 'data:text/javascript,Object.defineProperty(process, "arch", { value: "arm" })';
+  const { stderr } = spawnSync(process.execPath, ["--import", asArm, program], { encoding: "utf8" });
+  assert.match(stderr, /weft hosts must be amd64 or arm64, but this Node.js is built for arm\./);
+});
