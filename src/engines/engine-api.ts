@@ -38,8 +38,9 @@ export class EngineApi {
     return new EngineApi(this.socketPath, this.name, headers);
   }
 
-  async get<T>(path: string, schema: z.ZodType<T>): Promise<T> {
-    const response = await this.#read(path, AbortSignal.timeout(requestTimeoutMs));
+  /** `signal` overrides the default timeout. */
+  async get<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
+    const response = await this.#read(path, signal ?? AbortSignal.timeout(requestTimeoutMs));
     return schema.parse(JSON.parse(await text(await this.#checkStatus(response, `GET ${path}`))));
   }
 

@@ -1,29 +1,13 @@
-import { z } from "zod";
 import type { ContainerMounts } from "../containers/index.ts";
 import { isWeftError, systemCodeOf } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
-import { EngineVolumes, OptionalMap } from "./engine-writers.ts";
-
-const ListedMount = z.object({
-  Type: z.string(),
-  Name: z.string().optional(),
-  Source: z.string(),
-  Destination: z.string(),
-  RW: z.boolean(),
-});
-const Listed = z.array(
-  z.object({
-    Id: z.string(),
-    Names: z.array(z.string()).nullish(),
-    State: z.string(),
-    Labels: OptionalMap,
-    Mounts: z.array(ListedMount).nullish(),
-  }),
-);
+import { listContainers } from "./engine-containers.ts";
+import { EngineVolumes } from "./engine-writers.ts";
 
 /** Lists the mounts of all of an engine's containers. Returns none if the engine isn't running. Throws ENGINE. */
 export async function engineMounts(api: EngineApi): Promise<readonly ContainerMounts[]> {
-  const containers = await api.get("/containers/json?all=true", Listed).catch((error: unknown) => {
+  const fields = ["Id", "Names", "State", "Labels", "Mounts"] as const;
+  const containers = await listContainers(api, fields, { all: true }).catch((error: unknown) => {
     // Most hosts lack an engine. One that runs but doesn't respond may have containers.
     const code = isWeftError(error) && systemCodeOf(error.cause);
     if (code !== "ENOENT" && code !== "ECONNREFUSED") throw error;
@@ -31,17 +15,17 @@ export async function engineMounts(api: EngineApi): Promise<readonly ContainerMo
   });
   const volumes = containers.length === 0 ? [] : await api.get("/volumes", EngineVolumes);
   return containers.map(({ Id, Names, State, Labels, Mounts }) => ({
-    name: Names?.[0]?.replace(/^\//, "") ?? Id,
+    name: Names[0] ?? Id,
     engine: api.name === "Docker" ? "docker" : "podman",
     isRunning: ["running", "paused", "restarting"].includes(State),
     labels: Labels,
-    mounts: (Mounts ?? [])
-      .filter(({ Type }) => Type === "bind" || Type === "volume")
-      .map(({ Type, Name, Source, Destination, RW }) => {
+    mounts: Mounts.filter(({ Type }) => Type === "bind" || Type === "volume").map(
+      ({ Type, Name, Source, Destination, RW }) => {
         const volume = Type === "volume" ? Name : undefined;
         // The listing omits the path of an anonymous volume.
         const source = volumes.find((one) => one.Name === volume)?.Mountpoint ?? Source;
         return { source, volume, target: Destination, isReadOnly: !RW };
-      }),
+      },
+    ),
   }));
 }

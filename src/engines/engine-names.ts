@@ -3,27 +3,13 @@
 // Forwarding these queries would not be enough: Docker's resolver also knows the other projects on a weft
 // network, and it forgets a name as soon as its container stops.
 
-import { z } from "zod";
 import { composeProjectLabel, type IpAddress, isWeftError, KeyedLock, parseAddress } from "../core/index.ts";
 import { awaitsEngineNames, type Controller, needsEngineNames, type Sandbox } from "../network/cnm/index.ts";
 import type { EngineApi } from "./engine-api.ts";
+import { findContainer, type ListedContainer, listContainers } from "./engine-containers.ts";
 
-const Names = z.array(z.string()).nullish();
-const Endpoint = z.object({
-  IPAddress: z.string().optional(),
-  GlobalIPv6Address: z.string().optional(),
-  Aliases: Names,
-  DNSNames: Names,
-});
-const Inspected = z.object({
-  NetworkSettings: z.object({ Networks: z.record(z.string(), Endpoint).nullish() }).nullish(),
-});
-const Listed = Inspected.extend({
-  Id: z.string(),
-  Names,
-  Labels: z.record(z.string(), z.string()).nullish(),
-});
-type Listed = z.infer<typeof Listed>;
+const listedFields = ["Id", "Names", "Labels", "NetworkSettings"] as const;
+type Listed = Pick<ListedContainer, (typeof listedFields)[number]>;
 
 /** The engines' default networks, which have no service discovery. */
 const networksWithoutDns = ["bridge", "podman"];
@@ -90,11 +76,11 @@ export class EngineNames {
 
   /** Returns the running and stopped containers in any of the scopes. */
   async #containersIn(api: EngineApi, scopes: readonly Scope[]): Promise<readonly Listed[]> {
-    const listed = await api.get("/containers/json?all=1", z.array(Listed));
+    const listed = await listContainers(api, listedFields, { all: true });
     const inspect = async (container: Listed): Promise<[string, Listed]> => {
       const key = JSON.stringify(container);
       const details =
-        this.#inspected.get(key) ?? (await api.find(`/containers/${container.Id}/json`, Inspected));
+        this.#inspected.get(key) ?? (await findContainer(api, container.Id, ["NetworkSettings"]));
       return [key, { ...container, ...details }];
     };
     const relevant = listed.filter((container) => scopes.some((scope) => endpointIn(scope, container)));
@@ -104,8 +90,8 @@ export class EngineNames {
 }
 
 function endpointIn({ network, project }: Scope, { Labels, NetworkSettings }: Listed) {
-  if (project !== undefined && Labels?.[composeProjectLabel] !== project) return undefined;
-  return NetworkSettings?.Networks?.[network];
+  if (project !== undefined && Labels[composeProjectLabel] !== project) return undefined;
+  return NetworkSettings?.Networks[network];
 }
 
 /** Resolves each name in the first scope that has it. A stopped container keeps its names, with no address. */
@@ -117,8 +103,7 @@ function namesIn(scopes: readonly Scope[], containers: readonly Listed[]) {
       if (endpoint === undefined) continue;
       const { IPAddress, GlobalIPv6Address, Aliases, DNSNames } = endpoint;
       const addresses = [IPAddress, GlobalIPv6Address].flatMap((text) => (text ? parseAddress(text) : []));
-      const own = (container.Names ?? []).map((name) => name.replace(/^\//, ""));
-      for (const name of new Set([...own, ...(Aliases ?? []), ...(DNSNames ?? [])])) {
+      for (const name of new Set([...container.Names, ...(Aliases ?? []), ...(DNSNames ?? [])])) {
         const entry = found.get(name) ?? { scope, addresses: [] };
         if (entry.scope === scope) entry.addresses.push(...addresses);
         found.set(name, entry);

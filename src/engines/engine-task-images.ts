@@ -11,20 +11,18 @@ import {
 } from "../containers/images/index.ts";
 import { arrayOf, recordOf, type Store, Table } from "../core/store/index.ts";
 import type { EngineApi } from "./engine-api.ts";
+import { ImageId, listContainers } from "./engine-containers.ts";
 import { loadImage, pullImage } from "./engine-images.ts";
 
 /** Images that weft pulled, keyed by `ENGINE/ID`, with the canonical names used to pull them. */
 const pulledTable = new Table("pulled-image", recordOf({ id: z.string(), names: arrayOf(z.string()) }));
 
-/** Podman omits the `sha256:` prefix in some responses, but needs it to look up a missing image. */
-const ImageId = z.string().transform((id) => (id.startsWith("sha256:") ? id : `sha256:${id}`));
 const Names = z
   .array(z.string())
   .nullish()
   .transform((names) => names ?? []);
 const InspectedImage = z.object({ Id: ImageId, RepoTags: Names, RepoDigests: Names });
 const ImageList = z.array(z.object({ Id: ImageId, ParentId: ImageId }));
-const ContainerList = z.array(z.object({ ImageID: ImageId }));
 
 /**
  * Tracks the images that weft pulled into Docker or Podman, so that they can be garbage-collected. Images
@@ -82,7 +80,7 @@ export class EngineTaskImages {
   async unused(): Promise<readonly UnusedImage[]> {
     const pulled = pulledTable.list(this.#store, this.#keyOf(""));
     if (pulled.length === 0) return [];
-    const containers = await this.#api.get("/containers/json?all=1", ContainerList);
+    const containers = await listContainers(this.#api, ["ImageID"], { all: true });
     const images = await this.#api.get("/images/json?all=1", ImageList);
     const used = new Set([
       ...containers.map(({ ImageID }) => ImageID),

@@ -4,20 +4,12 @@ import { z } from "zod";
 import { parseAddress } from "../core/index.ts";
 import type { HostPort } from "../network/ports/index.ts";
 import type { EngineApi } from "./engine-api.ts";
-import { OptionalMap } from "./engine-writers.ts";
+import { listContainers, OptionalMap } from "./engine-containers.ts";
 
 /** Short, so that an engine that hangs can't hold up a deploy. */
 const timeoutMs = 5000;
 
 const Networks = z.array(z.object({ Name: z.string(), Driver: z.string(), Labels: OptionalMap }));
-const Port = z.object({
-  IP: z.string().optional(),
-  PublicPort: z.number().optional(),
-  Type: z.enum(["tcp", "udp", "sctp"]),
-});
-const Containers = z.array(
-  z.object({ Names: z.array(z.string()), Labels: OptionalMap, Ports: z.array(Port).nullish() }),
-);
 
 /** A running container and its published ports. */
 export interface Publisher {
@@ -34,11 +26,12 @@ export async function nativeNetworks(api: EngineApi) {
 
 /** Throws ENGINE. */
 export async function enginePublishers(api: EngineApi): Promise<readonly Publisher[]> {
-  const running = (await api.find("/containers/json", Containers, AbortSignal.timeout(timeoutMs))) ?? [];
+  const signal = AbortSignal.timeout(timeoutMs);
+  const running = await listContainers(api, ["Names", "Labels", "Ports"], { signal });
   return running.map(({ Names: [name = ""], Labels: labels, Ports }) => ({
-    name: name.replace(/^\//, ""),
+    name,
     labels,
-    ports: (Ports ?? []).flatMap(({ IP, PublicPort: hostPort, Type: protocol }) =>
+    ports: Ports.flatMap(({ IP, PublicPort: hostPort, Type: protocol }) =>
       hostPort ? { protocol, hostPort, hostAddress: parseAddress(IP || "0.0.0.0") } : [],
     ),
   }));

@@ -1,14 +1,9 @@
 import { z } from "zod";
 import { composeProjectLabel, composeServiceLabel, serviceLabel, taskLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
+import { OptionalMap } from "./engine-containers.ts";
 
-/** The `Config` section of a container or image inspect response. Containers also have `Image`. */
-export const LabeledConfig = z.object({
-  Labels: z.record(z.string(), z.string()).nullish(),
-  Image: z.string().optional(),
-});
-
-const InspectedImage = z.object({ Config: LabeledConfig.nullish() });
+const InspectedImage = z.object({ Config: z.object({ Labels: OptionalMap }).nullish() });
 
 /**
  * Groups of labels that Compose or weft always sets together. An image cannot predict the first label of a
@@ -33,7 +28,7 @@ export async function imageLabelsOf(
   const inspected = await api.find(`/images/${image}/json`, InspectedImage);
   if (inspected === undefined) return Object.keys(labels); // image was force-removed
   const isExplicit = (key: string) =>
-    labels[key] !== undefined && labels[key] !== inspected.Config?.Labels?.[key];
+    labels[key] !== undefined && labels[key] !== inspected.Config?.Labels[key];
   const trusted: readonly string[] = setTogether.filter(([first]) => isExplicit(first)).flat();
   return Object.keys(labels).filter((key) => !isExplicit(key) && !trusted.includes(key));
 }

@@ -3,16 +3,9 @@ import { z } from "zod";
 import type { ContainerSummary, Engine } from "../api/index.ts";
 import { messageOf, runAll, taskLabel } from "../core/index.ts";
 import { EngineApi } from "./engine-api.ts";
+import { listContainers } from "./engine-containers.ts";
 
 const Networks = z.array(z.object({ Name: z.string(), Driver: z.string() }));
-const Containers = z.array(
-  z.object({
-    Id: z.string(),
-    Names: z.array(z.string()),
-    Labels: z.record(z.string(), z.string()).nullish(),
-    NetworkSettings: z.object({ Networks: z.record(z.string(), z.unknown()).nullish() }).nullish(),
-  }),
-);
 
 type EngineAddress = Pick<Engine, "Name" | "Socket">;
 
@@ -24,11 +17,11 @@ async function networkUsers(engine: EngineAddress) {
   if (engine.Name === "podman" && !existsSync(engine.Socket)) return [];
   const api = apiOf(engine);
   const own = (await api.get("/networks", Networks)).filter(({ Driver }) => /^weft(-cni)?$/.test(Driver));
-  return (await api.get("/containers/json?all=1", Containers))
-    .map(({ Id, Names: [name = Id], Labels, NetworkSettings }) => ({
+  return (await listContainers(api, ["Id", "Names", "Labels", "NetworkSettings"], { all: true }))
+    .map(({ Id, Names: [Name = Id], Labels, NetworkSettings }) => ({
       Id,
-      Name: name.replace(/^\//, ""),
-      Labels: Labels ?? {},
+      Name,
+      Labels,
       Networks: own
         .map(({ Name }) => Name)
         .filter((one) => Object.hasOwn(NetworkSettings?.Networks ?? {}, one)),

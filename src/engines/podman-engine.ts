@@ -1,22 +1,15 @@
 import { existsSync } from "node:fs";
-import { z } from "zod";
 import type { Attach } from "../api/index.ts";
 import { configuredIps, isPodmanNetns } from "../containers/index.ts";
 import { findBinary, WeftError } from "../core/index.ts";
 import type { EngineMetadata } from "./attachments.ts";
 import { EngineApi } from "./engine-api.ts";
-import { imageLabelsOf, LabeledConfig } from "./image-labels.ts";
+import { findContainer } from "./engine-containers.ts";
+import { imageLabelsOf } from "./image-labels.ts";
 import { podmanVersion } from "./podman-version.ts";
 
 /** Default socket of a rootful `podman system service` (podman-system-service(1)). */
 export const podmanSocket = "/run/podman/podman.sock";
-
-const Inspected = z.object({
-  Image: z.string().default(""),
-  Config: LabeledConfig,
-  NetworkSettings: z.object({ Networks: z.record(z.string(), z.unknown()).nullish() }).nullish(),
-  HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
-});
 
 /** Returns the installed Podman version. `root` is the host filesystem root. Throws ENGINE. */
 export async function findPodmanVersion(socket: string, root: string): Promise<string> {
@@ -45,16 +38,16 @@ export async function describePodmanContainer(
 ) {
   if (!isPodmanNetns(Netns) || !existsSync(socket)) return undefined;
   const api = new EngineApi(socket, "Podman");
-  const inspected = await api.find(`/containers/${Container}/json`, Inspected);
+  const inspected = await findContainer(api, Container, ["Image", "Config", "HostConfig", "NetworkSettings"]);
   if (inspected === undefined) return undefined;
-  const labels = inspected.Config.Labels ?? {};
-  const dns = inspected.HostConfig.Dns ?? [];
+  const labels = inspected.Config.Labels;
+  const dns = inspected.HostConfig?.Dns ?? [];
   return {
-    ...(inspected.Config.Image !== undefined && { image: inspected.Config.Image }),
+    image: inspected.Config.Image,
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(inspected.NetworkSettings?.Networks ?? {}),
-    configuredHosts: configuredIps(inspected.HostConfig),
+    configuredHosts: configuredIps(inspected.HostConfig ?? {}),
     ...(Dns.length === 0 && dns.length > 0 && { dns }),
   } satisfies EngineMetadata;
 }

@@ -13,7 +13,7 @@ test("lists the mounts of stopped containers too, and takes an engine's error fo
     { Type: "tmpfs", Source: "", Destination: "/tmp", RW: true },
   ];
   const replies = new Map<string, unknown>([
-    ["/containers/json?all=true", [{ Id: "1", Names: ["/db"], State: "exited", Labels: null, Mounts }]],
+    ["/containers/json?all=1", [{ Id: "1", Names: ["/db"], State: "exited", Labels: null, Mounts }]],
     ["/volumes", { Volumes: [{ Name: "0123", Driver: "local", Mountpoint: "/volumes/0123" }] }],
   ]);
   const server = createServer(({ url = "" }, response) =>

@@ -20,7 +20,7 @@ function container(Id: string, ips: Readonly<Record<string, string>>) {
     Id,
     Name: `/${Id}`,
     Labels,
-    Config: { Labels },
+    Config: { Image: "nginx", Tty: false, Labels },
     HostConfig: {},
     NetworkSettings: { SandboxKey: sandboxKey(Id), Networks },
   };

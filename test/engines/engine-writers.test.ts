@@ -10,15 +10,15 @@ import { temporaryDir } from "../core/store/temporary-dir.ts";
 
 test("finds the containers that write to a volume or directory, and what they run", async (t) => {
   const dir = temporaryDir(t);
-  const volume = { Type: "volume", Name: "data", Source: "", RW: true };
+  const volume = { Type: "volume", Name: "data", Source: "", Destination: "/data", RW: true };
   const inspected = (Name: string, Config: object) => ({
     Name,
-    Config: { Image: "postgres:17", Entrypoint: ["init", "-v"], Cmd: ["postgres"], ...Config },
+    Config: { Image: "postgres:17", Entrypoint: ["init", "-v"], Cmd: ["postgres"], Tty: false, ...Config },
   });
   const replies: Readonly<Record<string, unknown>> = {
     "/containers/json": [
       { Id: "docker", Mounts: [volume] },
-      { Id: "podman", Mounts: [{ Type: "bind", Source: dir, RW: true }] },
+      { Id: "podman", Mounts: [{ Type: "bind", Source: dir, Destination: "/data", RW: true }] },
       { Id: "shipped", Mounts: [volume] },
       { Id: "exited", Mounts: [volume] },
       { Id: "reader", Mounts: [{ ...volume, RW: false }] },

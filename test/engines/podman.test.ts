@@ -116,7 +116,7 @@ engineTest("reads a container's labels and DNS servers from the Podman API", asy
   await fixture.createNetwork("app");
   const attach = (Name: string, netns: string, Dns: string[] = []) => {
     engine.containers.set(Name, {
-      Config: { Labels: { tier: "front" } },
+      Config: { Image: "nginx", Tty: false, Labels: { tier: "front" } },
       HostConfig: { Dns: ["192.0.2.9"], ExtraHosts: ["db:192.0.2.5"] },
     });
     return engines.createAttachment(
@@ -153,7 +153,10 @@ engineTest("treats a container's labels as unknown until the Podman API returns 
     );
   const labelsOf = (name: string) => controller.sandbox(name).info().labels?.given;
   assert.deepEqual([labelsOf("netns-1"), typeof labelsOf("cni-2")], [undefined, "object"]);
-  engine.containers.set("netns-1", { Config: { Labels: { tier: "front" } }, HostConfig: {} });
+  engine.containers.set("netns-1", {
+    Config: { Image: "nginx", Tty: false, Labels: { tier: "front" } },
+    HostConfig: {},
+  });
   await engines.refreshLabels();
   assert.equal(labelsOf("netns-1")?.tier, "front");
 });

@@ -2,6 +2,7 @@ import { z } from "zod";
 import { addressPart, isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import type { Controller, Network } from "../../network/cnm/index.ts";
 import type { EngineApi } from "../engine-api.ts";
+import { inspectContainer, listContainers } from "../engine-containers.ts";
 import { type DockerNetworks, EngineNetwork, networkOption } from "./docker-networks.ts";
 
 /** weft's driver name in Docker. */
@@ -184,45 +185,20 @@ async function createGwbridge(api: EngineApi, uplinkMtu = Infinity): Promise<voi
   });
 }
 
-const Containers = z.array(
-  z.object({
-    Id: z.string(),
-    State: z.string(),
-    Labels: z.record(z.string(), z.string()).nullish(),
-    NetworkSettings: z.object({
-      Networks: z.record(z.string(), z.object({ NetworkID: z.string().default("") })).nullish(),
-    }),
-  }),
-);
-/** A container's per-network settings, which weft passes back to Docker unchanged. */
-const EndpointSettings = z.object({
-  NetworkSettings: z.object({
-    Networks: z.record(
-      z.string(),
-      z
-        .object({
-          Aliases: z.unknown(),
-          IPAMConfig: z.unknown(),
-          Links: z.unknown(),
-          DriverOpts: z.unknown(),
-          GwPriority: z.unknown(),
-        })
-        .partial(),
-    ),
-  }),
-});
-
 /** Reconnects stopped containers to a recreated network. They can't start with the old network ID. */
 async function reconnectStopped(api: EngineApi, name: string): Promise<void> {
-  const containers = await api.get("/containers/json?all=1", Containers);
+  const containers = await listContainers(api, ["Id", "State", "Labels", "NetworkSettings"], { all: true });
   const current = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
   for (const { Id, State, Labels, NetworkSettings } of containers) {
-    if (Labels?.["com.docker.swarm.task.id"] !== undefined) continue; // it was on a Swarm network with this name
-    const previous = NetworkSettings.Networks?.[name];
+    if (Labels["com.docker.swarm.task.id"] !== undefined) continue; // it was on a Swarm network with this name
+    const previous = NetworkSettings?.Networks[name];
     if (State === "running" || previous === undefined) continue;
     if (["", current.Id].includes(previous.NetworkID)) continue; // never-started containers refer to the network by name
-    const { Networks } = (await api.get(`/containers/${Id}/json`, EndpointSettings)).NetworkSettings;
+    const inspected = await inspectContainer(api, Id, ["NetworkSettings"]);
+    const { Aliases, IPAMConfig, Links, DriverOpts, GwPriority } =
+      inspected.NetworkSettings?.Networks[name] ?? {};
+    const EndpointConfig = { Aliases, IPAMConfig, Links, DriverOpts, GwPriority };
     await api.post(`/networks/${current.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // stale
-    await api.post(`/networks/${current.Id}/connect`, { Container: Id, EndpointConfig: Networks[name] });
+    await api.post(`/networks/${current.Id}/connect`, { Container: Id, EndpointConfig });
   }
 }

@@ -29,6 +29,9 @@ import {
   EngineTaskImages,
   EngineVolume,
   EngineVolumes,
+  findContainer,
+  inspectContainer,
+  listContainers,
   nameOption,
   publishOption,
 } from "../../engines/index.ts";
@@ -36,7 +39,7 @@ import type { Controller, Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig } from "../model/protocol.ts";
 import { engineAttach, engineExec } from "./engine-exec.ts";
-import { containerConfig, InspectedContainer, logPieces } from "./engine-messages.ts";
+import { containerConfig, logPieces } from "./engine-messages.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
 
 /** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
@@ -45,9 +48,6 @@ const startTimeoutMs = 300_000;
 const unaddedTimeoutMs = 5000;
 
 const Created = z.object({ Id: z.string() });
-const Listed = z.array(
-  z.object({ Id: z.string(), Names: z.array(z.string()), Labels: z.record(z.string(), z.string()) }),
-);
 
 const ImageVolumes = z
   .record(z.string(), z.unknown())
@@ -202,12 +202,9 @@ export class EngineExecutor implements TaskExecutor {
   }
 
   async usersOf(volume: string): Promise<readonly string[]> {
-    const filters = encodeURIComponent(JSON.stringify({ volume: [volume] }));
-    const listed = await this.#requireApi().get(
-      `/containers/json?all=1&filters=${filters}`,
-      z.array(Listed.element.pick({ Names: true })),
-    );
-    return listed.flatMap(({ Names }) => Names[0]?.replace(/^\//, "") ?? []);
+    const filters = { volume: [volume] };
+    const listed = await listContainers(this.#requireApi(), ["Id", "Names"], { all: true, filters });
+    return listed.map(({ Id, Names }) => Names[0] ?? Id);
   }
 
   async prepareVolume(volume: VolumeCreate): Promise<void> {
@@ -229,7 +226,7 @@ export class EngineExecutor implements TaskExecutor {
     const [listed] = await this.#listByLabel(`${taskLabel}=${task}`);
     if (api === undefined || listed === undefined) return undefined;
     const path = `/containers/${listed.Id}`;
-    const { State, Config, Image } = await api.get(`${path}/json`, InspectedContainer);
+    const { State, Config, Image } = await inspectContainer(api, listed.Id, ["State", "Config", "Image"]);
     return {
       pid: State.Running ? State.Pid : undefined,
       isInEngine: true,
@@ -241,8 +238,7 @@ export class EngineExecutor implements TaskExecutor {
           .object({ StatusCode: z.number() })
           .parse(JSON.parse(await api.post(`${path}/wait`, undefined, signal))).StatusCode;
       },
-      wasOomKilled: async () =>
-        (await api.find(`${path}/json`, InspectedContainer))?.State.OOMKilled === true,
+      wasOomKilled: async () => (await findContainer(api, listed.Id, ["State"]))?.State.OOMKilled === true,
       exec(Args, signal, onOutput, onStart) {
         const start = (marker: string) =>
           engineExec(api, listed.Id, ExecCreate.parse({ Args, Env: [marker], OpenStdin: false }), undefined);
@@ -271,14 +267,16 @@ export class EngineExecutor implements TaskExecutor {
    * Lists task containers by label. The container name must also end with the task ID, because an image
    * created from a task with `docker commit` passes the label on to unrelated containers.
    */
-  async #listByLabel(label: string): Promise<z.infer<typeof Listed>> {
-    if (this.#api === undefined && this.#hasBackends())
+  async #listByLabel(label: string) {
+    const api = this.#api;
+    if (api === undefined && this.#hasBackends())
       throw new WeftError(
         "ENGINE",
         `tasks are running in Podman, but its socket ${this.#engines.podmanSocket} is missing. Run systemctl enable --now podman.socket`,
       );
-    const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
-    const listed = (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
+    if (api === undefined) return [];
+    const filters = { label: [label] };
+    const listed = await listContainers(api, ["Id", "Names", "Labels"], { all: true, filters });
     return listed.filter(({ Names, Labels: { [taskLabel]: task = "" } }) =>
       Names.some((name) => isId(task) && name.endsWith(`.${shortId(task)}`)),
     );

@@ -1,7 +1,6 @@
 // Container requests and responses in the Docker Engine API (docs.docker.com/reference/api/engine), which
 // Podman also implements.
 
-import { z } from "zod";
 import type { LogPiece, Mount, TaskContainer } from "../../api/index.ts";
 import { engineImageName, shippedIdOf } from "../../containers/images/index.ts";
 import { supportedLimits } from "../../containers/runtime/index.ts";
@@ -132,21 +131,6 @@ function logConfigOf({ Driver = "json-file", Options, MaxSize, MaxFile }: TaskCo
     Config: { ...Options, "max-size": size?.toString(), "max-file": files?.toString() },
   };
 }
-
-/** The fields that weft uses from the GET /containers/ID/json response. */
-export const InspectedContainer = z.object({
-  Id: z.string(),
-  Image: z.string(),
-  State: z.object({
-    Running: z.boolean(),
-    Pid: z.number(),
-    Status: z.string(),
-    ExitCode: z.number(),
-    OOMKilled: z.boolean(),
-  }),
-  Config: z.object({ Tty: z.boolean() }),
-});
-export type InspectedContainer = z.infer<typeof InspectedContainer>;
 
 /** Size of a multiplexed frame header: the stream number, three zero bytes, and a 4-byte length. */
 const headerBytes = 8;

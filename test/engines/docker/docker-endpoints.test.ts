@@ -163,7 +163,7 @@ dockerTest("a Join interrupted by a restart tells the user to retry", async (_do
 /** Returns Docker's inspect response for a container on `app`. */
 const inspected = (name: string) => ({
   Name: `/${name}`,
-  Config: { Labels: { tier: "front", [containerLabel]: "forged" } },
+  Config: { Image: "nginx", Tty: false, Labels: { tier: "front", [containerLabel]: "forged" } },
   NetworkSettings: {
     SandboxKey: sandboxKey("a1"),
     Networks: { app: { Aliases: ["www", "no name"], DNSNames: [name, "myhost"] }, own: { Aliases: null } },

@@ -22,8 +22,16 @@ const listed = [{ Id: "c1", Names: [`/web.1.${shortId(task.id)}`], Labels: { [ta
 const inspected = (State: object) => ({
   Id: "c1",
   Image: "i1",
-  Config: { Tty: true },
-  State: { Running: true, Pid: 4_194_304, Status: "running", ExitCode: 0, OOMKilled: false, ...State },
+  Config: { Image: "box", Tty: true },
+  State: {
+    Running: true,
+    Pid: 4_194_304,
+    Status: "running",
+    ExitCode: 0,
+    OOMKilled: false,
+    FinishedAt: "0001-01-01T00:00:00Z",
+    ...State,
+  },
 });
 
 /**

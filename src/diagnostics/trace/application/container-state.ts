@@ -5,7 +5,7 @@ import { z } from "zod";
 import { type HostOperations, type LogPiece, logLinesOf } from "../../../api/index.ts";
 import { type ContainerRegistry, isEngineOwned } from "../../../containers/index.ts";
 import { composeServiceLabel } from "../../../core/index.ts";
-import type { EngineApi } from "../../../engines/index.ts";
+import { type EngineApi, findContainer, listContainers } from "../../../engines/index.ts";
 import { logPieces, type OutputLine, wholeLines } from "../../../services/index.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import type { ContainerState } from "../protocol/application-rpcs.ts";
@@ -73,44 +73,27 @@ async function readLines(pieces: AsyncIterable<LogPiece>): Promise<readonly Outp
   return Array.fromAsync(wholeLines(pieces));
 }
 
-const Listed = z.array(
-  z.object({
-    Id: z.string(),
-    Names: z.array(z.string()),
-    State: z.string(),
-    Labels: z.record(z.string(), z.string()).nullish(),
-  }),
-);
-const Inspected = z.object({
-  Name: z.string(),
-  State: z.object({
-    Status: z.enum(["created", "running", "paused", "restarting", "exited"]).catch("exited"),
-    ExitCode: z.int(),
-    OOMKilled: z.boolean(),
-    FinishedAt: z.string(),
-    Health: z
-      .object({ Status: z.string(), Log: z.array(z.object({ Output: z.string() })).nullish() })
-      .nullish(),
-  }),
-  Config: z.object({ Tty: z.boolean() }),
-  HostConfig: z.object({ Runtime: z.string().optional() }).optional(),
-});
+/** The statuses that a trace reports. The engines have others for a container that has stopped. */
+const EngineStatus = z.enum(["created", "running", "paused", "restarting", "exited"]).catch("exited");
 
 async function engineState({ clock }: Deps, api: EngineApi, name: string): Promise<RuntimeState | undefined> {
   const signal = AbortSignal.timeout(timeoutMs);
-  const matches = ((await api.find("/containers/json?all=1", Listed, signal)) ?? []).filter(
-    ({ Names, Labels }) => Names.includes(`/${name}`) || Labels?.[composeServiceLabel] === name,
+  const all = await listContainers(api, ["Id", "Names", "State", "Labels"], { all: true, signal });
+  const matches = all.filter(
+    ({ Names, Labels }) => Names.includes(name) || Labels[composeServiceLabel] === name,
   );
   const listed = matches.find(({ State }) => State === "running") ?? matches[0];
-  const inspected = listed && (await api.find(`/containers/${listed.Id}/json`, Inspected, signal));
+  const inspected =
+    listed && (await findContainer(api, listed.Id, ["Name", "State", "Config", "HostConfig"], signal));
   if (listed === undefined || inspected === undefined) return undefined;
-  const { Status, ExitCode, OOMKilled, FinishedAt, Health } = inspected.State;
+  const { ExitCode, OOMKilled, FinishedAt, Health } = inspected.State;
+  const Status = EngineStatus.parse(inspected.State.Status);
   const logs = `/containers/${listed.Id}/logs?stdout=1&stderr=1&timestamps=1&tail=${logTail}`;
   const chunks = await api.open(logs, signal).catch(() => undefined); // some log drivers can't be read
   const lines = chunks ? await readLines(logPieces(chunks, inspected.Config.Tty)) : [];
   const sinceMs = Math.max(0, clock.now() - Date.parse(FinishedAt));
   return {
-    container: inspected.Name.replace(/^\//, ""),
+    container: inspected.Name,
     engine: api.name === "Docker" ? "docker" : "podman",
     isolatedBy: isolationOf(inspected.HostConfig?.Runtime),
     status: Status,
@@ -118,7 +101,7 @@ async function engineState({ clock }: Deps, api: EngineApi, name: string): Promi
       Status === "exited" || Status === "restarting"
         ? { code: ExitCode, sinceMs, isOomKilled: OOMKilled }
         : undefined,
-    health: healthOf(Health?.Status, Health?.Log?.at(-1)?.Output),
+    health: healthOf(Health?.Status, Health?.Log.at(-1)?.Output),
     ...excerptOf(lines, clock.now()),
   };
 }
