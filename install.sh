@@ -666,6 +666,7 @@ stage_client() {
   mkdir "$work/root"
   (cd "$work/root" && quietly unpack) || fail "Cannot unpack ${package##*/}. Nothing was changed"
   rm -rf "$staged/node_modules"
+  : > "$staged/client-only" # read by src/core/client-only.ts
   mkdir "$staged/packages"
   mv "$sums" "$work"/*.tar.gz "$staged/packages"
   if [ "$(uname -s)" = Linux ] && "$staged/node/bin/node" --version > /dev/null 2>&1; then

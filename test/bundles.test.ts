@@ -28,8 +28,7 @@ test("only the UI bundle contains the network map code", () => {
     files.filter((file) => loadedBy(file).includes("digraph weft")),
     ["ui.js"],
   );
-  // The client may look a native module up, but must not load it.
-  assert.doesNotMatch(loadedBy("ui.js"), /(?<!resolve\()"(koffi|lmdb)"|dagre|preact/);
+  assert.doesNotMatch(loadedBy("ui.js"), /"(koffi|lmdb)"|dagre|preact/);
 });
 
 test("keeps the daemon's source small, because it stays in memory", () => {

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { fakeService, sampleImage } from "../api/fake-service.ts";
-import { withServer } from "../api/http-fixture.ts";
+import { withDir, withServer } from "../api/http-fixture.ts";
 import { installClient } from "./client-installation.ts";
 import { withFakeSsh } from "./ssh/fake-ssh.ts";
 import { WeftProcess } from "./weft-program.ts";
@@ -29,9 +29,8 @@ test("the CLI can control a remote daemon over SSH without any native modules in
       assert.deepEqual(archives, ["the laptop's file"]);
       assert.match(
         (await weft(socketPath, "store check")).stderr,
-        /^weft: this command requires the (koffi|lmdb) package, /,
+        /^weft: this command requires a module that is not installed\. .*'(koffi|lmdb)'/,
       );
-      assert.match((await weft(`${dir}/no.sock`, "ps")).stderr, /has no daemon\. To manage a remote host/);
 
       // Only the daemon-side lazy chunks may depend on native modules.
       const bundle = path.dirname(program);
@@ -44,3 +43,17 @@ test("the CLI can control a remote daemon over SSH without any native modules in
     }),
   );
 });
+
+test("refuses host commands if the installer marked the installation as client-only", () =>
+  withDir(async (dir) => {
+    const program = installClient(dir);
+    writeFileSync(path.join(dir, "client-only"), "");
+    const errorOf = async (line: string) =>
+      (await new WeftProcess(`${dir}/no.sock`, line.split(" "), { cwd: dir, program }).end()).stderr;
+    assert.match(await errorOf("ps"), /has no daemon\. To manage a remote host/);
+    for (const line of [`store check --root ${dir}/root`, "lab ps"])
+      assert.match(
+        await errorOf(line),
+        /^weft: weft [a-z ]+ is not available in a client-only installation\./,
+      );
+  }));

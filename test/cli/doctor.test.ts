@@ -49,5 +49,5 @@ test("doctor reports missing native modules as a problem", (t) => {
   const dir = scratchDir(t);
   const { status, findings, reasons } = doctor(dir, [], installClient(dir));
   assert.deepEqual([status, reasons], [1, ["unchecked/failed", "daemon/not-running"]]);
-  assert.match(findings[0]?.Found ?? "", /requires the (koffi|lmdb) package/);
+  assert.match(findings[0]?.Found ?? "", /requires a module that is not installed/);
 });

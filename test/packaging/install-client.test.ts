@@ -36,7 +36,10 @@ test("install.sh --client installs the CLI with the native Node, and keeps both 
   const output = await onLaptop(`CPU=aarch64 run --from 2.0.0; weft 'a b'; cd "$HOME/.local/lib/weft"
     ls . packages`);
   assert.match(output, /^Installed the weft 2\.0\.0 CLI as .*\nexit 0\n2\.0\.0 on arm64 Node: a b\n/m);
-  assert.match(output, /^\.:\ndist\nnode\npackages\n\npackages:\nSHA256SUMS\n\S+amd64\S+\n\S+arm64\S+\n$/m);
+  assert.match(
+    output,
+    /^\.:\nclient-only\ndist\nnode\npackages\n\npackages:\nSHA256SUMS\n\S+amd64\S+\n\S+arm64\S+\n$/m,
+  );
 });
 
 test("install.sh --client on macOS uses shasum and the user's Node", async () => {

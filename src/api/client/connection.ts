@@ -1,5 +1,4 @@
 import http from "node:http";
-import { createRequire } from "node:module";
 import net from "node:net";
 import type { Duplex } from "node:stream";
 import { setTimeout as delay } from "node:timers/promises";
@@ -9,6 +8,7 @@ import {
   hasSystemdUnit,
   howToGetAccess,
   howToStart,
+  isClientOnly,
   isWeftError,
   messageOf,
   remoteHostAdvice,
@@ -161,16 +161,6 @@ function missingDaemonAdvice(socket: string): string {
   if (isClientOnly() && !hasSystemdUnit(socket))
     return `This installation has no daemon. ${remoteHostAdvice}`;
   return `If it is not running, ${howToStart(socket)}`;
-}
-
-/** Whether the daemon's native modules are missing, as they are after `install.sh --client`. */
-function isClientOnly(): boolean {
-  try {
-    createRequire(import.meta.url).resolve("koffi");
-    return false;
-  } catch {
-    return true; // MODULE_NOT_FOUND
-  }
 }
 
 /** Builds a `createConnection` callback that honors `signal`, which Node ignores until connected. */

@@ -6,8 +6,8 @@ import { compact, defaultLabDir } from "../../core/index.ts";
 import { localHost } from "../contexts/selected-daemon.ts";
 import { requireRoot } from "../foreground/attach.ts";
 import type { CliContext } from "../framework/context.ts";
-import { requireLinux } from "../framework/local-only.ts";
-import { addFieldOptions, count, splitAtEquals } from "../framework/weft-command.ts";
+import { requireHost } from "../framework/local-only.ts";
+import { addFieldOptions, commandPath, count, splitAtEquals } from "../framework/weft-command.ts";
 import type { Lab, LabNode, LabNodeState } from "../lab/index.ts";
 import { UsageError } from "../messages/failures.ts";
 import { processOptions } from "../options/container-options.ts";
@@ -25,7 +25,7 @@ import { addUiOptions, showUi, type UiOptions } from "./ui.ts";
 /** `weft lab` simulates a cluster on this machine, with each node's daemon in its own container. */
 export function labCommand(command: Command, context: CliContext): void {
   command.addHelpText("after", examples).hook("preAction", () => {
-    requireLinux(command);
+    requireHost(commandPath(command));
     context.daemon.host = localHost; // the lab is always local, regardless of context
   });
   const add = (name: string, description: string) => command.command(name).description(description);

@@ -10,6 +10,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { CliContext, CliEnvironment } from "../framework/context.ts";
+import { requireHost } from "../framework/local-only.ts";
 import { ExitError } from "../messages/failures.ts";
 import { followProcess } from "./follow-process.ts";
 import { detachSequence } from "./input-forwarder.ts";
@@ -129,6 +130,7 @@ async function localConnector(
   containerConsole: ContainerConsole,
   start: boolean,
 ): Promise<(size: TerminalSize) => AttachedProcess> {
+  requireHost("attaching to a local container");
   // Loaded lazily, because it pulls in a native library that other commands don't need.
   const { ContainerStreams, resizeTerminal } = await import("../../containers/runtime/container-streams.ts");
   const { Id, Tty, Socket, Control } = containerConsole;

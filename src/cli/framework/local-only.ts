@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { remoteHostAdvice } from "../../core/index.ts";
+import { isClientOnly, remoteHostAdvice } from "../../core/index.ts";
 import { defaultContext } from "../contexts/context-file.ts";
 import { ExitError } from "../messages/failures.ts";
 import { sshLine } from "../ssh/ssh-address.ts";
@@ -13,7 +13,7 @@ import { commandPath } from "./weft-command.ts";
 export function markLocalOnly(command: Command, { daemon }: CliContext): Command {
   return command.hook("preAction", (_command, action) => {
     const { address, contextName } = daemon;
-    if (typeof address === "string") return requireLinux(action);
+    if (typeof address === "string") return requireHost(commandPath(action));
     const sudo = address.usesSudo ? ["sudo"] : [];
     const line = sshLine(address, [...sudo, "weft", ...programOf(action).args]);
     const here =
@@ -27,10 +27,14 @@ export function markLocalOnly(command: Command, { daemon }: CliContext): Command
   });
 }
 
-/** Throws ExitError on non-Linux systems, where weft is client-only. */
-export function requireLinux(command: Command): void {
-  if (process.platform !== "linux")
-    throw new ExitError(1, `${commandPath(command)} requires Linux. ${remoteHostAdvice}`);
+/** Throws ExitError if weft is only a client here. `what` names the command or action in the message. */
+export function requireHost(what: string): void {
+  if (process.platform !== "linux") throw new ExitError(1, `${what} requires Linux. ${remoteHostAdvice}`);
+  if (isClientOnly())
+    throw new ExitError(
+      1,
+      `${what} is not available in a client-only installation. Run it on a host where weft was installed without --client`,
+    );
 }
 
 function programOf(command: Command): Command {

@@ -1,5 +1,5 @@
 import os from "node:os";
-import { isWeftError, messageOf } from "../../core/index.ts";
+import { isWeftError, messageOf, systemCodeOf } from "../../core/index.ts";
 
 /** Invalid command-line usage; nothing was changed. Exits with code 2, or 125 for `run` and `exec`. */
 export class UsageError extends Error {
@@ -23,9 +23,10 @@ export function errorLine(error: unknown): string {
     .trim()
     .replace(/\s*\n\s*/g, "; ");
   if (isWeftError(error) || error instanceof UsageError || error instanceof ExitError) return line;
-  const native = /^Cannot find .*\b(koffi|lmdb)\b/i.exec(line)?.[1]?.toLowerCase();
-  if (native !== undefined)
-    return `this command requires the ${native} package, which is missing from this client-only installation. Run it on a Linux host that has the full installation`;
+  // Everything but the native modules is bundled. npm omits those with --omit=optional.
+  const code = systemCodeOf(error);
+  if (code === "MODULE_NOT_FOUND" || code === "ERR_MODULE_NOT_FOUND")
+    return `this command requires a module that is not installed. Run it on a Linux host that has the full installation, including npm's optional dependencies: ${line}`;
   // Other errors are unexpected, so include the class name for bug reports.
   return error instanceof Error && error.name !== "Error" ? `${error.name}: ${line}` : line;
 }
