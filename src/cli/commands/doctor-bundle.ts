@@ -1,6 +1,6 @@
 // Load this file with `import()`, because it pulls in zod and tar.
 
-import { appendFile, mkdir, mkdtemp, open, rm, writeFile } from "node:fs/promises";
+import { appendFile, mkdir, mkdtempDisposable, open, rm, writeFile } from "node:fs/promises";
 import os from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { buffer } from "node:stream/consumers";
@@ -63,24 +63,20 @@ function missingFrom({ path, parts, failure }: Directory, reason = "the query fa
 }
 
 async function archiveOf(directories: readonly Directory[]): Promise<Buffer> {
-  const staging = await mkdtemp(join(os.tmpdir(), "weft-bundle-"));
+  await using staging = await mkdtempDisposable(join(os.tmpdir(), "weft-bundle-"));
   const append = async (name: string, lines: readonly string[]) => {
-    const path = join(staging, "weft-bundle", name);
+    const path = join(staging.path, "weft-bundle", name);
     await mkdir(dirname(path), { recursive: true });
     await appendFile(path, lines.map((line) => `${line}\n`).join(""));
   };
-  try {
-    for (const directory of directories) {
-      await append("missing.txt", missingFrom(directory));
-      for (const { Section, Records } of directory.parts.filter((part) => part.Error === undefined)) {
-        const lines = Records.map((record) => JSON.stringify(record));
-        await append(`${directory.path}/${Section}.jsonl`, lines);
-      }
+  for (const directory of directories) {
+    await append("missing.txt", missingFrom(directory));
+    for (const { Section, Records } of directory.parts.filter((part) => part.Error === undefined)) {
+      const lines = Records.map((record) => JSON.stringify(record));
+      await append(`${directory.path}/${Section}.jsonl`, lines);
     }
-    return await buffer(tarArchive(staging, ["weft-bundle"]));
-  } finally {
-    await rm(staging, { recursive: true, force: true });
   }
+  return await buffer(tarArchive(staging.path, ["weft-bundle"]));
 }
 
 async function writeNewFile(path: string, content: Buffer): Promise<void> {

@@ -1,10 +1,10 @@
-import { closeSync, openSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
 import {
   type Dirs,
   defaultDirs,
   isWeftError,
+  openDescriptor,
   readOrEmpty,
   socketPath,
   systemClock,
@@ -96,20 +96,16 @@ async function purge(
   if (options.force) args.push("--force");
   if (daemon !== undefined) args.push("--warned");
   // Open the daemon's network namespace now, because /proc/PID disappears when the daemon exits.
-  const netns = daemon === undefined ? undefined : openSync(`/proc/${daemon.pid}/ns/net`, "r");
-  try {
-    if (daemon !== undefined) await stopDaemon(daemon.pid);
-    const path = netns === undefined ? options.netns : `/proc/self/fd/${netns}`;
-    const child = await spawnWeft(
-      args,
-      path === undefined ? undefined : resolve(context.environment.cwd(), path),
-      { stdio: "inherit" },
-    );
-    const status = await waitForExit(child);
-    if (status !== 0) throw new ExitError(status);
-  } finally {
-    if (netns !== undefined) closeSync(netns);
-  }
+  using netns = daemon === undefined ? undefined : openDescriptor(`/proc/${daemon.pid}/ns/net`, "r");
+  if (daemon !== undefined) await stopDaemon(daemon.pid);
+  const path = netns === undefined ? options.netns : `/proc/self/fd/${netns.fd}`;
+  const child = await spawnWeft(
+    args,
+    path === undefined ? undefined : resolve(context.environment.cwd(), path),
+    { stdio: "inherit" },
+  );
+  const status = await waitForExit(child);
+  if (status !== 0) throw new ExitError(status);
 }
 
 async function confirm(warning: string, context: CliContext): Promise<void> {

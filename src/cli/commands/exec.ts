@@ -67,22 +67,18 @@ export async function execInForeground(
   { OpenStdin: input, Tty }: Pick<ExecSpec, "OpenStdin" | "Tty">,
   exec: (size: TerminalSize) => AttachedProcess,
 ): Promise<void> {
-  const signals = new SignalForwarder();
+  using signals = new SignalForwarder();
   const start = (size: TerminalSize) => {
     const process = exec(size);
     if (!input) process.input.on("error", () => {}).end(); // it may have exited already
     return process;
   };
-  try {
-    await followProcess(context, start, signals, {
-      input,
-      hasTerminal: Tty === true,
-      ownsProcess: true,
-      exitsOnDetach: true,
-    });
-  } finally {
-    signals.close();
-  }
+  await followProcess(context, start, signals, {
+    input,
+    hasTerminal: Tty === true,
+    ownsProcess: true,
+    exitsOnDetach: true,
+  });
 }
 
 const exitCodeHelp = `Exits with the command's exit code, or 125 if weft fails, 126 if the command cannot be executed,

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { parseDuration, systemClock, systemRandom } from "../../core/index.ts";
+import { abortOnDispose, parseDuration, systemClock, systemRandom } from "../../core/index.ts";
 import type { CliContext } from "../framework/context.ts";
 import { ExitError } from "../messages/failures.ts";
 
@@ -32,21 +32,17 @@ export function graphCommand(command: Command, context: CliContext): void {
     .action(async ({ format, by, for: ms = 3000 }: GraphOptions) => {
       await context.client.ping();
       const { SnapshotWatch, graphText } = await import("../ui/index.ts"); // lazy, to keep CLI startup fast
-      const done = new AbortController();
+      using done = abortOnDispose();
       const watch = new SnapshotWatch(
         { daemon: () => context.clientOptions, clock: systemClock, random: systemRandom },
         done.signal,
       );
-      try {
-        await systemClock.sleep(ms);
-        await watch.untilComplete();
-        const snapshot = watch.snapshot();
-        if (snapshot.outage !== "") throw new ExitError(1, snapshot.outage);
-        await context.print(graphText(snapshot, format, by));
-        await context.printWarnings(snapshot.gaps);
-      } finally {
-        done.abort();
-      }
+      await systemClock.sleep(ms);
+      await watch.untilComplete();
+      const snapshot = watch.snapshot();
+      if (snapshot.outage !== "") throw new ExitError(1, snapshot.outage);
+      await context.print(graphText(snapshot, format, by));
+      await context.printWarnings(snapshot.gaps);
     });
 }
 

@@ -76,7 +76,6 @@ function parseForward(text: string): Forward {
 async function forwardPorts(context: CliContext, forwards: readonly Forward[]): Promise<void> {
   const targets = new Map<string, ForwardTarget>();
   const servers: Server[] = [];
-  let signals: SignalForwarder | undefined;
   try {
     const lines: string[] = [];
     for (const forward of forwards) {
@@ -94,12 +93,11 @@ async function forwardPorts(context: CliContext, forwards: readonly Forward[]): 
         `Forwarding ${listeners.map(hostPortOf).join(" and ")} to port ${forward.port} of ${peer}\n`,
       );
     }
-    signals = new SignalForwarder();
-    const signaled = new Promise((resolve) => signals?.forwardTo(resolve));
+    using signals = new SignalForwarder();
+    const signaled = new Promise((resolve) => signals.forwardTo(resolve));
     await context.print(lines.join(""));
     await Promise.race([signaled, context.daemon.untilDisconnected()]);
   } finally {
-    signals?.close();
     for (const server of servers) server.close();
     for (const target of targets.values()) target.close();
   }

@@ -51,14 +51,13 @@ export async function showUi(
   const server = process.getBuiltinModule("node:http").createServer(listener);
   const origin = `http://${hostPortOf(await listenOn(server, listen?.host ?? "127.0.0.1", listen?.port ?? 0))}`;
   server.on("error", (error) => context.printError(error));
-  const signals = new SignalForwarder();
   try {
+    using signals = new SignalForwarder();
     const signaled = new Promise((resolve) => signals.forwardTo(resolve));
     await context.print(`${origin}${path}\n`);
     if (open) openBrowser(context, `${origin}${ticketPath}`);
     await Promise.race([signaled, context.daemon.untilDisconnected()]);
   } finally {
-    signals.close();
     server.close();
     server.closeAllConnections();
   }

@@ -34,17 +34,13 @@ export async function attach(context: CliContext, name: string, options: AttachO
   const { client } = context;
   const { Id, State } = await client.container(name);
   if (!State.Running) throw new ExitError(1, `cannot attach to a stopped container. Start ${name} first`);
-  const signals = new SignalForwarder();
-  try {
-    const containerConsole = await client.attachContainer(Id);
-    await followContainer(context, containerConsole, signals, {
-      input: options.input,
-      detachKeys,
-      start: false,
-    });
-  } finally {
-    signals.close();
-  }
+  using signals = new SignalForwarder();
+  const containerConsole = await client.attachContainer(Id);
+  await followContainer(context, containerConsole, signals, {
+    input: options.input,
+    detachKeys,
+    start: false,
+  });
 }
 
 /**
@@ -65,23 +61,19 @@ export async function runInForeground(
   requireTerminal(context.environment, input && request.Command?.Tty === true);
   const detachKeys = detachSequence(keys);
   const { client } = context;
-  const signals = new SignalForwarder();
+  using signals = new SignalForwarder();
+  const { Id, Warnings } = await client.createContainer(request);
+  await context.printWarnings(Warnings);
   try {
-    const { Id, Warnings } = await client.createContainer(request);
-    await context.printWarnings(Warnings);
-    try {
-      const containerConsole = await client.attachContainer(Id);
-      await followContainer(context, containerConsole, signals, { input, detachKeys, start: true });
-    } catch (error) {
-      if (error instanceof ExitError && !signals.isCanceled) throw error;
-      // The container failed to start. Remove it, as --detach would.
-      await client.removeContainer(Id, { force: true }).catch(async (removal: unknown) => {
-        if (!isWeftError(removal, "CONTAINER_NOT_FOUND")) await context.printError(removal);
-      });
-      throw error;
-    }
-  } finally {
-    signals.close();
+    const containerConsole = await client.attachContainer(Id);
+    await followContainer(context, containerConsole, signals, { input, detachKeys, start: true });
+  } catch (error) {
+    if (error instanceof ExitError && !signals.isCanceled) throw error;
+    // The container failed to start. Remove it, as --detach would.
+    await client.removeContainer(Id, { force: true }).catch(async (removal: unknown) => {
+      if (!isWeftError(removal, "CONTAINER_NOT_FOUND")) await context.printError(removal);
+    });
+    throw error;
   }
 }
 

@@ -30,7 +30,7 @@ export class SignalForwarder {
   }
 
   /** Restores default signal handling. */
-  close(): void {
+  [Symbol.dispose](): void {
     for (const signal of forwardedSignals) process.off(signal, this.#onSignal);
   }
 }

@@ -165,13 +165,9 @@ export class CliContext {
   /** Reads and trims one line from stdin. Returns an empty string at EOF. */
   async readLine(): Promise<string> {
     const { createInterface } = await import("node:readline"); // few commands need it
-    const lines = createInterface({ input: this.environment.stdin });
-    try {
-      for await (const line of lines) return line.trim();
-      return "";
-    } finally {
-      lines.close();
-    }
+    using lines = createInterface({ input: this.environment.stdin });
+    for await (const line of lines) return line.trim();
+    return "";
   }
 
   /** Calls `work` for each target, printing errors and continuing. Throws ExitError(1) if any failed. */

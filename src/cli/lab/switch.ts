@@ -1,4 +1,4 @@
-import { closeSync, mkdirSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import {
   type IpAddress,
@@ -8,6 +8,7 @@ import {
   parseIpv4,
   parsePrefix,
 } from "../../core/index.ts";
+import { sys } from "../../linux/kernel/index.ts";
 import {
   createNetns,
   NETLINK_NETFILTER,
@@ -105,24 +106,20 @@ export function createSwitch(run: string): void {
 export function connectNode(run: string, { name, ...own }: { readonly name: string } & LabAddresses): void {
   createNetns(netnsOf(run, name));
   const { addRoute, changeLink, createLink } = rtnetlink;
-  const switchFd = openNetns(netnsOf(run, switchName));
-  try {
-    request(run, name, [
-      changeLink("lo", { up: true }),
-      createLink({
-        name: "eth0",
-        index: linkIndex,
-        mac: macFromIpv4(parseIpv4(own.ipv4)), // stable across reboots, like a real host
-        up: true,
-        kind: { kind: "veth", peer: { name, netnsFd: switchFd } },
-      }),
-      ...addressesOn(linkIndex, own),
-      addRoute({ destination: parsePrefix("0.0.0.0/0"), gateway: gateway.ipv4 }),
-      addRoute({ destination: parsePrefix("::/0"), gateway: gateway.ipv6 }),
-    ]);
-  } finally {
-    closeSync(switchFd);
-  }
+  using switchNetns = sys.own(openNetns(netnsOf(run, switchName)));
+  request(run, name, [
+    changeLink("lo", { up: true }),
+    createLink({
+      name: "eth0",
+      index: linkIndex,
+      mac: macFromIpv4(parseIpv4(own.ipv4)), // stable across reboots, like a real host
+      up: true,
+      kind: { kind: "veth", peer: { name, netnsFd: switchNetns.fd } },
+    }),
+    ...addressesOn(linkIndex, own),
+    addRoute({ destination: parsePrefix("0.0.0.0/0"), gateway: gateway.ipv4 }),
+    addRoute({ destination: parsePrefix("::/0"), gateway: gateway.ipv6 }),
+  ]);
   request(run, switchName, [changeLink(name, { master: linkIndex, up: true })]);
 }
 
@@ -169,12 +166,12 @@ function addressesOn(link: number, { ipv4, ipv6 }: LabAddresses): readonly Netli
 
 /** Sends rtnetlink requests in the namespace of a node or the switch. Throws on the first error. */
 function request(run: string, name: string, requests: readonly NetlinkRequest[]): void {
-  NetlinkSocket.openAt(netnsOf(run, name), NETLINK_ROUTE).use((socket) => {
-    for (const one of requests) socket.execute(one);
-  });
+  using socket = NetlinkSocket.openAt(netnsOf(run, name), NETLINK_ROUTE);
+  for (const one of requests) socket.execute(one);
 }
 
 /** Calls `work` with an nftables socket in the switch's namespace. */
 function withNftables<T>(run: string, work: (socket: NetlinkSocket) => T): T {
-  return NetlinkSocket.openAt(netnsOf(run, switchName), NETLINK_NETFILTER).use(work);
+  using socket = NetlinkSocket.openAt(netnsOf(run, switchName), NETLINK_NETFILTER);
+  return work(socket);
 }

@@ -1,7 +1,8 @@
 import type { HostNetworks } from "../../containers/networking/index.ts";
-import type { DaemonLog } from "../../core/index.ts";
 import {
+  abortOnDispose,
   type Clock,
+  type DaemonLog,
   deepEqual,
   type Id,
   type Job,
@@ -152,28 +153,20 @@ export class DockerEngine {
 
   /** Watches Docker events, catching up on missed changes after each reconnect or failed event. */
   async #watchEvents(job: Job, catchUp: Job): Promise<void> {
-    const { signal } = this.#stop;
-    const attempt = new AbortController();
-    const cancel = () => attempt.abort();
-    signal.addEventListener("abort", cancel);
-    try {
-      // Subscribe before listing, so that no event is missed.
-      const events = await this.api.events(
-        ["start", "die", "rename", "connect", "disconnect", "create", "destroy", "remove"],
-        attempt.signal,
-      );
-      job.succeed();
-      this.#isBehind = true;
-      catchUp.wake();
-      for await (const event of events)
-        this.#handle(event).catch((error: unknown) => {
-          this.#isBehind = true;
-          this.#report(error);
-        });
-    } finally {
-      signal.removeEventListener("abort", cancel);
-      cancel(); // otherwise each failure would leak a stream
-    }
+    using attempt = abortOnDispose(this.#stop.signal); // otherwise each failure would leak a stream
+    // Subscribe before listing, so that no event is missed.
+    const events = await this.api.events(
+      ["start", "die", "rename", "connect", "disconnect", "create", "destroy", "remove"],
+      attempt.signal,
+    );
+    job.succeed();
+    this.#isBehind = true;
+    catchUp.wake();
+    for await (const event of events)
+      this.#handle(event).catch((error: unknown) => {
+        this.#isBehind = true;
+        this.#report(error);
+      });
   }
 
   /** Reconciles all networks and containers with Docker. One failed inspect doesn't block the rest. Throws ENGINE. */

@@ -65,10 +65,8 @@ export class DockerNetworks {
     const request = requestOf(message);
     // Only a manager can validate an overlay network.
     if (request.Driver !== "overlay") {
-      const dryRun = await this.#init.controller.dryRun();
-      await dryRun.controller
-        .createNetwork(request.Driver, request.Name, networkOptions(request))
-        .finally(() => dryRun.close());
+      await using dryRun = await this.#init.controller.dryRun();
+      await dryRun.controller.createNetwork(request.Driver, request.Name, networkOptions(request));
     }
     for (const { Subnet } of request.IPAM?.Config ?? []) await this.removeUnfinished(Subnet);
     await this.#put(message.NetworkID, { request });

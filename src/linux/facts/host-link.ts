@@ -124,8 +124,8 @@ export function readWireLink(socket: NetlinkSocket, netnsFd: number, name: strin
 function wirelessOf(socket: NetlinkSocket, netnsFd: number, name: string): Wireless | undefined {
   const index = rtnetlink.getLink(socket, name)?.index;
   if (index === undefined) return undefined;
-  const generic = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_GENERIC));
-  const found = generic.use(() => unlessError("KERNEL", () => genetlink.wirelessInterface(generic, index)));
+  using generic = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_GENERIC));
+  const found = unlessError("KERNEL", () => genetlink.wirelessInterface(generic, index));
   if (found !== undefined) return found;
   // Drivers that predate nl80211 support only wireless extensions.
   return inNetns(netnsFd, () => isWireless(name)) ? { role: "unknown", fourAddress: false } : undefined;

@@ -273,9 +273,14 @@ function messagesOf(events: readonly MonitorEvent[]) {
   return events.flatMap((event) => (event.kind === "message" ? [event.message] : []));
 }
 
+/** Returns the ID by which nftables notifications identify the calling thread. */
+function ownThreadId(netnsFd: number) {
+  using socket = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_NETFILTER));
+  return nftables.queryGeneration(socket).pid;
+}
+
 function watchRules(netnsFd: number, receiveBufferBytes: number): NetlinkMonitor {
-  const socket = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_NETFILTER));
-  const exceptThread = socket.use(nftables.queryGeneration).pid;
+  const exceptThread = ownThreadId(netnsFd);
   const groups = [nftables.NFNLGRP_NFTABLES];
   const filter = { filter: "generations", exceptThread } as const;
   return NetlinkMonitor.open({

@@ -4,12 +4,8 @@ import { SignalForwarder } from "../../../src/cli/foreground/signal-forwarder.ts
 import { ExitError } from "../../../src/cli/messages/failures.ts";
 
 function withForwarder(work: (forwarder: SignalForwarder) => void): void {
-  const forwarder = new SignalForwarder();
-  try {
-    work(forwarder);
-  } finally {
-    forwarder.close();
-  }
+  using forwarder = new SignalForwarder();
+  work(forwarder);
 }
 
 test("cancels the start if a signal arrives before the container is running", () =>

@@ -1,6 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { type ClientOptions, WeftClient } from "../../../api/client/index.ts";
-import { type Clock, type Random, WeftError, within } from "../../../core/index.ts";
+import { abortOnDispose, type Clock, type Random, WeftError, within } from "../../../core/index.ts";
 
 /** Dependencies that the CLI provides to the web UI. */
 export interface UiDeps {
@@ -17,19 +17,12 @@ export async function callDaemon<T extends object>(
   call: (client: WeftClient) => Promise<T>,
 ): Promise<T> {
   signal.throwIfAborted();
-  const done = new AbortController();
+  using done = abortOnDispose(signal);
   setMaxListeners(0, done.signal); // one listener per request
-  const abort = () => done.abort();
-  signal.addEventListener("abort", abort);
-  try {
-    const result = await within(clock, timeoutMs, call(new WeftClient({ ...daemon(), signal: done.signal })));
-    if (result !== undefined) return result;
-    throw new WeftError(
-      "RESPONSE_LOST",
-      `the daemon did not respond within ${timeoutMs / 1000}s. Check the daemon logs`,
-    );
-  } finally {
-    signal.removeEventListener("abort", abort);
-    abort();
-  }
+  const result = await within(clock, timeoutMs, call(new WeftClient({ ...daemon(), signal: done.signal })));
+  if (result !== undefined) return result;
+  throw new WeftError(
+    "RESPONSE_LOST",
+    `the daemon did not respond within ${timeoutMs / 1000}s. Check the daemon logs`,
+  );
 }

@@ -3,6 +3,7 @@
 
 import type { InboundTraceProgress, InboundTraceRequest, Trace } from "../../../api/index.ts";
 import {
+  abortOnDispose,
   addressPart,
   deepEqual,
   type Id,
@@ -48,28 +49,24 @@ export async function* traceInbound(
   const { Port: port, Protocol: protocol, WaitSeconds } = request;
   const client = request.Client === undefined ? undefined : outsideAddress(deps, request.Client);
   const watch = { id: newId(deps.random), client, protocol, port, timeoutMs: 1000 * WaitSeconds + graceMs };
-  const finished = new AbortController();
+  using finished = abortOnDispose();
   const nodes = startWatching(deps, watch, AbortSignal.any([signal, finished.signal]));
   const until = (timeoutMs: number, condition: () => boolean) =>
     waitUntil(deps.clock, { timeoutMs, intervalMs: 50, signal }, condition);
   const attempts = () => nodes().flatMap((node) => node.attempts.map((one) => ({ ...one, entry: node.id })));
-  try {
-    await until(rpcTimeoutMs, () => nodes().every(({ hasResponded }) => hasResponded));
-    yield { Watching: requireWatchers(nodes(), port) };
+  await until(rpcTimeoutMs, () => nodes().every(({ hasResponded }) => hasResponded));
+  yield { Watching: requireWatchers(nodes(), port) };
 
-    if (!(await until(1000 * WaitSeconds, () => attempts().length > 0))) {
-      requireWatchers(nodes(), port);
-      return yield { Trace: nothingReceived(request, nodes()) };
-    }
-    // Ignore later attempts, which would have less time to complete and could look like failures.
-    const first = attempts().slice(0, maxAttempts);
-    const latest = () =>
-      first.map((one) => attempts().find((other) => deepEqual(other, { ...one, isAcked: true })) ?? one);
-    await until(settleMs, () => latest().every(({ isAcked }) => isAcked));
-    yield { Trace: await followAttempts(deps, request, watch.id, { attempts: latest(), nodes: nodes() }) };
-  } finally {
-    finished.abort();
+  if (!(await until(1000 * WaitSeconds, () => attempts().length > 0))) {
+    requireWatchers(nodes(), port);
+    return yield { Trace: nothingReceived(request, nodes()) };
   }
+  // Ignore later attempts, which would have less time to complete and could look like failures.
+  const first = attempts().slice(0, maxAttempts);
+  const latest = () =>
+    first.map((one) => attempts().find((other) => deepEqual(other, { ...one, isAcked: true })) ?? one);
+  await until(settleMs, () => latest().every(({ isAcked }) => isAcked));
+  yield { Trace: await followAttempts(deps, request, watch.id, { attempts: latest(), nodes: nodes() }) };
 }
 
 function outsideAddress(deps: TraceDeps, text: string): IpAddress {

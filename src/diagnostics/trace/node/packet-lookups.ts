@@ -90,7 +90,10 @@ function packetsOf(
 }
 
 function ipsecPolicies(netns: string): readonly xfrm.AnyPolicy[] {
-  const list = () => NetlinkSocket.openAt(netns, NETLINK_XFRM).use(xfrm.listAllPolicies);
+  const list = () => {
+    using socket = NetlinkSocket.openAt(netns, NETLINK_XFRM);
+    return xfrm.listAllPolicies(socket);
+  };
   return unlessErrno(["EPROTONOSUPPORT"], list) ?? []; // the kernel may have no IPsec
 }
 

@@ -219,15 +219,6 @@ export class NetlinkSocket {
     }
   }
 
-  /** Calls `work` with this socket, then closes it. `work` must be synchronous. */
-  use<T>(work: (socket: NetlinkSocket) => T): T {
-    try {
-      return work(this);
-    } finally {
-      this.close();
-    }
-  }
-
   /** Closes the socket. Idempotent. */
   close(): void {
     if (this.#closed) return;
