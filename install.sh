@@ -267,7 +267,7 @@ build_clone() {
   echo "Building weft, which can take a few minutes"
   from=$here/dist/install
   rm -rf "$from"
-  build_step "[1/3] Downloading dependencies" npm ci --loglevel=error --no-audit --no-fund --include=dev
+  build_step "[1/3] Downloading dependencies" npm ci --ignore-scripts --loglevel=error --no-audit --no-fund --include=dev
   build_step "[2/3] Compiling" npm run --silent build
   build_step "[3/3] Packaging" node packaging/build.mjs --fast --output dist/install "$@"
   printf '%s\n' "$output" # says what the packages lack

@@ -1,5 +1,5 @@
 // libnetwork's introductory example, ported to weft: join an endpoint on a new network to a sandbox.
-// Run as root, passing a state directory: node dist/examples/first-sandbox.js /var/lib/weft-example
+// Run as root, passing a state directory: node examples/first-sandbox.ts /var/lib/weft-example
 import { Controller } from "../src/index.ts";
 
 const dir = process.argv[2] ?? "/var/lib/weft-example";

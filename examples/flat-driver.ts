@@ -1,6 +1,6 @@
 // An example cluster-wide network driver: a flat VXLAN Ethernet segment with no gateway. Unlike weft's
 // overlay, it accepts tunnel traffic from any host. Add it to the daemon config on every node:
-//  { "weft-drivers": ["/path/to/dist/examples/flat-driver.js"] }
+//  { "weft-drivers": ["/path/to/examples/flat-driver.ts"] }
 //  weft network create -d flat plain
 import type {
   AddressingNeeds,

@@ -1,12 +1,12 @@
 // A demo of the library. On a throwaway host, it shows DNS service discovery,
 // outbound NAT, a published port and network isolation.
-// Run as root, after npm run build: node dist/examples/library-demo.js
+// Run as root: node examples/library-demo.ts
 import { fileURLToPath } from "node:url";
 import { type Container, type ContainerInit, Controller, Launcher, type Network } from "../src/index.ts";
 import { createDemoEnv } from "./demo/environment.ts";
 
 const programs = fileURLToPath(new URL("./demo/", import.meta.url));
-const program = (name: string) => `${programs}${name}.js`;
+const program = (name: string) => `${programs}${name}.ts`;
 /** Bind-mount the scripts, because containers can't see the repository if it is under /tmp. */
 const mounts = [{ type: "bind", source: programs, target: programs, readOnly: true }] as const;
 

@@ -12,7 +12,7 @@ const libraryEntries = {
   index: "src/index.ts",
   client: "src/api/client/public.ts",
 };
-/** Workers and child processes, keyed by the NAME in `new URL("./NAME.js", import.meta.url)`. */
+/** Workers and child processes, keyed by the NAME in `new URL("./NAME.ts", import.meta.url)`. */
 const programs = {
   "check-program": "src/core/store/check-program.ts",
   "dns-worker": "src/network/dns/dns-worker.ts",
@@ -21,6 +21,24 @@ const programs = {
   "node-program": "src/cli/lab/node-program.ts",
   "proxy-worker": "src/network/ports/proxy-worker.ts",
 };
+/** Passes each source file through the given functions before esbuild reads it. */
+const edit = (...edits) => ({
+  name: "edit-sources",
+  setup({ onLoad }) {
+    onLoad({ filter: /\.ts$/ }, ({ path }) => ({
+      contents: edits.reduce((text, change) => change(text), readFileSync(path, "utf8")),
+      loader: "ts",
+    }));
+  },
+});
+/** Points the URLs of workers and child processes at their bundles. */
+const bundledPrograms = (text) =>
+  text.replaceAll(/new URL\(\s*"\.\/([\w-]+)\.ts"/g, (_, name) => {
+    if (!Object.hasOwn(programs, name)) throw new Error(`add ${name} to the programs in scripts/bundle.mjs`);
+    return `new URL("./${name}.js"`;
+  });
+/** Lets esbuild drop the unused parts of zod, such as its translations, which `import { z }` would keep. */
+const smallZod = (text) => text.replace(/^import \{ (type \w+, )?z \}/m, "import * as z");
 const settings = {
   outdir,
   bundle: true,
@@ -30,6 +48,7 @@ const settings = {
   // These packages can't be bundled because they load native modules. The other runtime dependencies in
   // package.json are there for the type declarations.
   external: ["koffi", "lmdb"],
+  plugins: [edit(bundledPrograms)],
   logLevel: "warning",
   metafile: true,
 };
@@ -66,16 +85,6 @@ const fixedVersion = {
     }));
   },
 };
-/** Lets esbuild drop the unused parts of zod, such as its translations, which `import { z }` would keep. */
-const smallZod = {
-  name: "small-zod",
-  setup({ onLoad }) {
-    onLoad({ filter: /\.ts$/ }, ({ path }) => ({
-      contents: readFileSync(path, "utf8").replace(/^import \{ (type \w+, )?z \}/m, "import * as z"),
-      loader: "ts",
-    }));
-  },
-};
 // Node starts CommonJS files 30 ms faster than ES modules.
 const commonjs = {
   ...settings,
@@ -92,7 +101,7 @@ const parts = {};
 const command = await build({
   ...commonjs,
   entryPoints: { program: "src/cli/program.ts", plugins: "src/cli/plugins.ts" },
-  plugins: [separate(parts), fixedVersion],
+  plugins: [separate(parts), fixedVersion, ...settings.plugins],
 });
 // Redirect import() to src/cli/code-cache.ts. The replacement has the same length as "import", so source maps
 // stay valid.
@@ -102,7 +111,7 @@ for (const file of Object.keys(command.metafile.outputs).filter((name) => name.e
 const daemon = await build({
   ...commonjs,
   entryPoints: { daemon: "src/daemon/index.ts" },
-  plugins: [smallZod],
+  plugins: [edit(bundledPrograms, smallZod)],
   supported: { "dynamic-import": false },
   // Stack traces keep their function names, and point to lines that are short enough to read.
   minifySyntax: false,

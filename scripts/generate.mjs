@@ -3,9 +3,7 @@ import { spawnSync } from "node:child_process";
 import { parseArgs } from "node:util";
 
 // Setup steps. Each runs at most once, however many generators list it.
-/** Skips type checks, because the client doesn't match changed routes until it is regenerated. */
-const compile = { command: "node_modules/.bin/tsc -p tsconfig.json --noCheck", isBuild: true };
-const build = { command: "npm run --silent build", isBuild: true };
+const build = { command: "node scripts/build.mjs" };
 const needRoot = { command: "node scripts/need-root.mjs" };
 const installTools = { command: "node scripts/install-test-tools.mjs" };
 const installAllTools = { command: "node scripts/install-test-tools.mjs full" };
@@ -20,14 +18,14 @@ const generators = [
   {
     name: "openapi",
     output: "docs/reference/openapi.json and src/api/client/weft-client.ts",
-    steps: [compile, write("openapi"), write("client"), build],
+    steps: [write("openapi"), write("client")],
   },
-  { name: "errors", output: "docs/reference/errors.md", steps: [build, write("errors")] },
+  { name: "errors", output: "docs/reference/errors.md", steps: [write("errors")] },
   { name: "cli-docs", output: "docs/reference/cli.md", steps: [build, write("cli-docs")] },
   {
     name: "config-docs",
     output: "docs/reference/daemon.md and the configuration and policy schemas",
-    steps: [build, write("config-docs")],
+    steps: [write("config-docs")],
   },
   { name: "chart", output: "docs/images/performance.svg", steps: [write("chart")] },
   {
@@ -51,12 +49,11 @@ const generators = [
   },
 ];
 
-const usage = `Usage: npm run generate -- [NAME...] [--check] [--no-build]
+const usage = `Usage: npm run generate -- [NAME...] [--check]
 
-Builds weft and updates generated files. Without a name, runs every generator that doesn't need root.
+Updates generated files. Without a name, runs every generator that doesn't need root.
 
   --check       Fail if a file is out of date, instead of updating it
-  --no-build    Use the existing build in dist
 
 ${generators.map(({ name, output, needs }) => `  ${name.padEnd(14)}${output}${needs ? ` (needs ${needs})` : ""}`).join("\n")}`;
 
@@ -73,7 +70,6 @@ function main() {
     options: {
       // Without `--`, npm turns --check into a variable. Ignoring it would overwrite the files.
       check: { type: "boolean", default: process.env.npm_config_check === "true" },
-      "no-build": { type: "boolean", default: false },
       help: { type: "boolean", short: "h", default: false },
     },
   });
@@ -84,8 +80,7 @@ function main() {
   if (options.check && varying)
     throw new Error(`cannot use --check with ${varying.name}: its output differs on every run`);
 
-  for (const { command, isBuild, isGenerator } of new Set(selected.flatMap(({ steps }) => steps))) {
-    if (isBuild && options["no-build"]) continue;
+  for (const { command, isGenerator } of new Set(selected.flatMap(({ steps }) => steps))) {
     const isCheck = isGenerator && options.check;
     if (succeeds(isCheck ? `${command} --check` : command)) continue;
     if (!isCheck) throw new Error(`${command} failed`);

@@ -3,9 +3,9 @@
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { z } from "zod";
-import { FiltersParam, Tail } from "../dist/src/api/http/route.js";
-import { routes } from "../dist/src/api/http/routes/index.js";
-import * as schemas from "../dist/src/api/schema/index.js";
+import { FiltersParam, Tail } from "../src/api/http/route.ts";
+import { routes } from "../src/api/http/routes/index.ts";
+import * as schemas from "../src/api/schema/index.ts";
 import { writeOrCheck } from "./generated-file.mjs";
 
 const root = fileURLToPath(new URL("..", import.meta.url));

@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { PassThrough, Readable } from "node:stream";
-import { codeCachePath, loadBundle } from "../dist/src/cli/code-cache.js";
+import { codeCachePath, loadBundle } from "../src/cli/code-cache.ts";
 
 /** A warm-up command for each bundle. Each returns its exit code. */
 const commands = {

@@ -2,8 +2,8 @@
 // docs/reference/daemon.md, from the zod schemas. Run after a build. --check verifies them instead.
 import { readFileSync } from "node:fs";
 import { z } from "zod";
-import { DaemonConfig } from "../dist/src/daemon/config.js";
-import { Policy } from "../dist/src/network/policy-rules/policy.js";
+import { DaemonConfig } from "../src/daemon/config.ts";
+import { Policy } from "../src/network/policy-rules/policy.ts";
 import { writeOrCheck } from "./generated-file.mjs";
 
 const page = new URL("../docs/reference/daemon.md", import.meta.url);

@@ -1,5 +1,5 @@
 // Generates docs/reference/errors.md from the error catalog. --check verifies it instead.
-import { errorCatalog } from "../dist/src/core/index.js";
+import { errorCatalog } from "../src/core/index.ts";
 import { writeOrCheck } from "./generated-file.mjs";
 
 const rows = Object.entries(errorCatalog).map(

@@ -1,5 +1,5 @@
 // Generates docs/internals/routing-mesh.md from a live lab. --check verifies it instead. Requires root.
-import { routingMeshPage } from "../dist/test/docs/packet-path/mesh-page.js";
+import { routingMeshPage } from "../test/docs/packet-path/mesh-page.ts";
 import { writeOrCheck } from "./generated-file.mjs";
 
 writeOrCheck("routing-mesh", "docs/internals/routing-mesh.md", await routingMeshPage());

@@ -1,20 +1,14 @@
 // Captures docs/images/map.png from a live lab with Chromium. Run as root: npm run generate screenshot
 import { join } from "node:path";
-import { startLabShop } from "../dist/examples/demo/lab-shop.js";
-import { Shell } from "../dist/examples/demo/shell.js";
-import { TestLab } from "../dist/test/cli/lab/test-lab.js";
-import { withMap } from "../dist/test/cli/ui/page/map-page.js";
-import { startUi } from "../dist/test/cli/ui/running-ui.js";
-import { makeBusyboxRoot } from "../dist/test/containers/runtime/busybox-root.js";
-import { startNameServer } from "../dist/test/e2e/cluster/docker/docker-fixture.js";
-import {
-  addDocker,
-  addPodman,
-  podman5Release,
-  shell,
-  startPodmanApi,
-} from "../dist/test/e2e/cluster/engines.js";
-import { LabNetns, outsideAddresses, TestNode } from "../dist/test/e2e/cluster/test-cluster.js";
+import { startLabShop } from "../examples/demo/lab-shop.ts";
+import { Shell } from "../examples/demo/shell.ts";
+import { TestLab } from "../test/cli/lab/test-lab.ts";
+import { withMap } from "../test/cli/ui/page/map-page.ts";
+import { startUi } from "../test/cli/ui/running-ui.ts";
+import { makeBusyboxRoot } from "../test/containers/runtime/busybox-root.ts";
+import { startNameServer } from "../test/e2e/cluster/docker/docker-fixture.ts";
+import { addDocker, addPodman, podman5Release, shell, startPodmanApi } from "../test/e2e/cluster/engines.ts";
+import { LabNetns, outsideAddresses, TestNode } from "../test/e2e/cluster/test-cluster.ts";
 
 /** A lab has no upstream DNS server, which `weft doctor` reports as a warning on every node. */
 async function addUpstreamDns(lab, gateway) {

@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { test } from "node:test";
-import { repositoryDir } from "./support/fixture-file.ts";
+import { builtFile } from "./support/build.ts";
 
 /** Returns the source of a bundle file and everything it statically imports. */
 function loadedBy(file: string): string {
-  const text = readFileSync(join(repositoryDir(), "dist/bundle", file), "utf8");
+  const text = readFileSync(builtFile(`bundle/${file}`), "utf8");
   const imported = [...text.matchAll(/^(?:import|\} from|import .* from) "\.\/([^"]+)";$/gm)];
   return [text, ...imported.map(([, name = ""]) => loadedBy(name))].join("\n");
 }
@@ -39,6 +38,6 @@ test("keeps the daemon's source small, because it stays in memory", () => {
 
 test("one process can load two bundles that make system calls", () => {
   execFileSync(process.execPath, ["-e", 'import("./kernel.js").then(() => require("./daemon.cjs"))'], {
-    cwd: join(repositoryDir(), "dist/bundle"),
+    cwd: builtFile("bundle"),
   });
 });

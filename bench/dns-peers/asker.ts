@@ -13,7 +13,7 @@ export interface QueryLatencies {
 
 /** Sends sequential queries to a server from a child process while `work` runs. */
 export async function queryWhile(peer: DnsTarget, work: () => Promise<unknown>): Promise<QueryLatencies> {
-  const program = fileURLToPath(new URL("./asker-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./asker-program.ts", import.meta.url));
   const child = inNetnsAt(peer.netns, () =>
     spawn(process.execPath, [program, peer.server, knownName], { stdio: ["ignore", "pipe", "inherit"] }),
   );

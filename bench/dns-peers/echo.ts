@@ -8,7 +8,7 @@ import type { DnsTarget } from "./peer.ts";
  * best.
  */
 export async function withEcho(host: TestNetns, work: (peer: DnsTarget) => Promise<void>): Promise<void> {
-  const program = fileURLToPath(new URL("./echo-server.js", import.meta.url));
+  const program = fileURLToPath(new URL("./echo-server.ts", import.meta.url));
   const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
   await printed(child, "ready", 10_000);
   await work({ name: "bare node:dgram echo", netns: host.path, server: "127.0.0.1" });

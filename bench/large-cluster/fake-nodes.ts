@@ -54,7 +54,7 @@ export class FakeNodes {
     const ip = host.start("ip", ["-batch", "-"], { stdio: ["pipe", "inherit", "inherit"] });
     ip.stdin?.end(`${routes.join("\n")}\n`);
     await once(ip, "exit");
-    const program = fileURLToPath(new URL("fake-nodes-program.js", import.meta.url));
+    const program = fileURLToPath(new URL("fake-nodes-program.ts", import.meta.url));
     return new FakeNodes(
       host.start(process.execPath, [program], { stdio: ["ignore", "inherit", "inherit", "ipc"] }),
     );

@@ -19,8 +19,8 @@ export interface Path {
   readonly listenPort: number;
 }
 
-const binary = fileURLToPath(new URL("./timer", import.meta.url));
-const httpServer = fileURLToPath(new URL("./http-server.js", import.meta.url));
+const binary = join(repositoryDir(), "dist/timer");
+const httpServer = fileURLToPath(new URL("./http-server.ts", import.meta.url));
 const roundsPerRun = 30;
 
 /** Builds the binary that {@link timePaths} runs. */

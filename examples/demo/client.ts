@@ -1,5 +1,5 @@
 // Places 20 orders a second until stdin closes, and prints each result as JSON. Every order uses a new
-// connection and is never retried. Usage: node client.js ADDRESS TIMEOUT_MS
+// connection and is never retried. Usage: node client.ts ADDRESS TIMEOUT_MS
 import { randomUUID } from "node:crypto";
 import { get, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";

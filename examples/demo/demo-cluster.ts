@@ -15,7 +15,7 @@ import type { Order } from "./client.ts";
 import { writeImages } from "./images.ts";
 import { print, Shell } from "./shell.ts";
 
-const clientProgram = fileURLToPath(new URL("./client.js", import.meta.url));
+const clientProgram = fileURLToPath(new URL("./client.ts", import.meta.url));
 /** Limits every wait. It is generous because the machine may be busy. */
 const timeoutMs = 300_000;
 

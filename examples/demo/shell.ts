@@ -5,7 +5,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 
 /** Path to the `weft` CLI in this checkout. */
-export const weftProgram = fileURLToPath(new URL("../../bundle/main.cjs", import.meta.url));
+export const weftProgram = fileURLToPath(new URL("../../dist/bundle/main.cjs", import.meta.url));
 const columns = 100;
 
 type RunOptions = { readonly exitCodes?: readonly number[]; readonly signal?: AbortSignal };

@@ -1,4 +1,4 @@
-// A web server that replies with the client's address. Usage: node web-server.js PORT GREETING
+// A web server that replies with the client's address. Usage: node web-server.ts PORT GREETING
 import { createServer } from "node:http";
 
 const [port = "80", greeting = "hello"] = process.argv.slice(2);

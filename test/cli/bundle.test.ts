@@ -3,12 +3,12 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { repositoryDir } from "../support/fixture-file.ts";
+import { builtFile } from "../support/build.ts";
 import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])
   test(`${bundle} excludes slow-loading libraries and API server code`, () => {
-    const map = readFileSync(join(repositoryDir(), "dist/bundle", `${bundle}.map`), "utf8");
+    const map = readFileSync(builtFile(`bundle/${bundle}.map`), "utf8");
     const sources: readonly string[] = JSON.parse(map).sources; // a source map lists the bundled files
     assert.ok(sources.some((file) => file.endsWith("weft-client.ts")));
     assert.deepEqual(

@@ -9,7 +9,7 @@ import { weftProgram } from "./weft-program.ts";
 
 test("V8 accepts the code caches produced by the build", () => {
   // Use a child process: V8 rejects a cache built with different flags, and the test runner sets some.
-  const loader = JSON.stringify(new URL("../../src/cli/code-cache.js", import.meta.url));
+  const loader = JSON.stringify(new URL("../../src/cli/code-cache.ts", import.meta.url));
   const script = `import(${loader}).then(({ loadBundle }) => console.log(loadBundle(process.argv[1]).script.cachedDataRejected))`;
   for (const name of ["program.cjs", "plugins.cjs", "daemon.cjs"]) {
     const args = ["-e", script, join(dirname(weftProgram), name)];

@@ -1,11 +1,10 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import path from "node:path";
 import { text } from "node:stream/consumers";
-import { repositoryDir } from "../support/fixture-file.ts";
+import { builtFile } from "../support/build.ts";
 
 /** Path to the bundled CLI. */
-export const weftProgram = path.join(repositoryDir(), "dist/bundle/main.cjs");
+export const weftProgram = builtFile("bundle/main.cjs");
 
 export interface ProcessResult {
   readonly status: number | null;

@@ -4,13 +4,11 @@ import path from "node:path";
 import { test } from "node:test";
 import { errorCatalog } from "../../src/core/index.ts";
 
-/** The compiled sources, next to the compiled tests. */
 const sources = path.join(import.meta.dirname, "../../src");
-const isSource = (name: string) => /\.[jt]s$/.test(name) && !name.endsWith(".d.ts");
 
 function readSources(): string {
   const files = readdirSync(sources, { recursive: true, encoding: "utf8" });
-  const texts = files.filter((name) => isSource(name) && !name.includes("error-catalog"));
+  const texts = files.filter((name) => name.endsWith(".ts") && !name.includes("error-catalog"));
   return texts.map((name) => readFileSync(path.join(sources, name), "utf8")).join("\n");
 }
 

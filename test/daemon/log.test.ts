@@ -8,7 +8,7 @@ import { temporaryDir } from "../core/store/temporary-dir.ts";
 
 test("captures library console output as single-line JSON log entries", () => {
   const program = `
-    import { captureConsole, openLog } from "${new URL("../../src/daemon/log.js", import.meta.url)}";
+    import { captureConsole, openLog } from "${new URL("../../src/daemon/log.ts", import.meta.url)}";
     captureConsole(openLog("info"));
     console.error(new Error("Input/output error")); // as lmdb does
     console.log("%d pages", 3);`;
@@ -39,7 +39,7 @@ test("rotates the daemon log at its size limit, keeping one old file", (t) => {
 
 test("keeps the last 500 log entries in memory", () => {
   const program = `
-    import { openLog, recentLog } from "${new URL("../../src/daemon/log.js", import.meta.url)}";
+    import { openLog, recentLog } from "${new URL("../../src/daemon/log.ts", import.meta.url)}";
     const log = openLog("info");
     for (let line = 1; line <= 600; line++) log.info({ line });
     process.stdout.write([recentLog().length, recentLog()[0].line].join());`;

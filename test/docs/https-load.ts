@@ -17,7 +17,7 @@ export class HttpsLoad {
   readonly #log: LoggedRequest[] = [];
 
   constructor(from: LabNetns, domain: string, caFile: string, nodes: readonly TestNode[]) {
-    const program = fileURLToPath(new URL("./https-load-program.js", import.meta.url));
+    const program = fileURLToPath(new URL("./https-load-program.ts", import.meta.url));
     const args = [program, domain, caFile, ...nodes.map(({ ipv4 }) => ipv4)];
     this.#child = from.start(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
     this.#closed = once(this.#child, "close");

@@ -16,7 +16,7 @@ import {
 /** The command line that starts a test agent. See test/e2e/agent-program.ts. */
 export const agentCommand: readonly string[] = [
   process.execPath,
-  fileURLToPath(new URL("./agent-program.js", import.meta.url)),
+  fileURLToPath(new URL("./agent-program.ts", import.meta.url)),
 ];
 
 /** Timeout for connections that should succeed. Only a failing test waits this long. */

@@ -36,7 +36,7 @@ interface Lane {
 /** Starts the churn process, kills it at a random point and updates `lanes` from its output. */
 async function churnAndKill(host: TestHost, seed: number, lanes: readonly Lane[]): Promise<void> {
   const random = seededFraction(seed);
-  const program = fileURLToPath(new URL("./churn-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./churn-program.ts", import.meta.url));
   const argument = JSON.stringify({ options: host.options, seed });
   const child = host.netns.start(process.execPath, [program, argument], {
     stdio: ["ignore", "pipe", "inherit"],

@@ -8,7 +8,7 @@ import { setHostResolvConf, type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { farAddresses, joinFarToHost, joinToHost, outsideAddresses } from "./uplink.ts";
 
-const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
+const program = fileURLToPath(new URL("./name-server-program.ts", import.meta.url));
 
 function resolved(...data: readonly string[]): DnsResult {
   return { rcode: "NOERROR", data: data.toSorted() };

@@ -21,7 +21,7 @@ import { withNetns } from "../support/netns-fixture.ts";
 import { lines, linksIn } from "./test-host.ts";
 
 function example(name: string): string {
-  return fileURLToPath(new URL(`../../examples/${name}.js`, import.meta.url));
+  return fileURLToPath(new URL(`../../examples/${name}.ts`, import.meta.url));
 }
 
 /** Runs `work` with a temporary directory, and asserts that it leaves no files or mounts there. */

@@ -30,7 +30,7 @@ interface Killed extends ChildReport {
  */
 async function populateAndKill(host: TestHost): Promise<Killed> {
   const output = join(host.dir, "output");
-  const program = fileURLToPath(new URL("./controller-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./controller-program.ts", import.meta.url));
   const argument = JSON.stringify({ options: host.options, output });
   const child = host.netns.start(process.execPath, [program, argument], {
     stdio: ["ignore", "pipe", "inherit"],

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { setHostResolvConf, withHost } from "./test-host.ts";
 
-const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
+const program = fileURLToPath(new URL("./name-server-program.ts", import.meta.url));
 
 for (const options of ["", "options ndots:2"])
   test(`a wildcard search domain doesn't shadow a container with ${options || "no options"}`, () =>

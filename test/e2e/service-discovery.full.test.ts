@@ -186,7 +186,7 @@ suite("DNS service discovery", () => {
   test("a sandbox can run its own DNS server on port 53 alongside the embedded resolver", () =>
     withoutUpstream(async (host) => {
       const { web, client } = await webAndClient(host);
-      const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
+      const program = fileURLToPath(new URL("./name-server-program.ts", import.meta.url));
       const server = host.run(web, [process.execPath, program], ["ignore", "pipe", "inherit"]);
       assert.ok(server.stdout);
       await once(server.stdout, "data", { signal: AbortSignal.timeout(10_000) });

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { isParameterDeclaration, ModifierFlags } from "typescript/ast";
 import {
   API,
@@ -17,6 +17,7 @@ import {
   type Type,
   TypeFlags,
 } from "typescript/sync";
+import { builtFile } from "../support/build.ts";
 import { repositoryDir } from "../support/fixture-file.ts";
 import { type Field, objectOf, type Shape, type Surface } from "./breaking-changes.ts";
 
@@ -24,7 +25,7 @@ import { type Field, objectOf, type Shape, type Surface } from "./breaking-chang
 export function librarySurfaces(): Readonly<Record<"library" | "client", Surface>> {
   const { exports } = JSON.parse(readFileSync(join(repositoryDir(), "package.json"), "utf8"));
   const [library, client] = surfacesOf(
-    [".", "./client"].map((name) => join(repositoryDir(), exports[name].types)),
+    [".", "./client"].map((name) => builtFile(relative("dist", exports[name].types))),
   );
   assert.ok(library && client);
   return { library, client };

@@ -28,6 +28,11 @@ export const IPPROTO_SCTP = 132;
 export function unmetNeeds(
   needs: readonly KernelNeed[],
 ): readonly { readonly name: KernelNeed; readonly module: string }[] {
+  const unknown = needs.find((need) => !needNames.includes(need));
+  if (unknown !== undefined)
+    throw new Error(
+      `unknown kernel feature "${unknown}" in needsKernel(…); see test/support/kernel-needs.ts`,
+    );
   const features = probeFeatures(
     needs.filter(
       (need) =>

@@ -24,6 +24,7 @@ import {
   unmountPrivateDir,
 } from "../../src/linux/kernel/netns.ts";
 import * as sys from "../../src/linux/kernel/syscalls.ts";
+import { needRoot } from "./need-root.ts";
 
 /** How long to wait for sockets to close and processes to exit before reporting a leak. */
 const graceMs = 1500;
@@ -100,6 +101,7 @@ class NetnsGroup {
 
   constructor(names: readonly string[]) {
     if (started === 0) {
+      needRoot();
       removeLeftovers();
       inNetnsAt("/proc/thread-self/ns/net", () => {}); // caches the home netns fd before the leak baseline
     }

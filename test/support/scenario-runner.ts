@@ -4,7 +4,7 @@
 // `#` starts a comment.
 //
 // To regenerate the files, build the project, run this command, and review the diff:
-//    WEFT_UPDATE_SCENARIOS=1 node --test dist/test/scenarios.full.test.js
+//    npm test -- --update scenarios
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -54,8 +54,7 @@ async function readIsolated(path: string, file: string): Promise<CheckedStore> {
 }
 
 async function runCheck(dir: string): Promise<CheckResult> {
-  // Use the compiled .js name, since tsc does not rewrite extensions in URLs.
-  const program = fileURLToPath(new URL("./check-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./check-program.ts", import.meta.url));
   const child = spawn(process.execPath, [program, dir], {
     stdio: ["ignore", "pipe", "ignore"],
     timeout: timeoutMs,

@@ -46,7 +46,7 @@ interface Listener {
 }
 
 // Refers to the compiled .js file, because tsc does not rewrite this URL.
-const workerProgram = new URL("./dns-worker.js", import.meta.url);
+const workerProgram = new URL("./dns-worker.ts", import.meta.url);
 /** The restart backoff resets once the thread has stayed up this long. */
 const stableMs = 60_000;
 /** Restart delay after the second consecutive crash. Doubles each time, up to `maxDelayMs`. */

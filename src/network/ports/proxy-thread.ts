@@ -24,7 +24,7 @@ export interface ProxyWorkerStart {
 }
 
 // tsc does not rewrite this URL, so it refers to the compiled .js file.
-const workerProgram = new URL("./proxy-worker.js", import.meta.url);
+const workerProgram = new URL("./proxy-worker.ts", import.meta.url);
 
 /** The value 1 as a uint64, for incrementing an eventfd(2). */
 const one64 = Buffer.from(BigUint64Array.of(1n).buffer);

@@ -14,7 +14,7 @@ export async function guardInput(
   socket: number | Duplex,
   pid: number,
 ): Promise<void> {
-  const program = fileURLToPath(new URL("./guard-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./guard-program.ts", import.meta.url));
   try {
     const guard = spawn(process.execPath, [program, String(pid)], {
       cwd: "/",

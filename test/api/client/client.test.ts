@@ -9,6 +9,7 @@ import { requestOf } from "../../../src/api/client/build-request.ts";
 import { PlanningClient, WeftClient } from "../../../src/api/client/index.ts";
 import { linesOf } from "../../../src/api/client/lines.ts";
 import { WeftError } from "../../../src/core/index.ts";
+import { builtFile } from "../../support/build.ts";
 import { repositoryDir } from "../../support/fixture-file.ts";
 import { collectAll, fakeService, toAsync } from "../fake-service.ts";
 import { withDir, withServer } from "../http-fixture.ts";
@@ -28,7 +29,7 @@ describe("WeftClient when the daemon is unreachable", () => {
   it("reports permission denied on the socket", () =>
     withServer(fakeService().service, async ({ socketPath }) => {
       chmodSync(path.dirname(socketPath), 0o755);
-      const client = new URL("../../../src/api/client/index.js", import.meta.url);
+      const client = new URL("../../../src/api/client/index.ts", import.meta.url);
       const program = `
         import { WeftClient } from ${JSON.stringify(client.href)};
         process.setgid(65534); process.setuid(65534);
@@ -201,7 +202,7 @@ describe("WeftClient", () => {
         if (target.startsWith(".")) visit(path.resolve(path.dirname(file), target));
         else outside.add(target);
     };
-    visit(path.join(repositoryDir(), "dist/bundle/client.js"));
+    visit(builtFile("bundle/client.js"));
     for (const name of outside) assert.match(name, /^node:/);
   });
 });

@@ -227,7 +227,7 @@ clusterTest(
 
 clusterTest("the example VXLAN driver connects containers across nodes", async (fixture) => {
   const { lab, nodes } = fixture;
-  const config = JSON.stringify({ "weft-drivers": [resolve("dist/examples/flat-driver.js")] });
+  const config = JSON.stringify({ "weft-drivers": [resolve("examples/flat-driver.ts")] });
   for (const { name } of nodes) {
     await lab.ok(
       "exec",

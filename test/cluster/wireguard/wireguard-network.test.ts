@@ -6,7 +6,7 @@ import { withNetns } from "../../support/netns-fixture.ts";
 /** Runs in a child process: Node binds asynchronously, which would escape the test's namespace. */
 const program = `
   import { createSocket } from "node:dgram";
-  import { wireguardNetwork } from "${import.meta.resolve("../../../src/cluster/wireguard/wireguard-network.js")}";
+  import { wireguardNetwork } from "${import.meta.resolve("../../../src/cluster/wireguard/wireguard-network.ts")}";
   const open = wireguardNetwork.openProbeSocket;
   await open("127.0.0.1", (from, datagram) => {
     console.log(from + " " + datagram[0]);

@@ -31,7 +31,7 @@ const prepareHost = `
 
 /** The default runtime is crun only if weft can't find runc, so no container can fall back to runc. */
 const assertCrun = `data:text/javascript,
-  import { ociRuntime } from "${new URL("../../../src/core/programs.js", import.meta.url)}";
+  import { ociRuntime } from "${new URL("../../../src/core/programs.ts", import.meta.url)}";
   if (ociRuntime().binary !== "crun") throw new Error("the runtime is not crun");`;
 
 /**
@@ -46,7 +46,7 @@ export function rerunWithCrun(files: readonly (readonly [name: string, pattern?:
         const env = { PATH: [crunDir(suite), process.env.PATH].join(delimiter), TMPDIR: process.env.TMPDIR };
         const cgroup = mkdtempSync(join(cgroupRoot, "crun-test-"));
         t.after(() => execFileSync("find", [cgroup, "-type", "d", "-delete"]));
-        const file = fileURLToPath(new URL(`${name}.test.js`, import.meta.url));
+        const file = fileURLToPath(new URL(`${name}.test.ts`, import.meta.url));
         const node = [
           process.execPath,
           `--import=${assertCrun}`,

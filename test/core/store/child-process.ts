@@ -6,7 +6,7 @@ import { atEnd } from "./cleanup.ts";
 
 /** Resolves a compiled script. `name` is relative to this directory and has no extension. */
 function programPath(name: string): string {
-  return fileURLToPath(new URL(`./${name}.js`, import.meta.url));
+  return fileURLToPath(new URL(`./${name}.ts`, import.meta.url));
 }
 
 /** Runs a test helper script as a child process and collects its stdout. */

@@ -46,7 +46,7 @@ export function startLoad(
   urls: readonly string[],
   { count = 60_000, perSecond = 200, keepAlive = false } = {},
 ) {
-  const program = fileURLToPath(new URL("./load-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./load-program.ts", import.meta.url));
   const args = [program, count, perSecond, keepAlive, ...urls].map(String);
   const { stdin, stdout } = ns.start(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });
   assert.ok(stdin !== null && stdout !== null);

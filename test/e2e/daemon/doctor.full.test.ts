@@ -10,7 +10,7 @@ import { until } from "../until.ts";
 import { joinToHost, outsideAddresses, setSysctl } from "../uplink.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-const nameServer = fileURLToPath(new URL("../name-server-program.js", import.meta.url));
+const nameServer = fileURLToPath(new URL("../name-server-program.ts", import.meta.url));
 
 /** Returns the warnings and problems from `weft doctor`, asserting that each comes with advice. */
 async function problems(daemon: TestDaemon): Promise<readonly string[]> {

@@ -10,7 +10,7 @@ import { commandLine } from "./daemon-processes.ts";
 import { Terminal } from "./terminal.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-const program = fileURLToPath(new URL("../../cli/remote-program.js", import.meta.url));
+const program = fileURLToPath(new URL("../../cli/remote-program.ts", import.meta.url));
 const remote = `'${process.execPath}' '${program}'`;
 const start = ({ socketPath }: TestDaemon, ...argv: readonly string[]) =>
   new WeftProcess(socketPath, argv, { program });

@@ -148,7 +148,7 @@ test("keeps connections that open or half-close while the first policy is applie
     host.netns.exec("sysctl", "-qw", "net.bridge.bridge-nf-call-iptables=0");
     const start = async (name: string, ...args: string[]) => {
       const { sandbox, ipv4 } = await create(name);
-      const script = fileURLToPath(new URL("./slow-requests-program.js", import.meta.url));
+      const script = fileURLToPath(new URL("./slow-requests-program.ts", import.meta.url));
       const child = host.run(sandbox, [process.execPath, script, ...args], ["pipe", "pipe", "inherit"]);
       await once(child.stdout ?? assert.fail(), "data");
       return { child, ipv4 };
@@ -205,7 +205,7 @@ test("an egress rule for a domain name applies only after the container itself h
   withHost(
     async (host) => {
       const { create, set } = await setUp(host);
-      const program = fileURLToPath(new URL("../name-server-program.js", import.meta.url));
+      const program = fileURLToPath(new URL("../name-server-program.ts", import.meta.url));
       const nameServer = host.outside.start(process.execPath, [program, outsideAddresses.ipv4], {
         stdio: ["ignore", "pipe", "inherit"],
       });

@@ -1,8 +1,8 @@
 // A client that keeps opening connections, and a server that replies late. The client never sends data, so a
 // connection stalls if conntrack mistakes the server for the client.
 //
-//   slow-requests-program.js          runs the server, which finishes its replies after a line on stdin
-//   slow-requests-program.js ADDRESS  runs the client, which stops connecting after a line on stdin
+//   slow-requests-program.ts          runs the server, which finishes its replies after a line on stdin
+//   slow-requests-program.ts ADDRESS  runs the client, which stops connecting after a line on stdin
 //
 // Both print a line when they are ready. The client exits once it has received every reply.
 

@@ -11,7 +11,7 @@ const count = 200;
 
 /** Runs many-program.ts to completion, or kills it as soon as it prints the line `killAt`. */
 async function run({ netns, options }: TestHost, parent: string, killAt?: string): Promise<void> {
-  const program = fileURLToPath(new URL("./many-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./many-program.ts", import.meta.url));
   const input: ManyOptions = { options, parent, count };
   const child = netns.start(process.execPath, [program, JSON.stringify(input)], {
     stdio: ["ignore", "pipe", "inherit"],

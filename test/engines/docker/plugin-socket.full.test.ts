@@ -9,7 +9,7 @@ import { until } from "../../e2e/until.ts";
 import { findProgram, ownNetns, spawnIn } from "../../support/peers/programs.ts";
 import { call } from "./plugin-call.ts";
 
-const program = fileURLToPath(new URL("./plugin-program.js", import.meta.url));
+const program = fileURLToPath(new URL("./plugin-program.ts", import.meta.url));
 
 test("systemd socket activation lets Docker connect before the plugin has started", async () => {
   const dir = mkdtempSync(join(tmpdir(), "weft-plugin-"));

@@ -347,7 +347,7 @@ test("resumes reporting changes to weft's links after the kernel drops notificat
   }));
 
 test("watching for host network changes does not block process exit", () => {
-  const file = new URL("../../../src/linux/facts/index.js", import.meta.url).href;
+  const file = new URL("../../../src/linux/facts/index.ts", import.meta.url).href;
   const program = `
     const { HostWatch } = await import(${JSON.stringify(file)});
     const watch = HostWatch.open("/proc/self/ns/net");

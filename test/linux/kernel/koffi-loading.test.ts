@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
 
-const program = fileURLToPath(new URL("./koffi-loading-program.js", import.meta.url));
+const program = fileURLToPath(new URL("./koffi-loading-program.ts", import.meta.url));
 
 test("process exit waits for threads that are loading the koffi FFI library", (t) => {
   const file = join(temporaryDir(t), "done");
@@ -16,7 +16,7 @@ test("process exit waits for threads that are loading the koffi FFI library", (t
 });
 
 test("preserves the exit code when exiting while the resolver thread is starting", () => {
-  const dns = new URL("../../../src/network/dns/index.js", import.meta.url).href;
+  const dns = new URL("../../../src/network/dns/index.ts", import.meta.url).href;
   const exits = [60, 70, 80, 90, 100, 110].map((ms) => {
     const source = `import { RestartingResolver } from ${JSON.stringify(dns)}; new RestartingResolver(); setTimeout(() => process.exit(3), ${ms});`;
     const { status, signal } = spawnSync(process.execPath, ["--input-type=module", "-e", source]);

@@ -109,7 +109,7 @@ test("creating a namespace twice fails, but removing it is idempotent", async ()
 });
 
 test("requireRoot() lists the missing capabilities", () => {
-  const url = new URL("../../../src/linux/kernel/index.js", import.meta.url); // the compiled file
+  const url = new URL("../../../src/linux/kernel/index.ts", import.meta.url);
   const program = `import(${JSON.stringify(url)}).then(({ requireRoot }) => {
     try { requireRoot(); console.log("accepted"); } catch (error) { console.log(error.code, error.message); }
   })`;

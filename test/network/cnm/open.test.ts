@@ -32,7 +32,7 @@ interface OpenResult {
 
 /** Opens a controller in another process. Returns the process and its result. */
 async function openInChild(root: string, netns: string, user = "0") {
-  const program = fileURLToPath(new URL("./open-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./open-program.ts", import.meta.url));
   const child = spawn(process.execPath, [program, root, netns, user], {
     stdio: ["ignore", "pipe", "inherit"],
   });

@@ -28,7 +28,7 @@ async function whileFlooded(
 ): Promise<void> {
   const stop = new Int32Array(new SharedArrayBuffer(4));
   const workerData: FloodOptions = { netnsPath: netns.path, messages, stop };
-  const flooder = new Worker(new URL("./flooding-worker.js", import.meta.url), { workerData, execArgv: [] });
+  const flooder = new Worker(new URL("./flooding-worker.ts", import.meta.url), { workerData, execArgv: [] });
   const ended = once(flooder, "exit");
   try {
     await work();
@@ -79,7 +79,7 @@ suite("resolver under attack from a sandbox", () => {
       await calm.checkDns("a.good.test", goodAddress);
       const fds = openFdCount();
       const memory = await measureMemory();
-      const program = fileURLToPath(new URL("./crowd-program.js", import.meta.url));
+      const program = fileURLToPath(new URL("./crowd-program.ts", import.meta.url));
       const crowd = red.start(process.execPath, [program, "10000"], { stdio: ["ignore", "pipe", "inherit"] });
       let opened = false;
       crowd.stdout?.once("data", () => {

@@ -114,7 +114,7 @@ test("the service answers while the calling thread is blocked", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     await service.serve(sandbox, () => sockets.fds);
-    const worker = new Worker(new URL("./asking-worker.js", import.meta.url), { execArgv: [] });
+    const worker = new Worker(new URL("./asking-worker.ts", import.meta.url), { execArgv: [] });
     await once(worker, "message");
     const answered = new Int32Array(new SharedArrayBuffer(4));
     const request: QueryRequest = { port: sockets.udpPort, query: queryFor("web"), answered };
@@ -201,8 +201,8 @@ test("startup fails if the DNS worker thread cannot start", async () => {
 test("the service keeps the process alive only while calls are pending", async () => {
   const url = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
   const program = `
-    const { RestartingResolver } = await import(${url("../../../src/network/dns/index.js")});
-    const { boundPair } = await import(${url("./bound-sockets.js")});
+    const { RestartingResolver } = await import(${url("../../../src/network/dns/index.ts")});
+    const { boundPair } = await import(${url("./bound-sockets.ts")});
     const service = new RestartingResolver();
     await service.serve("a".repeat(64), () => boundPair().fds);
     await service.flush();

@@ -10,7 +10,7 @@ import { addresses, dataOf, decodeResponse, idOf, queryFor } from "./samples.ts"
 
 const [sandbox, other, endpoint, gone] = [idOf(101), idOf(102), idOf(11), idOf(12)];
 const net = { id: idOf(1), name: "net" };
-const fragile = new URL("./fragile-worker.js", import.meta.url);
+const fragile = new URL("./fragile-worker.ts", import.meta.url);
 
 /** A resolver with a fake clock and workers that the test can crash. */
 class Rig {
@@ -167,7 +167,7 @@ test("rejects a call that crashes the worker twice", () =>
       await call;
       assert.deepEqual([rig.threads.length, rig.events.length], [2, 2]);
     },
-    new URL("./crashing-worker.js", import.meta.url),
+    new URL("./crashing-worker.ts", import.meta.url),
   ));
 
 test("closes the sockets that a crashed worker had already taken over", () =>
@@ -179,7 +179,7 @@ test("closes the sockets that a crashed worker had already taken over", () =>
       rig.timers.advance(0);
       await call;
     },
-    new URL("./crashing-worker.js", import.meta.url),
+    new URL("./crashing-worker.ts", import.meta.url),
   ));
 
 test("rejects calls and keeps retrying if the worker fails to restart", () =>

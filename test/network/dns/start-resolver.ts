@@ -1,7 +1,7 @@
 import { WorkerThread } from "../../../src/core/index.ts";
 import { type DnsThread, RestartingResolver } from "../../../src/network/dns/restarting-resolver.ts";
 
-const realWorker = new URL("../../../src/network/dns/dns-worker.js", import.meta.url);
+const realWorker = new URL("../../../src/network/dns/dns-worker.ts", import.meta.url);
 
 /** Starts a resolver whose thread runs `program`, and whose cache of upstream answers the test can clear. */
 export function startResolver(program = realWorker) {

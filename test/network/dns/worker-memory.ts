@@ -13,7 +13,7 @@ export interface WorkerMemory {
 }
 
 /** A DNS worker script that supports {@link measureMemory}. */
-export const measuredWorker = new URL("./measured-worker.js", import.meta.url);
+export const measuredWorker = new URL("./measured-worker.ts", import.meta.url);
 
 /** Returns worker memory usage and process RSS after a garbage collection in both threads. */
 export async function measureMemory(): Promise<WorkerMemory & { readonly rss: number }> {

@@ -5,8 +5,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { type TestContext, test } from "node:test";
 import { isKernelError } from "../../../src/linux/kernel/index.ts";
 import { BpfObject } from "../../../src/network/fast-path/loader.ts";
+import { builtFile } from "../../support/build.ts";
 
-const file = readFileSync(new URL("../../../bundle/flow-cache.bpf.o", import.meta.url));
+const file = readFileSync(builtFile("bundle/flow-cache.bpf.o"));
 
 function open(t: TestContext, lengths: Record<string, number> = { cpus: 3, entries: 8 }): BpfObject {
   const object = new BpfObject(file, lengths);

@@ -169,7 +169,7 @@ test("gives up connecting to an unreachable plugin before the kernel's own timeo
     for (const link of ["silent", "peer"]) host.exec("ip", "link", "set", link, "up");
     writeFileSync(join(root, "net.spec"), "tcp://10.0.0.2:80");
     const program = `
-      import { Plugin } from ${JSON.stringify(new URL("../../../src/network/plugin-client/index.js", import.meta.url).href)};
+      import { Plugin } from ${JSON.stringify(new URL("../../../src/network/plugin-client/index.ts", import.meta.url).href)};
       const dirs = { sockets: "/none", specs: [${JSON.stringify(root)}] };
       const shutdown = new AbortController().signal;
       const plugin = new Plugin("net", { dirs, timeoutMs: 60_000, shutdown });

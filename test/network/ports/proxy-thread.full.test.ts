@@ -463,7 +463,7 @@ test("reports a worker crash without leaking descriptors or losing port reservat
     const echo = await serveUdp(fixture, 53);
     const proxies = fixture.publish("8080:80", "5353:53/udp");
     const before = openFdCount();
-    const worker = new URL("./crashing-proxy-worker.js", import.meta.url);
+    const worker = new URL("./crashing-proxy-worker.ts", import.meta.url);
     const thread = startProxyThread(fixture.host.path, [], worker);
     const failures: WeftError[] = [];
     thread.failures.subscribe((error) => failures.push(error));
@@ -509,7 +509,7 @@ test("an idle proxy service does not prevent or delay process exit", async () =>
     const url = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
     const netns = JSON.stringify(fixture.host.path);
     const start = `
-      const { HostPorts, LinuxPortSockets, RestartingProxies } = await import(${url("../../../src/network/ports/index.js")});
+      const { HostPorts, LinuxPortSockets, RestartingProxies } = await import(${url("../../../src/network/ports/index.ts")});
       const sockets = new LinuxPortSockets(${netns});
       const ports = new HostPorts({ sockets, settings: () => { throw new Error("not expected"); } });
       const spec = { protocol: "tcp", port: 80, hostPorts: { first: 8080, last: 8080 } };

@@ -6,7 +6,7 @@ import { type PortProxy, RestartingProxies } from "../../../src/network/ports/in
 import type { ProxyThread } from "../../../src/network/ports/proxy-thread.ts";
 import type { TestProxies } from "./memory-proxy-worker.ts";
 
-const memoryWorker = new URL("./memory-proxy-worker.js", import.meta.url);
+const memoryWorker = new URL("./memory-proxy-worker.ts", import.meta.url);
 
 function proxy(id: string): PortProxy {
   return { id, protocol: "tcp", fd: 1 << 25, target: parseAddress("10.0.0.2"), targetPort: 80 };

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
 
-const program = fileURLToPath(new URL("./guarding-program.js", import.meta.url));
+const program = fileURLToPath(new URL("./guarding-program.ts", import.meta.url));
 
 for (const [title, crashes, exit] of [
   ["a daemon crash kills a guarded command before it sees EOF", true, [null, "SIGKILL"]],

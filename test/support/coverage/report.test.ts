@@ -24,13 +24,13 @@ test("reports coverage per directory and enforces the 85% thresholds", () => {
     missed: Array.from({ length: missed }, () => 1),
   });
   assert.deepEqual(
-    reportCoverage([file("cli/a.js", 90), file("cluster/a.js", 30), file("cluster/b.js", 0)]),
+    reportCoverage([file("cli/a.ts", 90), file("cluster/a.ts", 30), file("cluster/b.ts", 0)]),
     {
       text: "cli          10.0 % of 100 lines\ncluster      85.0 % of 200 lines",
       passed: true,
     },
   );
-  assert.deepEqual(reportCoverage([file("engines/a.js", 16)]), {
+  assert.deepEqual(reportCoverage([file("engines/a.ts", 16)]), {
     text: "engines      84.0 % of 100 lines: below the required 85 %",
     passed: false,
   });

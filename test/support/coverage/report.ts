@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
 import type { Profiler } from "node:inspector";
+import { stripTypeScriptTypes } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
@@ -9,7 +10,7 @@ import { pathToFileURL } from "node:url";
  */
 const minPercent: Readonly<Record<string, number>> = { services: 85, cluster: 85, engines: 85 };
 
-/** A compiled file's number of code lines, and its uncovered line numbers (1-based). */
+/** A file's number of code lines, and its uncovered line numbers (1-based). */
 export interface FileCoverage {
   readonly file: string;
   readonly lines: number;
@@ -43,19 +44,21 @@ export function coverageOf(
   };
 }
 
-/** Loads the V8 coverage dumps in `records` and returns line coverage for each file in `compiled`. */
-export function readCoverage(records: string, compiled: string): readonly FileCoverage[] {
+/** Loads the V8 coverage dumps in `records` and returns line coverage for each file in `sources`. */
+export function readCoverage(records: string, sources: string): readonly FileCoverage[] {
   const runs = new Map<string, Profiler.ScriptCoverage[]>();
   for (const name of readdirSync(records)) {
     const scripts: Profiler.ScriptCoverage[] = JSON.parse(readFileSync(join(records, name), "utf8"));
     for (const script of scripts) runs.set(script.url, [...(runs.get(script.url) ?? []), script]);
   }
-  const files = readdirSync(compiled, { recursive: true, encoding: "utf8" }).filter((file) =>
-    file.endsWith(".js"),
+  const files = readdirSync(sources, { recursive: true, encoding: "utf8" }).filter(
+    (file) => file.endsWith(".ts") && !file.startsWith("cli/ui/page/"),
   );
   return files.sort().map((file) => {
-    const path = join(compiled, file);
-    return coverageOf(file, readFileSync(path, "utf8"), runs.get(pathToFileURL(path).href) ?? []);
+    const path = join(sources, file);
+    // Node replaces types with spaces, so offsets stay the same and types don't count as code.
+    const code = stripTypeScriptTypes(readFileSync(path, "utf8"));
+    return coverageOf(file, code, runs.get(pathToFileURL(path).href) ?? []);
   });
 }
 

@@ -1,5 +1,5 @@
 // A Docker plugin with an IPAM driver and a network driver (one bridge per network, one veth pair per
-// endpoint). It runs in a test's network namespace: node plugin-program.js SOCKET DIR [forgets]. DIR holds
+// endpoint). It runs in a test's network namespace: node plugin-program.ts SOCKET DIR [forgets]. DIR holds
 // its state (state.json), a call log (calls) and the next fault to inject (misdeed.json).
 import { spawnSync } from "node:child_process";
 import { appendFileSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";

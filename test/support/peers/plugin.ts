@@ -82,7 +82,7 @@ export class TestPlugin {
     mkdirSync(socketDir, { recursive: true });
     if (lstatSync(this.#link, { throwIfNoEntry: false }) === undefined)
       symlinkSync(this.socketPath, this.#link);
-    const program = fileURLToPath(new URL("plugin-program.js", import.meta.url));
+    const program = fileURLToPath(new URL("plugin-program.ts", import.meta.url));
     const args = [program, this.socketPath, this.#dir, memory];
     this.#program = await startServer(this.#netns, process.execPath, args, "ready");
   }

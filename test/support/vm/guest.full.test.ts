@@ -20,19 +20,17 @@ import { runInGuest } from "./guest.ts";
 
 const quiet = () => {};
 
-/** Runs `work` in a fake checkout containing the given test files, which must be plain JavaScript. */
+/** Runs `work` in a fake checkout containing the given test files. */
 async function inCheckout(
   files: Readonly<Record<string, string>>,
   work: (dir: string) => Promise<void>,
 ): Promise<void> {
   const dir = mkdtempSync(path.join(tmpdir(), "weft-checkout-"));
   try {
-    for (const one of ["test", "dist/test"]) mkdirSync(path.join(dir, one), { recursive: true });
+    mkdirSync(path.join(dir, "test"));
     writeFileSync(path.join(dir, "package.json"), '{ "type": "module" }');
-    for (const [name, text] of Object.entries(files)) {
+    for (const [name, text] of Object.entries(files))
       writeFileSync(path.join(dir, "test", `${name}.test.ts`), text);
-      writeFileSync(path.join(dir, "dist/test", `${name}.test.js`), text);
-    }
     await work(dir);
   } finally {
     rmSync(dir, { recursive: true });
@@ -113,9 +111,9 @@ test("a test failure inside the VM fails the test run on the host", async () => 
 });
 
 test("runs each test file exactly once, either on the host or in the VM", async () => {
-  const dist = path.join(repositoryDir(), "dist/test/support/needs-kernel.js");
+  const helper = path.join(repositoryDir(), "test/support/needs-kernel.ts");
   const plain = 'import { test } from "node:test";\ntest("ran in " + process.pid, () => {});\n';
-  const needing = `import { needsKernel } from ${JSON.stringify(dist)};\n\nneedsKernel("802.1Q", "dummy");\n\n${plain}`;
+  const needing = `import { needsKernel } from ${JSON.stringify(helper)};\n\nneedsKernel("802.1Q", "dummy");\n\n${plain}`;
   await inCheckout({ plain, needing }, async (dir) => {
     const { child, closed } = runTests(dir, ["--full"]);
     const printed = await closed;

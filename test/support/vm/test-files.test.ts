@@ -1,10 +1,16 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import path from "node:path";
 import { test } from "node:test";
 import { repositoryDir } from "../fixture-file.ts";
-import { divide, findTestFiles, kernelTests, neededFeatures, type TestFile, usesPeer } from "./test-files.ts";
+import { unmetNeeds } from "../kernel-needs.ts";
+import {
+  divide,
+  findTestFiles,
+  kernelTests,
+  neededFeatures,
+  needsBuild,
+  type TestFile,
+  usesModule,
+} from "./test-files.ts";
 
 test("reads the kernel features that a test file declares with needsKernel()", () => {
   const rows: readonly (readonly [string, readonly string[]])[] = [
@@ -21,14 +27,15 @@ test("rejects malformed needsKernel calls and unknown features", () => {
   const rows: readonly (readonly [RegExp, string])[] = [
     [/a\.test\.ts: needsKernel\(…\) must start its own line/, '  needsKernel("vxlan");'],
     [/must start its own line/, 'needsKernel("vxlan"); needsKernel("ESP");'],
-    [/requires unknown kernel feature "vlan"/, 'needsKernel("vlan");'],
-    [/requires unknown kernel feature names/, "needsKernel(names);"],
+    [/takes string literals, not names/, "needsKernel(names);"],
   ];
   for (const [message, text] of rows) assert.throws(() => neededFeatures("a.test.ts", text), message);
+  const unknown = neededFeatures("a.test.ts", 'needsKernel("vlan");');
+  assert.throws(() => unmetNeeds(unknown), /unknown kernel feature "vlan"/);
 });
 
 test("runs a test file in the VM only if the host kernel lacks a required feature", () => {
-  const file = (source: string, ...needs: TestFile["needs"]): TestFile => ({ source, compiled: "", needs });
+  const file = (source: string, ...needs: TestFile["needs"]): TestFile => ({ source, needs });
   const files = [file("none"), file("here", "bridge"), file("there", "bridge", "vxlan"), file("esp", "ESP")];
   const names = (half: readonly TestFile[]) => half.map(({ source }) => source);
   const { host, guest } = divide(files, new Set(["vxlan", "ESP"]));
@@ -42,21 +49,13 @@ test("runs a test file in the VM only if the host kernel lacks a required featur
   assert.deepEqual(names(divide(files, new Set()).host), names(files));
 });
 
-test("rejects an uncompiled test file instead of silently skipping it", () => {
-  const root = mkdtempSync(path.join(tmpdir(), "weft-test-files-"));
-  try {
-    for (const dir of ["test/deep", "dist/test"]) mkdirSync(path.join(root, dir), { recursive: true });
-    writeFileSync(path.join(root, "test/a.test.ts"), "");
-    writeFileSync(path.join(root, "dist/test/a.test.js"), "");
-    writeFileSync(path.join(root, "test/deep/b.test.ts"), "");
-    const found = findTestFiles(root, ["a.test"]);
-    assert.deepEqual(found, [{ source: "test/a.test.ts", compiled: "dist/test/a.test.js", needs: [] }]);
-    assert.deepEqual(findTestFiles(root, ["test/a.test.ts"]), found);
-    assert.throws(() => findTestFiles(root, []), /test\/deep\/b\.test\.ts is not compiled/);
-    assert.deepEqual(findTestFiles(root, ["nothing"]), []);
-  } finally {
-    rmSync(root, { recursive: true });
-  }
+test("builds only for slow tests and those that use the build, even through a fixture", () => {
+  const root = repositoryDir();
+  const builds = (filter: string) => needsBuild(root, findTestFiles(root, [filter]));
+  for (const filter of ["cli/exit", "stability/interfaces", "e2e/nat.full"])
+    assert.ok(builds(filter), filter);
+  for (const filter of ["core/mac", "manager/data-checks", "network/dns/dns-worker"])
+    assert.ok(!builds(filter), filter);
 });
 
 test("detects test files that create a network namespace, even through a helper", () => {
@@ -77,6 +76,7 @@ test("detects test files that create a network namespace, even through a helper"
 
 test("detects which test files need Docker binaries", () => {
   const root = repositoryDir();
-  const needs = (word: string) => usesPeer(root, findTestFiles(root, [word]), "docker-releases.ts");
+  const needs = (word: string) =>
+    usesModule(root, findTestFiles(root, [word]), "test/support/peers/docker-releases.ts");
   assert.deepEqual([needs("cluster/docker/ipvlan"), needs("e2e/vlan-trunk")], [true, false]);
 });

@@ -1,19 +1,17 @@
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { type KernelNeed, needNames } from "../kernel-needs.ts";
+import type { KernelNeed } from "../kernel-needs.ts";
 
 export interface TestFile {
-  /** The source path, such as `test/e2e/boot.test.ts`. */
+  /** The path from the repository root, such as `test/e2e/boot.test.ts`. */
   readonly source: string;
-  /** The compiled path, such as `dist/test/e2e/boot.test.js`. */
-  readonly compiled: string;
   /** The kernel features that the file declares with `needsKernel`. */
   readonly needs: readonly KernelNeed[];
 }
 
 /**
  * Finds the test files under `root`/test whose path contains any of `filters`. If `filters` is empty, returns
- * every test file. Throws if a file is not compiled, since it would otherwise be skipped.
+ * every test file.
  */
 export function findTestFiles(root: string, filters: readonly string[]): readonly TestFile[] {
   return readdirSync(path.join(root, "test"), { recursive: true, encoding: "utf8" })
@@ -21,16 +19,10 @@ export function findTestFiles(root: string, filters: readonly string[]): readonl
     .map((name) => path.join("test", name))
     .filter((source) => filters.length === 0 || filters.some((filter) => source.includes(filter)))
     .sort()
-    .map((source) => {
-      const compiled = path.join("dist", source.replace(/\.ts$/, ".js"));
-      if (!existsSync(path.join(root, compiled)))
-        throw new Error(`${source} is not compiled: run npm run build first`);
-      return {
-        source,
-        compiled,
-        needs: neededFeatures(source, readFileSync(path.join(root, source), "utf8")),
-      };
-    });
+    .map((source) => ({
+      source,
+      needs: neededFeatures(source, readFileSync(path.join(root, source), "utf8")),
+    }));
 }
 
 /** Extracts the needsKernel() arguments from source text. Throws if a call cannot be parsed. */
@@ -48,9 +40,9 @@ export function neededFeatures(file: string, text: string): readonly KernelNeed[
 }
 
 function featureNamed(file: string, quoted: string): KernelNeed {
-  const name = needNames.find((one) => `"${one}"` === quoted);
-  if (name !== undefined) return name;
-  throw new Error(`${file} requires unknown kernel feature ${quoted}; see src/linux/facts`);
+  const name = /^"(.*)"$/.exec(quoted)?.[1];
+  if (name === undefined) throw new Error(`${file}: needsKernel(…) takes string literals, not ${quoted}`);
+  return name as KernelNeed; // unmetNeeds rejects unknown names. Loading it here would slow down every run.
 }
 
 /** Splits files between host and guest. A file runs in the guest if it needs a `missing` feature. */
@@ -78,12 +70,18 @@ export function kernelTests(root: string, files: readonly TestFile[]): readonly 
   );
 }
 
-/**
- * Whether any file imports the given module from test/support/peers. Guests have no network, so the module's
- * downloads must be fetched before a guest starts.
- */
-export function usesPeer(root: string, files: readonly TestFile[], peer: string): boolean {
-  return files.some(({ source }) => importsOf(root, source).has(path.join("test", "support", "peers", peer)));
+/** Whether any of the files imports `module`, a path from the repository root, directly or through a fixture. */
+export function usesModule(root: string, files: readonly TestFile[], module: string): boolean {
+  return files.some(({ source }) => importsOf(root, source).has(module));
+}
+
+/** Whether a test needs `npm run build`. Slow tests always get a build, because it adds little to their time. */
+export function needsBuild(root: string, files: readonly TestFile[]): boolean {
+  return files.some(isFull) || usesModule(root, files, "test/support/build.ts");
+}
+
+export function isFull({ source }: TestFile): boolean {
+  return source.endsWith(".full.test.ts");
 }
 
 /** Returns `source` and all files under `test` that it transitively imports. */
@@ -91,7 +89,9 @@ function importsOf(root: string, source: string): ReadonlySet<string> {
   const found = new Set([source]);
   for (const file of found) {
     const text = readFileSync(path.join(root, file), "utf8");
-    for (const [, target = ""] of text.matchAll(/^(?:import|export)\b[^;]*?from\s+"(\.[^"]+)"/gms)) {
+    for (const [, target = ""] of text.matchAll(
+      /^(?:import|export)\b(?! type )[^;]*?from\s+"(\.[^"]+)"/gms,
+    )) {
       const imported = path.join(path.dirname(file), target);
       if (imported.startsWith(`test${path.sep}`)) found.add(imported);
     }

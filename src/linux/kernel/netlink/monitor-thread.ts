@@ -7,7 +7,7 @@ import { type MonitorCommand, type MonitorReport, stopByte, wakeByte } from "./m
 export type ReportListener = (report: MonitorReport) => void;
 
 // tsc does not rewrite strings in URLs, so this must be the name of the compiled file.
-const workerFile = new URL("./monitor-worker.js", import.meta.url);
+const workerFile = new URL("./monitor-worker.ts", import.meta.url);
 
 /**
  * The worker thread that polls all monitored sockets in this process. It starts when the first socket is

@@ -12,7 +12,7 @@ const heapFlags = ["--min-semi-space-size=64", "--max-semi-space-size=64"];
  */
 export async function checkSeeds(
   range: string,
-  program = new URL("main.js", import.meta.url),
+  program = new URL("main.ts", import.meta.url),
 ): Promise<void> {
   const { WEFT_SEED: seed, WEFT_SEEDS: seeds = range } = process.env;
   const main = fileURLToPath(program);

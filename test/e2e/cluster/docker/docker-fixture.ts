@@ -78,7 +78,7 @@ function fixtureOf(cluster: ClusterFixture, release: DockerRelease, major: numbe
 export const serve = "--stop-signal KILL box httpd -f -h /etc";
 export const wait = "--stop-signal KILL box sleep 100000";
 
-const nameServerProgram = fileURLToPath(new URL("../../name-server-program.js", import.meta.url));
+const nameServerProgram = fileURLToPath(new URL("../../name-server-program.ts", import.meta.url));
 
 /** Starts a DNS server on a node that resolves every name to 192.0.2.80. `node.end()` stops it. */
 export async function startNameServer(node: TestNode): Promise<void> {

@@ -6,7 +6,7 @@ import { until } from "../../until.ts";
 import { outsideAddresses } from "../test-cluster.ts";
 import { type DockerTests, serve, wait } from "./docker-fixture.ts";
 
-const pluginProgram = fileURLToPath(new URL("../../../support/peers/plugin-program.js", import.meta.url));
+const pluginProgram = fileURLToPath(new URL("../../../support/peers/plugin-program.ts", import.meta.url));
 const create = "docker network create --driver weft --ipam-driver weft";
 const addressesOf = (container: string) =>
   `docker inspect --format '{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}' ${container}`;

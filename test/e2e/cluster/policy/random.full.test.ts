@@ -26,7 +26,7 @@ const minProbes = 5000;
 
 /** Starts the probe process and returns a function that submits probes to it. */
 function prober(netns: LabNetns, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
-  const program = fileURLToPath(new URL("./probe-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./probe-program.ts", import.meta.url));
   const { stdin, stdout } = netns.start(process.execPath, [program, ...ports.map(String)], {
     stdio: ["pipe", "pipe", "inherit"],
   });

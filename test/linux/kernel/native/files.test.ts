@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { withNetns } from "../../../support/netns-fixture.ts";
 
-const files = pathToFileURL(`${import.meta.dirname}/../../../../src/linux/kernel/native/files.js`);
+const files = pathToFileURL(`${import.meta.dirname}/../../../../src/linux/kernel/native/files.ts`);
 /** A script that writes each `key=value` argument as a sysctl and prints `done` or the error. */
 const writer = `
 const { writeSysctl } = await import("${files}");

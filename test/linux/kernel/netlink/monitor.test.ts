@@ -127,7 +127,7 @@ test("rejects an invalid multicast group or namespace without leaking a descript
 });
 
 test("the monitor thread does not block process exit", () => {
-  const file = new URL("../../../../src/linux/kernel/netlink/monitor.js", import.meta.url).href;
+  const file = new URL("../../../../src/linux/kernel/netlink/monitor.ts", import.meta.url).href;
   const program = `
     const { NetlinkMonitor } = await import(${JSON.stringify(file)});
     const monitor = NetlinkMonitor.open({ family: 0, groups: [1] });

@@ -7,7 +7,7 @@ import { NETLINK_ROUTE, NetlinkSocket } from "../../../../src/linux/kernel/netli
 import { withNetns } from "../../../support/netns-fixture.ts";
 
 test("opens a netlink socket in a user namespace", () => {
-  const module = new URL("../../../../src/linux/kernel/netlink/socket.js", import.meta.url);
+  const module = new URL("../../../../src/linux/kernel/netlink/socket.ts", import.meta.url);
   const script = `import("${module}").then(({ NetlinkSocket }) => NetlinkSocket.open(${NETLINK_ROUTE}))`;
   execFileSync("unshare", ["--map-root-user", "--net", process.execPath, "-e", script]);
 });

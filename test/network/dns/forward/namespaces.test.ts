@@ -128,7 +128,7 @@ test("reaches a link-local upstream through its interface", async () => {
       netns.exec("ip", "address", "add", address, "dev", link, "nodad");
       netns.exec("ip", "link", "set", link, "up");
     }
-    const program = join(import.meta.dirname, "link-local-server.js");
+    const program = join(import.meta.dirname, "link-local-server.ts");
     const upstream = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
     assert.ok(upstream.stdout);
     const lines = createInterface(upstream.stdout)[Symbol.asyncIterator]();

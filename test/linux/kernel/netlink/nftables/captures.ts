@@ -1,17 +1,9 @@
-import { existsSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { type NetlinkMessage, readMessages } from "../../../../../src/linux/kernel/netlink/message.ts";
+import { repositoryDir } from "../../../../support/fixture-file.ts";
 
-/** Returns the repository root. Tests run from dist/, but fixtures are read from test/. */
-function repositoryRoot(): string {
-  for (let dir = import.meta.dirname; dir !== dirname(dir); dir = dirname(dir)) {
-    const file = join(dir, "package.json");
-    if (existsSync(file) && readFileSync(file, "utf8").includes('"name": "weft"')) return dir;
-  }
-  throw new Error("no package.json of weft above the test");
-}
-
-export const fixtureDir = join(repositoryRoot(), "test/fixtures/nftables");
+export const fixtureDir = join(repositoryDir(), "test/fixtures/nftables");
 
 /** The netlink messages that nft sent to load a ruleset, and the output of `nft list ruleset`. */
 export interface Capture {

@@ -1,7 +1,5 @@
 // A node:test reporter that prints progress, failures and a summary. Output of the tests themselves is shown only for
 // files that fail.
-import { existsSync, readFileSync } from "node:fs";
-import { SourceMap } from "node:module";
 import { relative } from "node:path";
 import { inspect } from "node:util";
 
@@ -30,22 +28,13 @@ export default async function* report(events) {
       const file = sourceOf(data.file);
       const title = `✖ ${file}: ${data.name}\n`;
       failures.push(title);
-      yield `\n${title}${withSourceLines(inspect(error.cause ?? error))}\n${output.get(file) ?? ""}\n`;
+      yield `\n${title}${inspect(error.cause ?? error)}\n${output.get(file) ?? ""}\n`;
       output.delete(file);
     }
   }
   yield `\n${failures.join("")}${totals()}`;
 }
 
-/** Maps the compiled locations in a stack trace to their TypeScript lines. */
-function withSourceLines(stack) {
-  return stack.replaceAll(/file:\/\/(\S+\.js):(\d+):(\d+)/g, (location, file, line, column) => {
-    if (!existsSync(`${file}.map`)) return location;
-    const map = new SourceMap(JSON.parse(readFileSync(`${file}.map`, "utf8")));
-    return `${sourceOf(file)}:${map.findEntry(line - 1, column - 1).originalLine + 1}`;
-  });
-}
-
 function sourceOf(file = ".") {
-  return relative(".", file.replace("file://", "")).replace(/^dist\/(.*)\.js$/, "$1.ts");
+  return relative(".", file.replace("file://", ""));
 }
