@@ -1,18 +1,16 @@
+// Installs weft with npm into an empty project outside the repository, as docs/guides/library.md says.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import {
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { cpSync, mkdirSync, mkdtempDisposableSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import path from "node:path";
+import { join, relative } from "node:path";
 import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { makeBusyboxRoot } from "../containers/runtime/busybox-root.ts";
+import { withDaemon } from "../e2e/daemon/test-daemon.ts";
+import { builtFile } from "../support/build.ts";
 import { repositoryDir } from "../support/fixture-file.ts";
+import { npmEnvironment } from "../support/npm-environment.ts";
 
 const program = `
 import { Controller, type PublishedPort } from "weft";
@@ -23,60 +21,67 @@ const version: Promise<{ readonly Version: string }> = new WeftClient({ socketPa
 version.catch(() => console.log([Controller, WeftClient].map((one) => typeof one), ports));
 `;
 
-/** Unpacks the npm package into a new project and links its dependencies, mimicking npm install. */
-function install(dir: string): void {
-  const repository = repositoryDir();
-  const options = ["--ignore-scripts", "--silent", "--pack-destination", dir];
-  const archive = execFileSync("npm", ["pack", ...options], { cwd: repository, encoding: "utf8" }).trim();
-  const modules = path.join(dir, "node_modules");
-  mkdirSync(path.join(modules, "weft"), { recursive: true });
-  execFileSync("tar", ["-xf", path.join(dir, archive), "--strip=1", "-C", path.join(modules, "weft")]);
-  const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(
-    readFileSync(path.join(modules, "weft/package.json"), "utf8"),
+/** The ways to get the package. Each prepares its files in `dir`, and returns the argument for `npm install`. */
+const sources = {
+  "the packed tarball": (dir: string) =>
+    join(dir, run(repositoryDir(), "npm", "pack", "--silent", "--pack-destination", dir).trim()),
+  // A new repository, so that the test includes uncommitted changes.
+  "a git URL": (dir: string) => {
+    const clone = join(dir, "clone");
+    const filter = (path: string) =>
+      !/^(\.git|dist|node_modules|site|test)$/.test(relative(repositoryDir(), path));
+    cpSync(repositoryDir(), clone, { recursive: true, filter });
+    const author = ["-c", "user.name=test", "-c", "user.email=test@example.org"];
+    for (const args of [["init"], ["add", "."], [...author, "commit", "--message=test"]])
+      run(clone, "git", ...args);
+    return `git+${pathToFileURL(clone)}`;
+  },
+};
+
+for (const [name, prepare] of Object.entries(sources))
+  test(`npm installs weft from ${name}`, async (t) => {
+    using temporary = mkdtempDisposableSync(join(realpathSync(tmpdir()), "weft-npm-"));
+    const project = join(temporary.path, "project");
+    mkdirSync(project);
+    writeFileSync(join(project, "package.json"), '{ "type": "module" }');
+    const packages = [prepare(temporary.path), "typescript", "@types/node"];
+    run(project, "npm", "install", "--prefer-offline", "--no-audit", ...packages);
+
+    await t.test("the command runs a container on a network", () => checkCommand(project));
+    await t.test("the library has types, and runs the guide's programs", () => checkLibrary(project));
+    await t.test("the fast path's eBPF object is included", () => {
+      run(
+        project,
+        "cmp",
+        builtFile("bundle/flow-cache.bpf.o"),
+        "node_modules/weft/dist/bundle/flow-cache.bpf.o",
+      );
+    });
+  });
+
+function checkCommand(project: string): Promise<void> {
+  const rootfs = makeBusyboxRoot(project);
+  return withDaemon(
+    async (daemon) => {
+      await daemon.ok("network", "create", "app");
+      const options = ["--network", "app", "--rootfs", rootfs];
+      await daemon.ok("run", "-d", "--name", "web", ...options, "sleep", "600");
+      assert.match(
+        await daemon.ok("run", "--rm", ...options, "ping", "-c", "1", "web"),
+        /1 packets received/,
+      );
+    },
+    { program: join(project, "node_modules/.bin/weft") },
   );
-  mkdirSync(path.join(modules, "@types"));
-  for (const name of Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }))
-    symlinkSync(path.join(repository, "node_modules", name), path.join(modules, name));
 }
 
-test("the npm package ships the library, type declarations, CLI and eBPF object", () => {
-  const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-npm-")));
-  try {
-    install(dir);
-    writeFileSync(path.join(dir, "package.json"), '{ "type": "module" }');
-    writeFileSync(path.join(dir, "program.ts"), program);
-    const compile = [
-      "--module",
-      "nodenext",
-      "--target",
-      "es2025",
-      "--types",
-      "node",
-      "--strict",
-      "program.ts",
-    ];
-    const run = (file: string, ...args: readonly string[]) =>
-      execFileSync(process.execPath, [file, ...args], { cwd: dir, encoding: "utf8" });
-    run(path.join(repositoryDir(), "node_modules/typescript/bin/tsc"), ...compile);
-    assert.equal(run("program.js"), "[ 'function', 'function' ] []\n");
-    assert.match(run("node_modules/weft/dist/bundle/main.cjs", "--version"), /^weft version \d/);
-    const object = "dist/bundle/flow-cache.bpf.o";
-    execFileSync("cmp", [path.join(repositoryDir(), object), path.join(dir, "node_modules/weft", object)]);
-  } finally {
-    rmSync(dir, { recursive: true });
-  }
-});
-
-test("the library guide's program works with the bridge driver and with the guide's own driver", (t) => {
-  const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-npm-")));
-  t.after(() => rmSync(dir, { recursive: true }));
-  install(dir);
-  const read = (file: string) => readFileSync(path.join(dir, "node_modules/weft", file), "utf8");
+function checkLibrary(project: string): void {
+  const read = (file: string) => readFileSync(join(project, "node_modules/weft", file), "utf8");
   const blocks = read("docs/guides/library.md").match(/(?<=```ts\n).*?(?=```)/gs);
   const blockWith = (text: string) => blocks?.find((block) => block.includes(text)) ?? assert.fail(text);
-  const main = blockWith("new Launcher").replace("/var/lib", dir);
+  const main = blockWith("new Launcher").replace("/var/lib", project);
   const files = {
-    "package.json": '{ "type": "module" }',
+    "program.ts": program,
     "main.ts": main,
     "switch.ts": blockWith("class SwitchDriver"),
     "custom.ts": main
@@ -84,11 +89,14 @@ test("the library guide's program works with the bridge driver and with the guid
       .replace(/^const controller.*/m, blockWith("extraDrivers")),
     "flat.ts": read("examples/flat-driver.ts"),
   };
-  for (const [name, text] of Object.entries(files)) writeFileSync(path.join(dir, name), text);
-  const run = (...args: readonly string[]) =>
-    execFileSync("unshare", ["--net", "--mount", process.execPath, ...args], { cwd: dir, encoding: "utf8" });
-  const tsc = path.join(repositoryDir(), "node_modules/typescript/bin/tsc");
-  run(tsc, "--init", "--types", "node");
-  run(tsc);
-  for (const file of ["main.js", "custom.js"]) assert.match(run(file), /1 packets received/);
-});
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(project, name), text);
+  run(project, "npx", "tsc", "--init", "--types", "node");
+  run(project, "npx", "tsc", "--skipLibCheck", "false");
+  const node = (file: string) => run(project, "unshare", "--net", "--mount", process.execPath, file);
+  assert.equal(node("program.js"), "[ 'function', 'function' ] []\n");
+  for (const file of ["main.js", "custom.js"]) assert.match(node(file), /1 packets received/);
+}
+
+function run(cwd: string, command: string, ...args: readonly string[]): string {
+  return execFileSync(command, args, { cwd, env: npmEnvironment, encoding: "utf8", stdio: "pipe" });
+}

@@ -64,6 +64,8 @@ export interface TestDaemonOptions {
   readonly started?: boolean;
   /** The daemon's root directory, relative to the test directory. Default: `root`. */
   readonly root?: string;
+  /** The `weft` command. Default: the one built in this repository. */
+  readonly program?: string;
   /** Called before the daemon starts. */
   readonly prepare?: (daemon: TestDaemon) => void | Promise<void>;
 }
@@ -74,11 +76,11 @@ export interface TestDaemonOptions {
  */
 export async function withDaemon(
   work: (daemon: TestDaemon) => Promise<void>,
-  { started = true, root = "root", prepare }: TestDaemonOptions = {},
+  { started = true, root = "root", program = weftProgram, prepare }: TestDaemonOptions = {},
 ): Promise<void> {
   await withNetns(["host", "outside"], async ({ host, outside }) => {
     for (const one of [host, outside]) one.exec("ip", "link", "set", "lo", "up");
-    const daemon = new Daemon(host, outside, root);
+    const daemon = new Daemon(host, outside, root, program);
     try {
       await prepare?.(daemon);
       const before = daemon.snapshot();
@@ -104,12 +106,14 @@ class Daemon implements TestDaemon {
   readonly socketPath = join(this.run, "weft.sock");
   readonly dirs: readonly string[];
   readonly client = new WeftClient({ socketPath: this.socketPath });
+  readonly #program: string;
   readonly #log = join(this.dir, "daemon.log");
   /** The containers that existed when the test ended. */
   #containers: readonly string[] = [];
   #child: ChildProcess | undefined;
 
-  constructor(netns: TestNetns, outside: TestNetns, root: string) {
+  constructor(netns: TestNetns, outside: TestNetns, root: string, program: string) {
+    this.#program = program;
     this.netns = netns;
     this.outside = outside;
     this.root = join(this.dir, root);
@@ -126,7 +130,7 @@ class Daemon implements TestDaemon {
   }
 
   open(...args: readonly string[]): WeftProcess {
-    return new WeftProcess(this.socketPath, args, { cwd: "/" });
+    return new WeftProcess(this.socketPath, args, { cwd: "/", program: this.#program });
   }
 
   async ok(...args: readonly string[]): Promise<string> {
@@ -152,7 +156,7 @@ class Daemon implements TestDaemon {
   launch(...options: readonly string[]): ChildProcess {
     const log = openSync(this.#log, "a");
     try {
-      const args = [weftProgram, "daemon", ...this.dirs, ...options];
+      const args = [this.#program, "daemon", ...this.dirs, ...options];
       const child = this.netns.start(process.execPath, args, {
         cwd: "/",
         env: { PATH: process.env.PATH, WEFT_READY_FD: "3" },
