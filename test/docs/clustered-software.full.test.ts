@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { withExample } from "../e2e/cluster/example-stacks.ts";
-import { clusterTests } from "../e2e/cluster/test-cluster.ts";
+import { sharedClusterTests } from "../e2e/cluster/shared-cluster.ts";
 import { runningTasks } from "../e2e/cluster/test-services.ts";
 import { needsKernel } from "../support/needs-kernel.ts";
 import { etcdImage } from "../support/peers/debian-images.ts";
@@ -10,7 +10,7 @@ import { etcdGuideFiles } from "./clustered-software.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-const clusterTest = clusterTests();
+const clusterTest = sharedClusterTests();
 
 clusterTest(
   "the etcd cluster in docs/guides/clustered-software.md starts, and keeps its quorum in an update",

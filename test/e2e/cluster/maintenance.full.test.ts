@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { needsKernel } from "../../support/needs-kernel.ts";
-import { clusterTests } from "./test-cluster.ts";
+import { sharedClusterTests } from "./shared-cluster.ts";
 import { runningTasks, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-const clusterTest = clusterTests();
+const clusterTest = sharedClusterTests();
 
 clusterTest(
   "drains two nodes and rebalances onto them without a failed request",

@@ -3,12 +3,13 @@ import { once } from "node:events";
 import { runWeft } from "../../cli/weft-program.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { until } from "../until.ts";
-import { clusterTests, type LabNetns, outsideAddresses, TestContainer } from "./test-cluster.ts";
+import { sharedClusterTests } from "./shared-cluster.ts";
+import { type LabNetns, outsideAddresses, TestContainer } from "./test-cluster.ts";
 import { httpGet, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-const clusterTest = clusterTests();
+const clusterTest = sharedClusterTests();
 const create = ["service", "create", "--name", "frontend", "--publish", "8080:80/tcp"];
 
 clusterTest(

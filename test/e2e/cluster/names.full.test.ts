@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { until } from "../until.ts";
-import { clusterTests, type TestContainer } from "./test-cluster.ts";
+import { sharedClusterTests } from "./shared-cluster.ts";
+import type { TestContainer } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-const clusterTest = clusterTests();
+const clusterTest = sharedClusterTests();
 
 async function lookup(from: TestContainer, name: string): Promise<readonly string[]> {
   return (await (await from.agent).name(name)).data;

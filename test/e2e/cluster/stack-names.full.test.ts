@@ -1,11 +1,11 @@
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { shell } from "./engines.ts";
+import { sharedClusterTests } from "./shared-cluster.ts";
 import { checkStackNames } from "./stack-names.ts";
-import { clusterTests } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
-const clusterTest = clusterTests();
+const clusterTest = sharedClusterTests();
 
 clusterTest("names in a stack work however the file spells them", async (fixture) => {
   const importBox = "tar -C /var/lib/rootfs -cf /var/lib/box.tar . && weft image import /var/lib/box.tar box";

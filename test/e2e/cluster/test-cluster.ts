@@ -251,7 +251,8 @@ async function enableFastPath({ lab, nodes }: ClusterFixture): Promise<void> {
   }
 }
 
-async function clean({ nodes }: ClusterFixture): Promise<void> {
+/** Removes the containers, services and cluster networks that a test created. */
+export async function clean({ nodes }: ClusterFixture): Promise<void> {
   await Promise.all(nodes.map((node) => node.remove()));
   const [manager] = nodes;
   const services = await manager.client.services().catch(() => []); // fails outside a cluster

@@ -2,12 +2,13 @@
 import assert from "node:assert/strict";
 import { Trace } from "../../../../src/api/index.ts";
 import { withExample } from "../../../e2e/cluster/example-stacks.ts";
-import { clusterTests, type TestNode } from "../../../e2e/cluster/test-cluster.ts";
+import { sharedClusterTests } from "../../../e2e/cluster/shared-cluster.ts";
+import type { TestNode } from "../../../e2e/cluster/test-cluster.ts";
 import { httpGet } from "../../../e2e/cluster/test-services.ts";
 import { until } from "../../../e2e/until.ts";
 import { debianImage, redisImage } from "../../../support/peers/debian-images.ts";
 
-const labTest = clusterTests();
+const labTest = sharedClusterTests();
 
 /** Returns the cause, verdict and advice of a trace. */
 async function answer(node: TestNode, args: string): Promise<string> {
