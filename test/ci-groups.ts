@@ -1,8 +1,14 @@
 /**
- * Groups of slow tests that CI runs after `npm test`. CI aims to finish in 30 minutes on two cores, so each
+ * Groups of slow tests that CI runs after `npm test`. `.ci/run` must finish within an hour on two cores, so each
  * group has only the broadest tests for its area. The rest run nightly with `npm run test:full`.
  */
 export const ciGroups: Readonly<Record<string, readonly string[]>> = {
+  /** One test with real software for each of the three promises. Part of `npm run check`. */
+  promises: [
+    "test/e2e/cluster/database/runtime.full.test.ts",
+    "test/e2e/cluster/zero-downtime.full.test.ts",
+    "test/diagnostics/trace/application/diagnose.full.test.ts",
+  ],
   /** Long simulations and end-to-end tests. `npm test` skips them, but they count toward coverage. */
   integration: [
     "test/cluster/liveness/liveness.test.ts",
@@ -38,7 +44,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   ],
   /** Multi-node tests in a lab. */
   cluster: [
-    "test/e2e/cluster/database/runtime.full.test.ts",
     "test/e2e/cluster/fast-path.full.test.ts",
     "test/e2e/cluster/faults.full.test.ts",
     "test/e2e/cluster/jobs.full.test.ts",
@@ -53,8 +58,6 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/traefik.full.test.ts",
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
-    "test/e2e/cluster/zero-downtime.full.test.ts",
-    "test/diagnostics/trace/application/diagnose.full.test.ts",
     "test/core/store/etcd-store.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",
   ],

@@ -15,7 +15,12 @@ permissions:
 jobs:
   test:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
-    timeout-minutes: 90
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        group:
+          [static, demo, quick, promises, integration, cluster, engines, host, release, fast-path, kernel]
     runs-on: ubuntu-24.04
     # The tests install Debian 12 packages and need privileges to create namespaces and mounts.
     container:
@@ -27,7 +32,7 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.group }}
 
   full-tests:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -138,11 +143,11 @@ jobs:
       - run: sudo weft run --rm --cap-add IPC_LOCK --cap-add SYS_NICE --ulimit memlock=-1 --rootfs / true
       - name: Check that Docker still works
         run: docker info
-      - run: npm ci && npm run build
+      - run: npm ci
       - name: Run the smoke scenario with the packaged Node
         run: |
           sudo /usr/lib/weft/node/bin/node scripts/install-test-tools.mjs
-          sudo /usr/lib/weft/node/bin/node --test dist/test/e2e/cluster/smoke.full.test.js
+          sudo /usr/lib/weft/node/bin/node --test test/e2e/cluster/smoke.full.test.ts
       - if: failure()
         run: sudo journalctl --unit weft --no-pager
 
