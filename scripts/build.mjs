@@ -12,6 +12,17 @@ const outputs = ["dist/bundle/main.cjs", "dist/src/index.d.ts"];
 /** Holds the digest of the inputs of the last build that succeeded. */
 const stamp = "dist/.build";
 
+// For a git URL with --global, npm links its temporary clone into the global directory and then deletes it, so
+// installing the dependencies here would only turn this error into a broken command.
+if (!existsSync("node_modules/esbuild")) {
+  console.error(
+    process.env.npm_config_global === "true"
+      ? 'npm cannot build weft in a global installation. Pack it first: npm install --global "./$(npm pack --silent URL)"'
+      : "Building weft requires its development dependencies. Run: npm ci --include=dev",
+  );
+  process.exit(1);
+}
+
 const digest = digestOfInputs();
 if (![stamp, ...outputs].every(existsSync) || readFileSync(stamp, "utf8") !== digest) {
   for (const path of [stamp, "dist/src"]) rmSync(path, { recursive: true, force: true });
