@@ -48,7 +48,7 @@ test("keeps the last 500 log entries in memory", () => {
 
 test("logs both failures when a using block and its cleanup throw", () => {
   const program = `
-    import { openLog } from "${new URL("../../src/daemon/log.js", import.meta.url)}";
+    import { openLog } from "${new URL("../../src/daemon/log.ts", import.meta.url)}";
     openLog("info").error({ err: new SuppressedError(new Error("cannot close"), new Error("cannot write")) });`;
   const { stderr } = spawnSync(process.execPath, ["--input-type=module", "-e", program]);
   assert.match(JSON.parse(String(stderr)).err.message, /^cannot write; cleanup also failed: cannot close/);
