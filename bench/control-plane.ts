@@ -50,17 +50,13 @@ export async function controlPlane(sizes: readonly number[]): Promise<ControlPla
 
 /** Times a durable transaction with three puts. */
 async function durableCommit(path: string): Promise<Timing> {
-  const store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
+  await using store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
   const value = { name: "x".repeat(200) };
-  try {
-    return await timed(100, (run) =>
-      store.transact((transaction) => {
-        for (let i = 0; i < 3; i++) transaction.put(`bench/${run}/${i}`, value);
-      }),
-    );
-  } finally {
-    await store.close();
-  }
+  return await timed(100, (run) =>
+    store.transact((transaction) => {
+      for (let i = 0; i < 3; i++) transaction.put(`bench/${run}/${i}`, value);
+    }),
+  );
 }
 
 async function atSize(

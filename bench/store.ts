@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -24,20 +24,18 @@ function putThree(tx: Transaction, name: string): void {
 
 /** Compares store transactions with raw LMDB, on the disk that backs the temp directory. */
 export async function storeFigures(): Promise<readonly StoreFigure[]> {
-  const dir = mkdtempSync(join(tmpdir(), "weft-bench-store-"));
-  const store = await LmdbStore.open({ path: join(dir, "weft"), schema: { version: 1, migrations: [] } });
-  try {
-    return [
-      await rawLmdb(join(dir, "lmdb")),
-      await oneAtATime(store),
-      await manyInOne(store),
-      await concurrent(store),
-      reading(store),
-    ];
-  } finally {
-    await store.close();
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-bench-store-"));
+  await using store = await LmdbStore.open({
+    path: join(dir.path, "weft"),
+    schema: { version: 1, migrations: [] },
+  });
+  return [
+    await rawLmdb(join(dir.path, "lmdb")),
+    await oneAtATime(store),
+    await manyInOne(store),
+    await concurrent(store),
+    reading(store),
+  ];
 }
 
 /** Baseline: times a transaction with three puts, using the lmdb package with the store's flags. */

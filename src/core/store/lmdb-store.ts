@@ -101,6 +101,10 @@ export class LmdbStore implements Store {
     return this.#lifetime.close(() => this.#database.close());
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   #meta(): StoreMeta {
     const meta = this.#database.meta();
     if (meta === undefined) throw storeError(this.#database.path, "be read", "it has no schema version");

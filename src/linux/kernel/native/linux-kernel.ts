@@ -144,6 +144,10 @@ export class LinuxKernel implements Kernel {
     sys.close(this.#hostFd);
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   #runEffects(effects: readonly Effect[]): Promise<readonly EffectResult[]> {
     return this.#withSession((session) => runEffects(session, effects));
   }

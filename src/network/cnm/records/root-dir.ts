@@ -158,10 +158,6 @@ export async function restoreRecords(backup: string, root: string): Promise<Chec
 export async function readAppRecords(root: string, name: string): Promise<readonly StoreEntry[]> {
   const paths = new RootPaths(root);
   const lock = lockRoot(paths);
-  const store = await LmdbStore.open({ path: paths.store, schema }).finally(() => closeFd(lock));
-  try {
-    return [...new DirStore(store, appPrefix(name)).range("")];
-  } finally {
-    await store.close();
-  }
+  await using store = await LmdbStore.open({ path: paths.store, schema }).finally(() => closeFd(lock));
+  return [...new DirStore(store, appPrefix(name)).range("")];
 }
