@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync } from "node:fs";
 import http from "node:http";
 import net from "node:net";
 import os from "node:os";
@@ -48,12 +48,8 @@ export async function withServer(
 
 /** Runs `test` with a temporary directory. */
 export async function withDir(test: (dir: string) => Promise<void>): Promise<void> {
-  const dir = mkdtempSync(path.join(os.tmpdir(), "weft-api-"));
-  try {
-    await test(dir);
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using dir = mkdtempDisposableSync(path.join(os.tmpdir(), "weft-api-"));
+  await test(dir.path);
 }
 
 export function logTo(lines: LogLine[]): HttpOptions["log"] {

@@ -154,13 +154,9 @@ test("50 containers connecting at once get unique IPs that no other machine on t
 
 test("skips duplicate IP detection in a dry run, on restart or when disabled", async () => {
   const asked = async (machine: TestNetns, work: () => Promise<unknown>) => {
-    const raw = RawLink.open(machine.path, "wire0");
-    try {
-      await work();
-      return raw.drain().some((frame) => isProbe(frame, "0a090002"));
-    } finally {
-      await raw.close();
-    }
+    await using raw = RawLink.open(machine.path, "wire0");
+    await work();
+    return raw.drain().some((frame) => isProbe(frame, "0a090002"));
   };
   await withLan(async ({ controller, network, machine, restart }) => {
     const { controller: fake, close } = await controller.dryRun();

@@ -127,23 +127,19 @@ attacks("a sandbox with full control of its link", {
     await ip("address", "add", victim.addresses.ipv4.replace(/\d+$/, "200/24"), "dev", "mv0");
     await ip("address", "add", `${victim.addresses.ipv6.replace(/[^:]*$/, "200")}/64`, "dev", "mv0", "nodad");
     await ip("link", "set", "mv0", "up", "promisc", "on");
-    const link = RawLink.open(sandboxes.attacker.key, "mv0");
-    try {
-      const station = { ...attacker, link };
-      const names = {
-        "its own": attacker.addresses,
-        "one of the victim's network": {
-          ipv4: victim.addresses.ipv4.replace(/\d+$/, "200"),
-          ipv6: victim.addresses.ipv6.replace(/[^:]*$/, "200"),
-        },
-      };
-      const make = () => attempts("mv0", station, forbidden(fixture), names);
-      assert.deepEqual(await fixture.arrivalsBothModes(make), []);
-      const route = { source: attacker.addresses.ipv4, target: attacker.gateways.ipv4 };
-      await fixture.arrives("host", attack(station, route, udp(1, quietPort, labeled("mv0 to its gateway"))));
-      assert.notEqual(link.mac, attacker.link.mac);
-    } finally {
-      await link.close();
-    }
+    await using link = RawLink.open(sandboxes.attacker.key, "mv0");
+    const station = { ...attacker, link };
+    const names = {
+      "its own": attacker.addresses,
+      "one of the victim's network": {
+        ipv4: victim.addresses.ipv4.replace(/\d+$/, "200"),
+        ipv6: victim.addresses.ipv6.replace(/[^:]*$/, "200"),
+      },
+    };
+    const make = () => attempts("mv0", station, forbidden(fixture), names);
+    assert.deepEqual(await fixture.arrivalsBothModes(make), []);
+    const route = { source: attacker.addresses.ipv4, target: attacker.gateways.ipv4 };
+    await fixture.arrives("host", attack(station, route, udp(1, quietPort, labeled("mv0 to its gateway"))));
+    assert.notEqual(link.mac, attacker.link.mac);
   },
 });

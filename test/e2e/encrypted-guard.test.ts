@@ -40,20 +40,16 @@ function ipvlanPaths(fixture: TunnelFixture): readonly AttackPath[] {
 
 /** Flushes the IPsec policies, sends labeled packets, and returns the labels seen in plaintext. */
 async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelFixture): Promise<readonly string[]> {
-  const wire = RawLink.open(two.host.netns.path, uplink);
+  await using wire = RawLink.open(two.host.netns.path, uplink);
   const seen: string[] = [];
-  try {
-    one.host.netns.exec("ip", "xfrm", "policy", "flush");
-    for (const [label, to] of Object.entries({ secret: sandboxOf(2), control: underlayOf(2) }))
-      sendFrom(one.sandbox.key, { address: to[underlay], port: quietPort }, Buffer.from(labeled(label)));
-    await until("the control packet has arrived", () => {
-      seen.push(...labelsIn(wire.drain()));
-      return seen.includes("control");
-    });
-    return seen;
-  } finally {
-    await wire.close();
-  }
+  one.host.netns.exec("ip", "xfrm", "policy", "flush");
+  for (const [label, to] of Object.entries({ secret: sandboxOf(2), control: underlayOf(2) }))
+    sendFrom(one.sandbox.key, { address: to[underlay], port: quietPort }, Buffer.from(labeled(label)));
+  await until("the control packet has arrived", () => {
+    seen.push(...labelsIn(wire.drain()));
+    return seen.includes("control");
+  });
+  return seen;
 }
 
 for (const underlay of families)

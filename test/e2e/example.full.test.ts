@@ -3,11 +3,10 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import {
   existsSync,
-  mkdtempSync,
+  mkdtempDisposableSync,
   readdirSync,
   readFileSync,
   realpathSync,
-  rmSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
@@ -26,18 +25,14 @@ function example(name: string): string {
 
 /** Runs `work` with a temporary directory, and asserts that it leaves no files or mounts there. */
 async function withDir(work: (dir: string) => Promise<void>): Promise<void> {
-  const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-example-"));
-  try {
-    await work(dir);
-    assert.deepEqual(readdirSync(dir), []);
-    const mounts = lines(readFileSync("/proc/self/mountinfo", "utf8"));
-    assert.deepEqual(
-      mounts.filter((line) => line.includes(dir)),
-      [],
-    );
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  using dir = mkdtempDisposableSync(join(realpathSync(tmpdir()), "weft-example-"));
+  await work(dir.path);
+  assert.deepEqual(readdirSync(dir.path), []);
+  const mounts = lines(readFileSync("/proc/self/mountinfo", "utf8"));
+  assert.deepEqual(
+    mounts.filter((line) => line.includes(dir.path)),
+    [],
+  );
 }
 
 /** Returns the PIDs of all processes whose TMPDIR is `dir`. */
@@ -77,23 +72,18 @@ suite("examples", () => {
   test("the first sample in docs/guides/library.md can run twice in a row", () =>
     withNetns(1, async ([host]) => {
       // The sample imports "weft" by name, which only resolves from inside the package directory.
-      const dir = mkdtempSync(join(repositoryDir(), "dist/sample-"));
-      try {
-        const [, sample = ""] =
-          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryDir(), "docs/guides/library.md"), "utf8")) ??
-          [];
-        const program = join(dir, "sample.mjs");
-        writeFileSync(program, sample.replace("/var/lib/my-program", join(dir, "root")));
-        for (const _time of [1, 2]) {
-          const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
-          assert.ok(child.stdout);
-          const [printed] = await Promise.all([text(child.stdout), once(child, "exit")]);
-          assert.equal(child.exitCode, 0);
-          assert.match(printed, /^0\n.*1 packets received/s);
-          assert.deepEqual(linksIn(host), ["lo"]);
-        }
-      } finally {
-        rmSync(dir, { recursive: true, force: true });
+      using dir = mkdtempDisposableSync(join(repositoryDir(), "dist/sample-"));
+      const [, sample = ""] =
+        /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryDir(), "docs/guides/library.md"), "utf8")) ?? [];
+      const program = join(dir.path, "sample.mjs");
+      writeFileSync(program, sample.replace("/var/lib/my-program", join(dir.path, "root")));
+      for (const _time of [1, 2]) {
+        const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
+        assert.ok(child.stdout);
+        const [printed] = await Promise.all([text(child.stdout), once(child, "exit")]);
+        assert.equal(child.exitCode, 0);
+        assert.match(printed, /^0\n.*1 packets received/s);
+        assert.deepEqual(linksIn(host), ["lo"]);
       }
     }));
 

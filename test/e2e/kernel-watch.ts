@@ -46,10 +46,6 @@ export class KernelWatch {
 
 /** Returns the namespace's nftables generation ID, which every transaction increments. */
 function generationOf(netnsPath: string): number {
-  const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_NETFILTER));
-  try {
-    return nftables.getGeneration(socket);
-  } finally {
-    socket.close();
-  }
+  using socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_NETFILTER));
+  return nftables.getGeneration(socket);
 }

@@ -47,23 +47,19 @@ async function sendAndCapture(
   paths: readonly string[],
   frames: (from: MacAddress) => readonly Buffer[],
 ): Promise<readonly string[]> {
-  const link = RawLink.open(two.sandbox.key, "eth0");
+  await using link = RawLink.open(two.sandbox.key, "eth0");
   const last = packet(
     { source: sandboxOf(2).ipv4, target: sandboxOf(1).ipv4 },
     udp(port, port, labeled("end")),
   );
-  try {
-    return await withCapture(paths, async (captureOthers) => {
-      for (const one of frames(link.mac)) link.send(one);
-      await withCapture([one.sandbox.key], (waitFor) => {
-        link.send(frame({ from: link.mac, to: linkOf(one.sandbox.key, "eth0").mac }, last));
-        return waitFor("end");
-      });
-      return [...(await captureOthers())];
+  return await withCapture(paths, async (captureOthers) => {
+    for (const one of frames(link.mac)) link.send(one);
+    await withCapture([one.sandbox.key], (waitFor) => {
+      link.send(frame({ from: link.mac, to: linkOf(one.sandbox.key, "eth0").mac }, last));
+      return waitFor("end");
     });
-  } finally {
-    await link.close();
-  }
+    return [...(await captureOthers())];
+  });
 }
 
 async function floodsStayInside(fixture: OverlayFixture): Promise<void> {

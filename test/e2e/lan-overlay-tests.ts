@@ -85,22 +85,15 @@ async function countDelivered(
 
 async function floodIsLimited(fixture: OverlayFixture): Promise<void> {
   const [{ host }] = fixture.hosts;
-  const facts = new LinuxFacts(host.netns.path);
-  try {
-    assert.equal(await countDelivered(fixture, 3000), 3000);
-    assert.deepEqual(floodFindings(facts, host.controller), []);
-    for (const to of [broadcastMac, "02:00:00:00:00:99"])
-      await until(
-        `frames to ${to} are dropped`,
-        async () => (await countDelivered(fixture, 3000, to)) < 3000,
-      );
-    assert.match(
-      floodFindings(facts, host.controller)[0]?.Found ?? "",
-      /^\d+ frames from box were dropped before reaching/,
-    );
-  } finally {
-    facts.close();
-  }
+  using facts = new LinuxFacts(host.netns.path);
+  assert.equal(await countDelivered(fixture, 3000), 3000);
+  assert.deepEqual(floodFindings(facts, host.controller), []);
+  for (const to of [broadcastMac, "02:00:00:00:00:99"])
+    await until(`frames to ${to} are dropped`, async () => (await countDelivered(fixture, 3000, to)) < 3000);
+  assert.match(
+    floodFindings(facts, host.controller)[0]?.Found ?? "",
+    /^\d+ frames from box were dropped before reaching/,
+  );
 }
 
 async function floodListTracksHosts({ hosts: [{ host, network }] }: OverlayFixture, underlay: FamilyName) {

@@ -15,25 +15,21 @@ export interface StoreContents {
 
 /** Reads the store under `root`. No controller may have it open. */
 export async function readStore(root: string): Promise<StoreContents> {
-  const store = await LmdbStore.open({ path: join(root, "store"), schema });
-  try {
-    const below = <T>(dir: string) => [...store.range(dir)].map(({ value }) => value as T); // from src/network/cnm
-    const leases = [...store.range("ipam/")].map(({ key, value }) => ({
-      key,
-      owner: (value as { readonly owner: string }).owner, // see src/network/ipam/ledger.ts
-    }));
-    const known = ["networks/", "endpoints/", "sandboxes/", "ipam/"];
-    const keys = [...store.range("")].map(({ key }) => key);
-    return {
-      networks: below<NetworkRecord>("networks/"),
-      endpoints: below<EndpointRecord>("endpoints/"),
-      sandboxes: below<SandboxRecord>("sandboxes/"),
-      leases,
-      others: keys.filter((key) => !known.some((dir) => key.startsWith(dir))),
-    };
-  } finally {
-    await store.close();
-  }
+  await using store = await LmdbStore.open({ path: join(root, "store"), schema });
+  const below = <T>(dir: string) => [...store.range(dir)].map(({ value }) => value as T); // from src/network/cnm
+  const leases = [...store.range("ipam/")].map(({ key, value }) => ({
+    key,
+    owner: (value as { readonly owner: string }).owner, // see src/network/ipam/ledger.ts
+  }));
+  const known = ["networks/", "endpoints/", "sandboxes/", "ipam/"];
+  const keys = [...store.range("")].map(({ key }) => key);
+  return {
+    networks: below<NetworkRecord>("networks/"),
+    endpoints: below<EndpointRecord>("endpoints/"),
+    sandboxes: below<SandboxRecord>("sandboxes/"),
+    leases,
+    others: keys.filter((key) => !known.some((dir) => key.startsWith(dir))),
+  };
 }
 
 /** Finds leases without an owner and endpoint addresses without a lease. */

@@ -161,12 +161,8 @@ export function nextSourcePort(): number {
 
 /** Sends raw packets from a namespace's eth0 to the given MAC address. */
 export async function sendRaw(netns: string, to: MacAddress, packets: readonly Buffer[]): Promise<void> {
-  const link = RawLink.open(netns, "eth0");
-  try {
-    for (const one of packets) link.send(frame({ from: link.mac, to }, one));
-  } finally {
-    await link.close();
-  }
+  await using link = RawLink.open(netns, "eth0");
+  for (const one of packets) link.send(frame({ from: link.mac, to }, one));
 }
 
 /**

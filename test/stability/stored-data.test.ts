@@ -78,14 +78,10 @@ for (const version of readdirSync(backups)) {
     await restoreStore({ root, run: root }, gunzipSync(readFileSync(join(backups, version, "store.mdb.gz"))));
     const containers = (await readAppRecords(root, "containers")).map(parseContainer);
     assert.deepEqual(containers.map(({ name }) => name.split(".")[0]).sort(), ["db", "done", "web"]);
-    const store = await LmdbStore.open({ path: join(root, "store"), schema });
-    try {
-      assertHostRecords(store);
-      const { joined } = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
-      assertClusterRecords(localStores(store, joined).used);
-    } finally {
-      await store.close();
-    }
+    await using store = await LmdbStore.open({ path: join(root, "store"), schema });
+    assertHostRecords(store);
+    const { joined } = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
+    assertClusterRecords(localStores(store, joined).used);
   });
 
   test(`restores a cluster backup written by weft ${version} on a new host`, async () => {

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: Compose interpolation syntax
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { Readable } from "node:stream";
@@ -11,42 +11,38 @@ import { type ProjectOptions, readComposeFiles } from "../../../src/cli/compose/
 
 /** Loads a stack from the .yml entries of `files`. Paths in the result are rebased onto `/srv`. */
 async function read(files: Readonly<Record<string, string>>, options: ProjectOptions = {}) {
-  const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
-  try {
-    for (const [name, content] of Object.entries(files)) {
-      mkdirSync(dirname(join(dir, name)), { recursive: true });
-      writeFileSync(join(dir, name), content);
-    }
-    const environment = { cwd: () => dir, env: { SHELL_VALUE: "shell" }, stdin: Readable.from([]) };
-    const composeFile = Object.keys(files).filter((name) => name.endsWith(".yml"));
-    const {
-      spec,
-      warnings,
-      errors,
-      locations: places,
-      text,
-    } = await readComposeFiles("app", { composeFile, ...options }, environment);
-    const whole = errors.length === 0 ? StackSpec.parse(spec) : undefined;
-    if (whole !== undefined) {
-      const again = await readComposeFiles(
-        "app",
-        { composeFile: ["-"] },
-        { ...environment, cwd: () => "/", stdin: Readable.from([text()]) },
-      );
-      assert.deepEqual(
-        [again.errors, StackSpec.parse(again.spec)],
-        [[], whole],
-        `the rendered config should round-trip:\n${text()}`,
-      );
-    }
-    const data = JSON.parse(
-      JSON.stringify({ whole, diagnostics: [...errors, ...warnings] }).replaceAll(dir, "/srv"),
-    );
-    const at = (path: string): unknown => path.split(".").reduce((part, key) => part?.[key], data.whole);
-    return { at, diagnostics: String(data.diagnostics.join("\n")), places };
-  } finally {
-    rmSync(dir, { recursive: true });
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-compose-"));
+  for (const [name, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(dir.path, name)), { recursive: true });
+    writeFileSync(join(dir.path, name), content);
   }
+  const environment = { cwd: () => dir.path, env: { SHELL_VALUE: "shell" }, stdin: Readable.from([]) };
+  const composeFile = Object.keys(files).filter((name) => name.endsWith(".yml"));
+  const {
+    spec,
+    warnings,
+    errors,
+    locations: places,
+    text,
+  } = await readComposeFiles("app", { composeFile, ...options }, environment);
+  const whole = errors.length === 0 ? StackSpec.parse(spec) : undefined;
+  if (whole !== undefined) {
+    const again = await readComposeFiles(
+      "app",
+      { composeFile: ["-"] },
+      { ...environment, cwd: () => "/", stdin: Readable.from([text()]) },
+    );
+    assert.deepEqual(
+      [again.errors, StackSpec.parse(again.spec)],
+      [[], whole],
+      `the rendered config should round-trip:\n${text()}`,
+    );
+  }
+  const data = JSON.parse(
+    JSON.stringify({ whole, diagnostics: [...errors, ...warnings] }).replaceAll(dir.path, "/srv"),
+  );
+  const at = (path: string): unknown => path.split(".").reduce((part, key) => part?.[key], data.whole);
+  return { at, diagnostics: String(data.diagnostics.join("\n")), places };
 }
 
 /** Returns a minimal Compose file with `line` as line 4. */

@@ -21,12 +21,8 @@ test("no address is duplicated or leaked when the manager is killed three times 
 }, async (t) => {
   const path = temporaryDir(t);
   const inStore = async <T>(read: (manager: Manager, store: LmdbStore) => T): Promise<T> => {
-    const store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
-    try {
-      return read(new Manager(store, systemClock, systemRandom, [serviceFeature]), store);
-    } finally {
-      await store.close();
-    }
+    await using store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
+    return read(new Manager(store, systemClock, systemRandom, [serviceFeature]), store);
   };
   const start = () => new TestProcess(t, "../../cluster/manager/serving-manager", [path]);
   const addressOf = async (program: TestProcess): Promise<ManagerAddress> => {

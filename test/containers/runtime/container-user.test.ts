@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { suite, test } from "node:test";
@@ -109,23 +109,19 @@ const hostile: Readonly<Record<string, readonly [(dir: string) => void, string |
 suite("reading /etc/passwd from a malicious container", () => {
   for (const [what, [setup, text]] of Object.entries(hostile)) {
     test(`${what} is ${text === undefined ? "rejected" : "read safely"}`, () => {
-      const dir = mkdtempSync(join(tmpdir(), "weft-users-"));
-      try {
-        mkdirSync(join(dir, "root", "etc"), { recursive: true });
-        writeFileSync(join(dir, "secret"), "secret");
-        writeFileSync(join(dir, "root", "inner"), "inner");
-        setup(dir);
-        const read = () => readUserFiles(join(dir, "root"));
-        if (text !== undefined) assert.deepEqual(read(), { passwd: text, group: "" });
-        else
-          assert.throws(read, {
-            code: "INVALID_COMMAND",
-            message:
-              "cannot look up users: /etc/passwd in the container must be a regular file no larger than 1 MiB",
-          });
-      } finally {
-        rmSync(dir, { recursive: true });
-      }
+      using dir = mkdtempDisposableSync(join(tmpdir(), "weft-users-"));
+      mkdirSync(join(dir.path, "root", "etc"), { recursive: true });
+      writeFileSync(join(dir.path, "secret"), "secret");
+      writeFileSync(join(dir.path, "root", "inner"), "inner");
+      setup(dir.path);
+      const read = () => readUserFiles(join(dir.path, "root"));
+      if (text !== undefined) assert.deepEqual(read(), { passwd: text, group: "" });
+      else
+        assert.throws(read, {
+          code: "INVALID_COMMAND",
+          message:
+            "cannot look up users: /etc/passwd in the container must be a regular file no larger than 1 MiB",
+        });
     });
   }
 });

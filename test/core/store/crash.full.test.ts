@@ -65,10 +65,6 @@ async function killAtRandom(writer: TestProcess, random: () => number): Promise<
 }
 
 async function checkedCount(path: string, reported: number): Promise<number> {
-  const store = await LmdbStore.open({ path, schema });
-  try {
-    return assertConsistent(store, reported);
-  } finally {
-    await store.close();
-  }
+  await using store = await LmdbStore.open({ path, schema });
+  return assertConsistent(store, reported);
 }

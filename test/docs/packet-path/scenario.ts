@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { until } from "../../e2e/until.ts";
 import { setSysctl } from "../../e2e/uplink.ts";
-import { bindUdp, closed } from "../../network/ports/netns-sockets.ts";
+import { bindUdp } from "../../network/ports/netns-sockets.ts";
 import type { NamedNetns } from "../../support/named-netns.ts";
 import { runProgram } from "../../support/peers/programs.ts";
 import { hopTable } from "./hop-table.ts";
@@ -97,14 +97,10 @@ async function send(
   { to: [address, port], source, message = Buffer.from("hello"), ends }: Datagram,
   tracers: readonly Tracer[],
 ): Promise<void> {
-  const socket = await bindUdp(from, source ?? (address.includes(":") ? "::" : "0.0.0.0"), clientPort);
-  try {
-    const replied = once(socket, "message", { signal: AbortSignal.timeout(timeoutMs) });
-    replied.catch(() => {}); // not awaited when a drop is expected
-    socket.send(message, port, address);
-    if (ends === "replied") await replied;
-    else await until("the datagram is dropped", () => tracers.some(({ sawDrop }) => sawDrop));
-  } finally {
-    await closed(socket);
-  }
+  await using socket = await bindUdp(from, source ?? (address.includes(":") ? "::" : "0.0.0.0"), clientPort);
+  const replied = once(socket, "message", { signal: AbortSignal.timeout(timeoutMs) });
+  replied.catch(() => {}); // not awaited when a drop is expected
+  socket.send(message, port, address);
+  if (ends === "replied") await replied;
+  else await until("the datagram is dropped", () => tracers.some(({ sawDrop }) => sawDrop));
 }

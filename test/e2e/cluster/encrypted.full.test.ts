@@ -53,27 +53,23 @@ clusterTest(
     await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
     const near = await one.run("near", "--network", "secret");
     const far = await two.run("far", "--network", "secret");
-    const wire = RawLink.open(two.netns, "eth0");
-    try {
-      await untilPingable(near, far);
-      await assertNoLoss(near, far, async () => {
-        for (let i = 0; i < 9; i++) await rotateKeys(one);
-        await two.client.repair();
-        await fixture.lab.ok("kill", two.name);
-        await fixture.lab.ok("start", two.name);
-        // Wait for the restart first. Under emulation, it can exceed the 45 s that key rotation waits for a
-        // node that is down.
-        const isReady = async () =>
-          (await one.ok("node", "ls", "--format", "{{.Status}}"))
-            .split("\n")
-            .every((state) => /^ready$/i.test(state));
-        await until("all nodes are ready again", isReady);
-        await rotateKeys(one);
-      });
-      assert.ok(!wire.drain().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
-    } finally {
-      await wire.close();
-    }
+    await using wire = RawLink.open(two.netns, "eth0");
+    await untilPingable(near, far);
+    await assertNoLoss(near, far, async () => {
+      for (let i = 0; i < 9; i++) await rotateKeys(one);
+      await two.client.repair();
+      await fixture.lab.ok("kill", two.name);
+      await fixture.lab.ok("start", two.name);
+      // Wait for the restart first. Under emulation, it can exceed the 45 s that key rotation waits for a
+      // node that is down.
+      const isReady = async () =>
+        (await one.ok("node", "ls", "--format", "{{.Status}}"))
+          .split("\n")
+          .every((state) => /^ready$/i.test(state));
+      await until("all nodes are ready again", isReady);
+      await rotateKeys(one);
+    });
+    assert.ok(!wire.drain().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
   },
 );
 

@@ -17,12 +17,8 @@ const bind = ({ name, netns }: TestNode, port: number) =>
   bindIn(namedNetns(name, netns), "0.0.0.0", port, sys.SOCK_DGRAM);
 
 async function whileBound(node: TestNode, port: number, work: () => Promise<void>): Promise<void> {
-  const fd = bind(node, port);
-  try {
-    await work();
-  } finally {
-    sys.close(fd);
-  }
+  using _socket = sys.own(bind(node, port));
+  await work();
 }
 
 async function withVxlan(node: TestNode, port: number, work: () => Promise<void>): Promise<void> {

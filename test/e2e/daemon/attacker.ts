@@ -63,14 +63,10 @@ const timeoutMs = 25_000;
 /** Runs a weft command and fails the test if it times out. */
 export async function runTimed(daemon: TestDaemon, ...args: readonly string[]): Promise<ProcessResult> {
   const weft = daemon.open(...args);
-  const timer = setTimeout(() => weft.child.kill("SIGKILL"), timeoutMs);
-  try {
-    const ended = await weft.end();
-    assert.notEqual(ended.status, null, `weft ${args.join(" ")} timed out`);
-    return ended;
-  } finally {
-    clearTimeout(timer);
-  }
+  using _timer = setTimeout(() => weft.child.kill("SIGKILL"), timeoutMs);
+  const ended = await weft.end();
+  assert.notEqual(ended.status, null, `weft ${args.join(" ")} timed out`);
+  return ended;
 }
 
 /** Like {@link runTimed}, but also requires exit code 0. */

@@ -121,74 +121,62 @@ suite("misbehaving plugins", () => {
         const config = join(daemon.dir, "config.json");
         writeFileSync(config, '{"weft-plugin-timeout": 1}');
         await daemon.start("--config", config);
-        const plugin = new TestPlugin(daemon.netns.path);
-        try {
-          await plugin.start();
-          const { name } = plugin;
-          const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
-          await injectFaults(daemon, plugin, networkFaults, create);
-          await daemon.ok(...create);
-          const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
-          await injectFaults(daemon, plugin, containerFaults, run);
-          await daemon.ok(...run);
-          await daemon.ok("network", "rm", "net");
-          await plugin.untilEmpty();
-        } finally {
-          await plugin.discard();
-        }
+        await using plugin = new TestPlugin(daemon.netns.path);
+        await plugin.start();
+        const { name } = plugin;
+        const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
+        await injectFaults(daemon, plugin, networkFaults, create);
+        await daemon.ok(...create);
+        const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
+        await injectFaults(daemon, plugin, containerFaults, run);
+        await daemon.ok(...run);
+        await daemon.ok("network", "rm", "net");
+        await plugin.untilEmpty();
       },
       { started: false },
     ));
 
   test("a hung plugin does not block daemon shutdown", () =>
     withDaemon(async (daemon) => {
-      const plugin = new TestPlugin(daemon.netns.path);
-      try {
-        await plugin.start();
-        const { name } = plugin;
-        const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
-        await daemon.ok(...create);
-        await daemon.ok(..."run -d --name web --network net --rootfs / busybox sleep 1000".split(" "));
-        plugin.injectFault({ method: "NetworkDriver.Leave", how: "hangs" });
-        await daemon.ok("rm", "-f", "web");
-        await until("the plugin hangs", () => !plugin.hasPendingFault);
-        assert.deepEqual(await daemon.end("SIGTERM"), [0, null]);
-        assert.match(
-          daemon.log(),
-          /NetworkDriver\.Leave request to plugin \S+ failed: the daemon is shutting down/,
-        );
-        await daemon.start();
-        await until("the plugin has removed the endpoint", () => same(plugin.state.endpoints, {}));
-        await daemon.ok("network", "rm", "net");
-        await plugin.untilEmpty();
-      } finally {
-        await plugin.discard();
-      }
+      await using plugin = new TestPlugin(daemon.netns.path);
+      await plugin.start();
+      const { name } = plugin;
+      const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
+      await daemon.ok(...create);
+      await daemon.ok(..."run -d --name web --network net --rootfs / busybox sleep 1000".split(" "));
+      plugin.injectFault({ method: "NetworkDriver.Leave", how: "hangs" });
+      await daemon.ok("rm", "-f", "web");
+      await until("the plugin hangs", () => !plugin.hasPendingFault);
+      assert.deepEqual(await daemon.end("SIGTERM"), [0, null]);
+      assert.match(
+        daemon.log(),
+        /NetworkDriver\.Leave request to plugin \S+ failed: the daemon is shutting down/,
+      );
+      await daemon.start();
+      await until("the plugin has removed the endpoint", () => same(plugin.state.endpoints, {}));
+      await daemon.ok("network", "rm", "net");
+      await plugin.untilEmpty();
     }));
 
   for (const method of ["NetworkDriver.CreateNetwork", "NetworkDriver.Join"])
     test(`rolls back after a plugin crashes in ${method} and restarts`, () =>
       withDaemon(async (daemon) => {
-        const plugin = new TestPlugin(daemon.netns.path);
-        try {
-          await plugin.start();
-          const { name } = plugin;
-          const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
-          const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
-          if (method.endsWith("Join")) await daemon.ok(...create);
-          const before = await snapshot(daemon, plugin);
-          plugin.injectFault({ method, how: "dies" });
-          const { stderr } = await daemon.weft(...(method.endsWith("Join") ? run : create));
-          assert.match(stderr, new RegExp(`${method} request to plugin ${name} failed: socket hang up`));
-          await plugin.kill();
-          await plugin.start();
-          await until("the state is rolled back", async () => same(await snapshot(daemon, plugin), before));
-          if (!method.endsWith("Join")) await daemon.ok(...create);
-          await daemon.ok(...run);
-          await daemon.ok("network", "rm", "net");
-          await plugin.untilEmpty();
-        } finally {
-          await plugin.discard();
-        }
+        await using plugin = new TestPlugin(daemon.netns.path);
+        await plugin.start();
+        const { name } = plugin;
+        const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
+        const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
+        if (method.endsWith("Join")) await daemon.ok(...create);
+        const before = await snapshot(daemon, plugin);
+        plugin.injectFault({ method, how: "dies" });
+        const { stderr } = await daemon.weft(...(method.endsWith("Join") ? run : create));
+        assert.match(stderr, new RegExp(`${method} request to plugin ${name} failed: socket hang up`));
+        await plugin.kill();
+        await plugin.start();
+        await until("the state is rolled back", async () => same(await snapshot(daemon, plugin), before));
+        if (!method.endsWith("Join")) await daemon.ok(...create);
+        await daemon.ok(...run);
+        await daemon.ok("network", "rm", "net");
+        await plugin.untilEmpty();
       }));
 });

@@ -11,14 +11,10 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 /** Runs `work` with a daemon and a plugin, then checks that the plugin has no state left. */
 function withPlugin(work: (daemon: TestDaemon, plugin: TestPlugin) => Promise<void>): Promise<void> {
   return withDaemon(async (daemon) => {
-    const plugin = new TestPlugin(daemon.netns.path);
-    try {
-      await plugin.start();
-      await work(daemon, plugin);
-      await plugin.untilEmpty();
-    } finally {
-      await plugin.discard();
-    }
+    await using plugin = new TestPlugin(daemon.netns.path);
+    await plugin.start();
+    await work(daemon, plugin);
+    await plugin.untilEmpty();
   });
 }
 
@@ -223,27 +219,23 @@ suite("Docker network plugins", () => {
 
   test("weft down --purge warns when a network plugin is no longer installed", () =>
     withDaemon(async (daemon) => {
-      const plugin = new TestPlugin(daemon.netns.path);
-      try {
-        await plugin.start();
-        await create(daemon, plugin);
-        await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
-        const { networks, endpoints } = plugin.state;
-        await plugin.discard();
-        await daemon.ok("rm", "-f", "web");
-        const purge = await daemon.weft("down", "--purge", "-f");
-        assert.equal(purge.status, 1);
-        assert.match(purge.stderr, /^weft: warning: a driver could not clean up: /m);
-        // These links belong to the plugin, so weft does not remove them.
-        for (const id of Object.keys(networks))
-          daemon.netns.exec("ip", "link", "delete", `wpb${id.slice(0, 8)}`);
-        for (const id of Object.keys(endpoints))
-          daemon.netns.exec("ip", "link", "delete", `wp${id.slice(0, 8)}`);
-        // Forwarding was kept for the plugin's bridge. Undo that as the warning advises.
-        const settings = /run "sysctl -w ([^"]+)"/.exec(purge.stderr)?.[1] ?? assert.fail(purge.stderr);
-        daemon.netns.exec("sysctl", "-w", ...settings.split(" "));
-      } finally {
-        await plugin.discard();
-      }
+      await using plugin = new TestPlugin(daemon.netns.path);
+      await plugin.start();
+      await create(daemon, plugin);
+      await daemon.ok("run", "-d", "--name", "web", "--network", "net", "--rootfs", "/", ...sleeper);
+      const { networks, endpoints } = plugin.state;
+      await plugin.discard();
+      await daemon.ok("rm", "-f", "web");
+      const purge = await daemon.weft("down", "--purge", "-f");
+      assert.equal(purge.status, 1);
+      assert.match(purge.stderr, /^weft: warning: a driver could not clean up: /m);
+      // These links belong to the plugin, so weft does not remove them.
+      for (const id of Object.keys(networks))
+        daemon.netns.exec("ip", "link", "delete", `wpb${id.slice(0, 8)}`);
+      for (const id of Object.keys(endpoints))
+        daemon.netns.exec("ip", "link", "delete", `wp${id.slice(0, 8)}`);
+      // Forwarding was kept for the plugin's bridge. Undo that as the warning advises.
+      const settings = /run "sysctl -w ([^"]+)"/.exec(purge.stderr)?.[1] ?? assert.fail(purge.stderr);
+      daemon.netns.exec("sysctl", "-w", ...settings.split(" "));
     }));
 });

@@ -1,21 +1,13 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import {
-  closeSync,
-  existsSync,
-  mkdtempSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-} from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { WeftClient } from "../../../src/api/client/index.ts";
+import { openDescriptor } from "../../../src/core/index.ts";
 import { type ProcessResult, WeftProcess, weftProgram } from "../../cli/weft-program.ts";
 import { cgroupsOf } from "../../containers/runtime/cgroups-of.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
@@ -154,19 +146,15 @@ class Daemon implements TestDaemon {
   }
 
   launch(...options: readonly string[]): ChildProcess {
-    const log = openSync(this.#log, "a");
-    try {
-      const args = [this.#program, "daemon", ...this.dirs, ...options];
-      const child = this.netns.start(process.execPath, args, {
-        cwd: "/",
-        env: { PATH: process.env.PATH, WEFT_READY_FD: "3" },
-        stdio: ["ignore", log, log, "pipe"],
-      });
-      this.#child = child;
-      return child;
-    } finally {
-      closeSync(log);
-    }
+    using log = openDescriptor(this.#log, "a");
+    const args = [this.#program, "daemon", ...this.dirs, ...options];
+    const child = this.netns.start(process.execPath, args, {
+      cwd: "/",
+      env: { PATH: process.env.PATH, WEFT_READY_FD: "3" },
+      stdio: ["ignore", log.fd, log.fd, "pipe"],
+    });
+    this.#child = child;
+    return child;
   }
 
   async kill(signal: "SIGKILL" | "SIGTERM" = "SIGKILL"): Promise<void> {

@@ -86,32 +86,28 @@ for (const underlay of families) {
       assert.ok(outbound !== undefined && encrypted.some(({ name }) => name.includes("mesh")));
       const all = [...encrypted, { name: "the unencrypted overlay", connection: plain }];
 
-      const hub = RawLink.open(fixture.neighbor.path, "eth0");
-      try {
-        // The emulated card briefly stops receiving when it enters promiscuous mode.
-        await until("the capture has started", async () => {
-          await roundTrips(plain, 1, Buffer.from("capture check"));
-          return hub.drain().some((frame) => frame.includes("capture check"));
-        });
-        for (let round = 0; round < 3; round++) {
-          await untilCached(plain, one.host, three.host);
-          const visible = [];
-          for (const { name, connection } of all) {
-            await roundTrips(connection, 40, Buffer.from(name));
-            await roundTrips(connection, 1, Buffer.alloc(30_000, name));
-            // The neighbor is also the mesh's client, and its own leg is not encrypted.
-            const frames = hub
-              .drain()
-              .filter((frame) => frame.toString("hex", 0, 6) !== hub.mac.replaceAll(":", ""));
-            assert.ok(frames.length >= 80, `the capture missed ${name}`);
-            if (frames.some((frame) => frame.includes(name))) visible.push(name);
-          }
-          assert.deepEqual(visible, ["the unencrypted overlay"]);
-          // Once a later connection with NAT is cached, the earlier ones would have been too.
-          await untilCached(await connect(outbound), one.host);
+      await using hub = RawLink.open(fixture.neighbor.path, "eth0");
+      // The emulated card briefly stops receiving when it enters promiscuous mode.
+      await until("the capture has started", async () => {
+        await roundTrips(plain, 1, Buffer.from("capture check"));
+        return hub.drain().some((frame) => frame.includes("capture check"));
+      });
+      for (let round = 0; round < 3; round++) {
+        await untilCached(plain, one.host, three.host);
+        const visible = [];
+        for (const { name, connection } of all) {
+          await roundTrips(connection, 40, Buffer.from(name));
+          await roundTrips(connection, 1, Buffer.alloc(30_000, name));
+          // The neighbor is also the mesh's client, and its own leg is not encrypted.
+          const frames = hub
+            .drain()
+            .filter((frame) => frame.toString("hex", 0, 6) !== hub.mac.replaceAll(":", ""));
+          assert.ok(frames.length >= 80, `the capture missed ${name}`);
+          if (frames.some((frame) => frame.includes(name))) visible.push(name);
         }
-      } finally {
-        await hub.close();
+        assert.deepEqual(visible, ["the unencrypted overlay"]);
+        // Once a later connection with NAT is cached, the earlier ones would have been too.
+        await untilCached(await connect(outbound), one.host);
       }
     }));
 }

@@ -43,25 +43,21 @@ export async function withFlow<T>(
 ): Promise<T> {
   const { address, port = taskPort, protocol = "tcp", from, mark, timeoutMs = 30_000 } = call;
   const what = `${protocol} from ${netns.name} to ${address} port ${port}`;
-  const fd = openSocket(netns, address, protocol);
-  try {
-    if (mark !== undefined) sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
-    if (from !== undefined) sys.bind(fd, socketAddress(parseAddress(from[0]), from[1]), what);
-    sys.connectNow(fd, socketAddress(parseAddress(address), port), what);
-    return await work(async () => {
-      const reply = Buffer.alloc(256);
-      let sent: number | undefined;
-      for (const deadline = Date.now() + timeoutMs; Date.now() < deadline; await delay(1)) {
-        if (sent === undefined) sent = sendLine(fd, protocol);
-        const length = sys.recvNow(fd, reply, what);
-        if (length === 0) break;
-        if (length !== undefined) return reply.toString("utf8", 0, length);
-      }
-      throw new Error(`no reply: ${what}`);
-    });
-  } finally {
-    sys.close(fd);
-  }
+  using socket = sys.own(openSocket(netns, address, protocol));
+  if (mark !== undefined) sys.setsockopt(socket.fd, sys.SOL_SOCKET, SO_MARK, mark);
+  if (from !== undefined) sys.bind(socket.fd, socketAddress(parseAddress(from[0]), from[1]), what);
+  sys.connectNow(socket.fd, socketAddress(parseAddress(address), port), what);
+  return await work(async () => {
+    const reply = Buffer.alloc(256);
+    let sent: number | undefined;
+    for (const deadline = Date.now() + timeoutMs; Date.now() < deadline; await delay(1)) {
+      if (sent === undefined) sent = sendLine(socket.fd, protocol);
+      const length = sys.recvNow(socket.fd, reply, what);
+      if (length === 0) break;
+      if (length !== undefined) return reply.toString("utf8", 0, length);
+    }
+    throw new Error(`no reply: ${what}`);
+  });
 }
 
 /** Sends one request on a new flow and returns the reply. */

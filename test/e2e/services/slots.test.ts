@@ -75,27 +75,20 @@ for (const [name, family, table] of [
         originalAddress: parseAddress(vips[name]),
         isSandboxVip: true,
       } as const;
-      const socket = client.run(() => NetlinkSocket.open(NETLINK_NETFILTER));
+      using socket = client.run(() => NetlinkSocket.open(NETLINK_NETFILTER));
       const scans = () =>
         [a, b].map((task) =>
           mayHaveFlows(socket, family, [{ ...flows, replySource: parseAddress(task[name]) }]),
         );
-      try {
-        assert.deepEqual(scans(), [true, false]);
-        const prefix = family === 4 ? "10.0." : "::10.0.";
-        const others = Array.from(
-          { length: 1023 },
-          (_, i) => `${vips[name]} . ${prefix}${i >> 8}.${i & 255}`,
-        );
-        await nft(`add element ${table} used-tasks { ${others.join()} }`);
-        assert.deepEqual(scans(), [true, true], "the set is full");
-        await nft(`delete table ${table}`);
-        assert.deepEqual(scans(), [true, true], "the set is missing");
-        await host.controller.repair();
-        assert.deepEqual(scans(), [true, true], "the set is younger than the connection");
-      } finally {
-        socket.close();
-      }
+      assert.deepEqual(scans(), [true, false]);
+      const prefix = family === 4 ? "10.0." : "::10.0.";
+      const others = Array.from({ length: 1023 }, (_, i) => `${vips[name]} . ${prefix}${i >> 8}.${i & 255}`);
+      await nft(`add element ${table} used-tasks { ${others.join()} }`);
+      assert.deepEqual(scans(), [true, true], "the set is full");
+      await nft(`delete table ${table}`);
+      assert.deepEqual(scans(), [true, true], "the set is missing");
+      await host.controller.repair();
+      assert.deepEqual(scans(), [true, true], "the set is younger than the connection");
     }));
 
 test("nft can load its own listing of a container's VIP rules", () =>

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { suite, test } from "node:test";
 import { runAll } from "../../../src/core/index.ts";
 import { Controller, type Sandbox } from "../../../src/index.ts";
-import { closeFd, inNetns, openNetns } from "../../../src/linux/kernel/index.ts";
+import { inNetns, openNetns, sys } from "../../../src/linux/kernel/index.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "../agent.ts";
@@ -79,13 +79,9 @@ async function withSite(work: (site: Site) => Promise<void>): Promise<void> {
 
 async function startAgent(netnsPath: string): Promise<Agent> {
   const [program = "", ...args] = agentCommand;
-  const fd = openNetns(netnsPath);
-  try {
-    const child = inNetns(fd, () => spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] }));
-    return await Agent.start(agentProcessOf(child));
-  } finally {
-    closeFd(fd);
-  }
+  using netns = sys.own(openNetns(netnsPath));
+  const child = inNetns(netns.fd, () => spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] }));
+  return await Agent.start(agentProcessOf(child));
 }
 
 /** Returns a VLAN's subnets with the IP ranges that `host` allocates from. */
@@ -170,16 +166,12 @@ suite("VLANs", () => {
 });
 
 async function addOnLinkRoutes(sandbox: Sandbox, vlan: number): Promise<void> {
-  const fd = openNetns(sandbox.key);
-  try {
-    for (const subnet of [`10.0.${vlan}.0/24`, `fd00:${vlan}::/64`]) {
-      const child = inNetns(fd, () =>
-        spawn("ip", ["route", "add", subnet, "dev", "eth0"], { stdio: "inherit" }),
-      );
-      await new Promise<void>((resolve) => child.once("exit", () => resolve()));
-      assert.equal(child.exitCode, 0);
-    }
-  } finally {
-    closeFd(fd);
+  using netns = sys.own(openNetns(sandbox.key));
+  for (const subnet of [`10.0.${vlan}.0/24`, `fd00:${vlan}::/64`]) {
+    const child = inNetns(netns.fd, () =>
+      spawn("ip", ["route", "add", subnet, "dev", "eth0"], { stdio: "inherit" }),
+    );
+    await new Promise<void>((resolve) => child.once("exit", () => resolve()));
+    assert.equal(child.exitCode, 0);
   }
 }

@@ -8,14 +8,10 @@ import { FixedFacts } from "./fixed-facts.ts";
 async function chainsOf(prepare: (host: TestNetns) => void): Promise<readonly string[]> {
   let chains: readonly ForeignChain[] = [];
   await withNetns(["host"], ({ host }) => {
-    const facts = new LinuxFacts(host.path);
-    try {
-      assert.deepEqual(facts.foreignForwardChains(), []);
-      prepare(host);
-      chains = facts.foreignForwardChains();
-    } finally {
-      facts.close();
-    }
+    using facts = new LinuxFacts(host.path);
+    assert.deepEqual(facts.foreignForwardChains(), []);
+    prepare(host);
+    chains = facts.foreignForwardChains();
   });
   return chains
     .map(

@@ -16,19 +16,15 @@ test("finds the routing table of each host address without dumping the container
       "rule add from 10.0.0.0/24 table 200",
     ])
       host.exec("ip", ...line.split(" "));
-    const socket = inNetnsAt(host.path, () => NetlinkSocket.open(NETLINK_ROUTE));
-    try {
-      const dump = t.mock.method(socket, "dump").mock;
-      assert.deepEqual(readHostAddresses(socket), [
-        { address: "192.0.2.1", table: 100 },
-        { address: "10.0.0.1" },
-      ]);
-      const count = dump.callCount();
-      dump.resetCalls();
-      rtnetlink.listAddresses(socket);
-      rtnetlink.listRules(socket);
-      assert.equal(count, dump.callCount(), "dumps only addresses and rules");
-    } finally {
-      socket.close();
-    }
+    using socket = inNetnsAt(host.path, () => NetlinkSocket.open(NETLINK_ROUTE));
+    const dump = t.mock.method(socket, "dump").mock;
+    assert.deepEqual(readHostAddresses(socket), [
+      { address: "192.0.2.1", table: 100 },
+      { address: "10.0.0.1" },
+    ]);
+    const count = dump.callCount();
+    dump.resetCalls();
+    rtnetlink.listAddresses(socket);
+    rtnetlink.listRules(socket);
+    assert.equal(count, dump.callCount(), "dumps only addresses and rules");
   }));

@@ -12,17 +12,12 @@ test("reports a VLAN sub-interface's ID and parent interface", async () => {
     host.exec("ip", "link", "add", "link", "eth0", "name", "voice", "type", "vlan", "id", "10");
     const stag = ["type", "vlan", "proto", "802.1ad", "id", "20"];
     host.exec("ip", "link", "add", "link", "eth0", "name", "stag", ...stag);
-    const facts = new LinuxFacts(host.path);
-    const others = new LinuxFacts(other.path);
-    try {
-      assert.deepEqual(facts.link("voice")?.vlan, { parent: "eth0", id: 10, protocol: "802.1Q" });
-      assert.deepEqual(facts.link("stag")?.vlan, { parent: "eth0", id: 20, protocol: "802.1ad" });
-      assert.equal(facts.link("eth0")?.vlan, undefined);
-      host.exec("ip", "link", "set", "voice", "netns", other.path);
-      assert.deepEqual(others.link("voice")?.vlan, { parent: undefined, id: 10, protocol: "802.1Q" });
-    } finally {
-      facts.close();
-      others.close();
-    }
+    using facts = new LinuxFacts(host.path);
+    using others = new LinuxFacts(other.path);
+    assert.deepEqual(facts.link("voice")?.vlan, { parent: "eth0", id: 10, protocol: "802.1Q" });
+    assert.deepEqual(facts.link("stag")?.vlan, { parent: "eth0", id: 20, protocol: "802.1ad" });
+    assert.equal(facts.link("eth0")?.vlan, undefined);
+    host.exec("ip", "link", "set", "voice", "netns", other.path);
+    assert.deepEqual(others.link("voice")?.vlan, { parent: undefined, id: 10, protocol: "802.1Q" });
   });
 });

@@ -13,12 +13,8 @@ const { RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, onLinkRouteFilter } = rtnetlink;
 async function onHost(work: (host: TestNetns, facts: LinuxFacts, dir: string) => void): Promise<void> {
   await withNetns(["host"], ({ host }) => {
     const dir = path.dirname(host.path);
-    const facts = new LinuxFacts(host.path, path.join(dir, "resolv.conf"));
-    try {
-      work(host, facts, dir);
-    } finally {
-      facts.close();
-    }
+    using facts = new LinuxFacts(host.path, path.join(dir, "resolv.conf"));
+    work(host, facts, dir);
   });
 }
 
@@ -348,12 +344,8 @@ test("lists other programs' bridges that have an interface attached", async () =
     host.exec("ip", "link", "add", "used", "type", "bridge");
     host.exec("ip", "link", "set", "eth0", "master", "used");
     host.exec("ip", "link", "add", "br-own", "group", String(linkGroup), "type", "bridge");
-    const facts = new LinuxFacts(host.path);
-    try {
-      assert.deepEqual(facts.bridgesInUse(), ["used"]);
-    } finally {
-      facts.close();
-    }
+    using facts = new LinuxFacts(host.path);
+    assert.deepEqual(facts.bridgesInUse(), ["used"]);
   });
 });
 

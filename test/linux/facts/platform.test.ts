@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -68,25 +68,17 @@ const machines: readonly (readonly [
 
 for (const [what, files, expected] of machines) {
   test(`detects ${what} as ${expected ?? "nothing in particular"}`, () => {
-    const dir = mkdtempSync(join(tmpdir(), "weft-dmi-"));
-    try {
-      for (const [name, text] of Object.entries(files)) writeFileSync(join(dir, name), `${text}\n`);
-      assert.equal(readPlatform(dir), expected);
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
+    using dir = mkdtempDisposableSync(join(tmpdir(), "weft-dmi-"));
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(dir.path, name), `${text}\n`);
+    assert.equal(readPlatform(dir.path), expected);
   });
 }
 
 test("detects no cloud or hypervisor when SMBIOS data is missing", () => {
   const known = new Set(machines.map(([, , platform]) => platform));
   for (const platform of platforms) assert.ok(known.has(platform), platform);
-  const dir = mkdtempSync(join(tmpdir(), "weft-dmi-"));
-  try {
-    assert.equal(readPlatform(join(dir, "none")), undefined);
-    mkdirSync(join(dir, "sys_vendor")); // unreadable as a file
-    assert.equal(readPlatform(dir), undefined);
-  } finally {
-    rmSync(dir, { recursive: true });
-  }
+  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-dmi-"));
+  assert.equal(readPlatform(join(dir.path, "none")), undefined);
+  mkdirSync(join(dir.path, "sys_vendor")); // unreadable as a file
+  assert.equal(readPlatform(dir.path), undefined);
 });

@@ -12,12 +12,8 @@ needsKernel("vxlan");
 const port = 4789;
 
 function usersIn({ path }: TestNetns, udpPort = port): readonly string[] {
-  const facts = new LinuxFacts(path);
-  try {
-    return facts.udpPortUsers(udpPort);
-  } finally {
-    facts.close();
-  }
+  using facts = new LinuxFacts(path);
+  return facts.udpPortUsers(udpPort);
 }
 
 function addTunnel(netns: TestNetns, name: string, vni: number, ...settings: readonly string[]): void {
@@ -28,13 +24,9 @@ test("reports a process bound to the UDP port on any IPv4 or IPv6 address", () =
   withNetns(1, ([host]) => {
     host.exec("ip", "link", "set", "lo", "up");
     for (const address of ["0.0.0.0", "127.0.0.1", "::", "::1"]) {
-      const fd = bindIn(host, address, port, sys.SOCK_DGRAM);
-      try {
-        assert.match(usersIn(host).join(), new RegExp(`^process \\S+ \\(pid ${process.pid}, uid 0\\)$`));
-        assert.deepEqual(usersIn(host, port + 1), []);
-      } finally {
-        sys.close(fd);
-      }
+      using _socket = sys.own(bindIn(host, address, port, sys.SOCK_DGRAM));
+      assert.match(usersIn(host).join(), new RegExp(`^process \\S+ \\(pid ${process.pid}, uid 0\\)$`));
+      assert.deepEqual(usersIn(host, port + 1), []);
     }
   }));
 

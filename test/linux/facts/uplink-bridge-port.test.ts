@@ -13,10 +13,6 @@ test("a bridge with a physical port is an uplink, even without a default route",
     for (const bridge of ["lan0", "docker0"]) ip(`link add ${bridge} type bridge`);
     ip("link add port0 master docker0 type veth peer name card0");
     ip("link add link card0 name card0.3 master lan0 type vlan id 3");
-    const facts = new LinuxFacts(host.path);
-    try {
-      assert.deepEqual(facts.uplinkBridges(), ["lan0"]);
-    } finally {
-      facts.close();
-    }
+    using facts = new LinuxFacts(host.path);
+    assert.deepEqual(facts.uplinkBridges(), ["lan0"]);
   }));

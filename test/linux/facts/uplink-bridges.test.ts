@@ -18,15 +18,11 @@ test("a third-party bridge is an uplink if it has the IPv4 or IPv6 default route
     for (const bridge of ["four", "six", "docker0"]) ip(`link add ${bridge} up type bridge`);
     ip("link add port master docker0 type veth peer name other");
     ip("link set port up");
-    const facts = new LinuxFacts(host.path);
-    try {
-      assert.deepEqual(facts.uplinkBridges(), []);
-      ip("-4 route add default dev four");
-      ip("-6 route add default dev six");
-      assert.deepEqual(facts.uplinkBridges(), ["four", "six"]);
-      ip(`link set six group ${linkGroup}`);
-      assert.deepEqual(facts.uplinkBridges(), ["four"]);
-    } finally {
-      facts.close();
-    }
+    using facts = new LinuxFacts(host.path);
+    assert.deepEqual(facts.uplinkBridges(), []);
+    ip("-4 route add default dev four");
+    ip("-6 route add default dev six");
+    assert.deepEqual(facts.uplinkBridges(), ["four", "six"]);
+    ip(`link set six group ${linkGroup}`);
+    assert.deepEqual(facts.uplinkBridges(), ["four"]);
   }));

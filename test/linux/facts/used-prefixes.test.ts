@@ -60,23 +60,19 @@ test("tracks which subnets the host uses as addresses and routes change", () =>
     for (const link of ["lo", "eth0", "peer0", "own0"]) ip(`link set ${link} up`);
     const resolvConf = path.join(path.dirname(host.path), "resolv.conf");
     writeFileSync(resolvConf, "nameserver 10.0.0.2\nnameserver fd00::53\nnameserver 127.0.0.1\n");
-    const facts = new LinuxFacts(host.path, resolvConf);
-    try {
-      let before = listed(facts);
-      assert.deepEqual(before, ["10.0.0.2/32", "fd00::53/128"]);
-      for (const [command, change] of steps) {
-        ip(command);
-        const now = listed(facts);
-        const added = now.filter((one) => !before.includes(one)).map((one) => `+${one}`);
-        const removed: readonly string[] = before.filter((one) => !now.includes(one)).map((one) => `-${one}`);
-        assert.equal([...added, ...removed].join(" "), change, command);
-        const late = new LinuxFacts(host.path, resolvConf);
-        const reloaded = listed(late);
-        late.close();
-        assert.deepEqual(reloaded, now, command);
-        before = now;
-      }
-    } finally {
-      facts.close();
+    using facts = new LinuxFacts(host.path, resolvConf);
+    let before = listed(facts);
+    assert.deepEqual(before, ["10.0.0.2/32", "fd00::53/128"]);
+    for (const [command, change] of steps) {
+      ip(command);
+      const now = listed(facts);
+      const added = now.filter((one) => !before.includes(one)).map((one) => `+${one}`);
+      const removed: readonly string[] = before.filter((one) => !now.includes(one)).map((one) => `-${one}`);
+      assert.equal([...added, ...removed].join(" "), change, command);
+      const late = new LinuxFacts(host.path, resolvConf);
+      const reloaded = listed(late);
+      late.close();
+      assert.deepEqual(reloaded, now, command);
+      before = now;
     }
   }));

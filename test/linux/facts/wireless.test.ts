@@ -54,33 +54,29 @@ test("reports the operating mode of a Wi-Fi interface", async () => {
       host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0p");
       const socket = host.netlink(NETLINK_GENERIC);
       command(socket, "MAC80211_HWSIM", newRadio);
-      const facts = new LinuxFacts(host.path);
-      try {
-        const wlan = "wlan0";
-        const { index } = linkOf(host.path, wlan);
-        const wireless = () => facts.wireLink(wlan)?.wireless;
-        assert.deepEqual(wireless(), { role: "station", fourAddress: false });
-        assert.equal(facts.wireLink("eth0")?.wireless, undefined);
-        command(socket, "nl80211", setInterface, { [ifindex]: index, [fourAddress]: 1 });
-        assert.deepEqual(wireless(), { role: "station", fourAddress: true });
-        command(socket, "nl80211", setInterface, { [ifindex]: index, [fourAddress]: 0 });
-        command(socket, "nl80211", setInterface, { [ifindex]: index, [iftype]: 3 });
-        assert.deepEqual(wireless(), { role: "access point", fourAddress: false });
-        // isWireless() is the fallback for drivers without nl80211 support.
-        assert.equal(
-          host.run(() => isWireless("eth0")),
-          false,
-        );
-        assert.equal(
-          host.run(() => isWireless(wlan)),
-          true,
-        );
-        assert.deepEqual(facts.hardwareLinks(), [], "the link is down");
-        host.exec("ip", "link", "set", wlan, "up");
-        assert.deepEqual(facts.hardwareLinks(), [wlan]);
-      } finally {
-        facts.close();
-      }
+      using facts = new LinuxFacts(host.path);
+      const wlan = "wlan0";
+      const { index } = linkOf(host.path, wlan);
+      const wireless = () => facts.wireLink(wlan)?.wireless;
+      assert.deepEqual(wireless(), { role: "station", fourAddress: false });
+      assert.equal(facts.wireLink("eth0")?.wireless, undefined);
+      command(socket, "nl80211", setInterface, { [ifindex]: index, [fourAddress]: 1 });
+      assert.deepEqual(wireless(), { role: "station", fourAddress: true });
+      command(socket, "nl80211", setInterface, { [ifindex]: index, [fourAddress]: 0 });
+      command(socket, "nl80211", setInterface, { [ifindex]: index, [iftype]: 3 });
+      assert.deepEqual(wireless(), { role: "access point", fourAddress: false });
+      // isWireless() is the fallback for drivers without nl80211 support.
+      assert.equal(
+        host.run(() => isWireless("eth0")),
+        false,
+      );
+      assert.equal(
+        host.run(() => isWireless(wlan)),
+        true,
+      );
+      assert.deepEqual(facts.hardwareLinks(), [], "the link is down");
+      host.exec("ip", "link", "set", wlan, "up");
+      assert.deepEqual(facts.hardwareLinks(), [wlan]);
     });
   } finally {
     execFileSync("modprobe", ["-r", "mac80211_hwsim"]);

@@ -1,6 +1,14 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { closeSync, mkdtempSync, readFileSync, realpathSync, rmSync, statSync } from "node:fs";
+import {
+  closeSync,
+  mkdtempDisposableSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  statSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
@@ -20,29 +28,25 @@ import * as sys from "../../../src/linux/kernel/syscalls.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 
 test("a file lock is exclusive and records the owner's PID", () => {
-  const dir = mkdtempSync(path.join(tmpdir(), "lock-"));
-  const file = path.join(dir, "lock");
-  try {
-    const fd = lockFile(file);
-    assert.equal(statSync(file).mode & 0o777, 0o600);
-    assert.equal(lockHolder(file), process.pid);
-    writeLock(fd, 4_194_304);
-    assert.throws(
-      () => lockFile(file),
-      (error) => isKernelError(error, "EWOULDBLOCK"),
-    );
-    writeLock(fd, 7);
-    assert.equal(readFileSync(file, "utf8"), "7\n");
-    closeFd(fd);
-    assert.equal(lockHolder(file), undefined);
-    closeFd(lockFile(file));
-    assert.throws(
-      () => lockFile(path.join(dir, "none", "lock")),
-      (error) => isKernelError(error, "ENOENT"),
-    );
-  } finally {
-    rmSync(dir, { recursive: true });
-  }
+  using dir = mkdtempDisposableSync(path.join(tmpdir(), "lock-"));
+  const file = path.join(dir.path, "lock");
+  const fd = lockFile(file);
+  assert.equal(statSync(file).mode & 0o777, 0o600);
+  assert.equal(lockHolder(file), process.pid);
+  writeLock(fd, 4_194_304);
+  assert.throws(
+    () => lockFile(file),
+    (error) => isKernelError(error, "EWOULDBLOCK"),
+  );
+  writeLock(fd, 7);
+  assert.equal(readFileSync(file, "utf8"), "7\n");
+  closeFd(fd);
+  assert.equal(lockHolder(file), undefined);
+  closeFd(lockFile(file));
+  assert.throws(
+    () => lockFile(path.join(dir.path, "none", "lock")),
+    (error) => isKernelError(error, "ENOENT"),
+  );
 });
 
 test("distinguishes locks on files with the same inode number on different filesystems", () => {

@@ -97,40 +97,36 @@ for (const underlay of ["192.0.2.", "fd99::"])
     onEncryptedHosts(underlay, async (one, two) => {
       // Resolve the neighbor first. That can take 1 s, and queued packets would outlive their key.
       ping(one.host);
-      const wire = RawLink.open(two.host.path, "eth0");
-      try {
-        const pings = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
-        // Keep pinging until the keys have rotated at least three times, even on a slow machine.
-        for (let generation = 1; generation <= 3;) {
-          const child = one.host.start("busybox", [...pings, "150"], {
-            stdio: ["ignore", "pipe", "inherit"],
-          });
-          let printed = "";
-          child.stdout?.on("data", (chunk: Buffer) => {
-            printed += String(chunk);
-          });
-          const closed = once(child, "close");
-          while (child.exitCode === null) {
-            const next = generation + 1;
-            await useKeys([one, two], underlay, { send: generation, receive: [generation, next] });
-            await useKeys([one, two], underlay, { send: next, receive: [generation, next] });
-            await useKeys([one, two], underlay, { send: next, receive: [next] });
-            generation = next;
-          }
-          await closed;
-          assert.match(printed, /150 packets transmitted, 150 packets received/);
+      await using wire = RawLink.open(two.host.path, "eth0");
+      const pings = ["ping", "-p", "41", "-i", "0.02", "10.88.0.2", "-c"];
+      // Keep pinging until the keys have rotated at least three times, even on a slow machine.
+      for (let generation = 1; generation <= 3;) {
+        const child = one.host.start("busybox", [...pings, "150"], {
+          stdio: ["ignore", "pipe", "inherit"],
+        });
+        let printed = "";
+        child.stdout?.on("data", (chunk: Buffer) => {
+          printed += String(chunk);
+        });
+        const closed = once(child, "close");
+        while (child.exitCode === null) {
+          const next = generation + 1;
+          await useKeys([one, two], underlay, { send: generation, receive: [generation, next] });
+          await useKeys([one, two], underlay, { send: next, receive: [generation, next] });
+          await useKeys([one, two], underlay, { send: next, receive: [next] });
+          generation = next;
         }
-        assert.deepEqual(sniff(wire), { udp: false, esp: true, text: false });
-        one.host.exec("nft", "delete table inet marking");
-        one.host.exec("busybox", ...pings, "1");
-        assert.deepEqual(
-          sniff(wire),
-          { udp: true, esp: false, text: true },
-          "unmarked packets are not encrypted",
-        );
-      } finally {
-        await wire.close();
+        await closed;
+        assert.match(printed, /150 packets transmitted, 150 packets received/);
       }
+      assert.deepEqual(sniff(wire), { udp: false, esp: true, text: false });
+      one.host.exec("nft", "delete table inet marking");
+      one.host.exec("busybox", ...pings, "1");
+      assert.deepEqual(
+        sniff(wire),
+        { udp: true, esp: false, text: true },
+        "unmarked packets are not encrypted",
+      );
     }));
 
 test("a host whose IPsec SAs were flushed cannot send until it gets a new outbound SA", () =>

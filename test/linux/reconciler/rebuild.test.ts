@@ -90,12 +90,8 @@ test("rebuilding an nftables table skips invalid set elements (in-memory kernel)
 
 function onLinux(work: (kernel: LinuxKernel, host: TestNetns) => Promise<void>): Promise<void> {
   return withNetns(["host"], async ({ host }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      await work(kernel, host);
-    } finally {
-      kernel.close();
-    }
+    using kernel = new LinuxKernel(host.path);
+    await work(kernel, host);
   });
 }
 

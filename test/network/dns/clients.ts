@@ -38,13 +38,9 @@ export class UdpClient {
         if (got.length >= 2 && got.readUInt16BE(0) === message.readUInt16BE(0)) resolve(got);
       });
     });
-    const retry = setInterval(() => void this.send(message), 100);
+    using _retry = setInterval(() => void this.send(message), 100);
     await this.send(message);
-    try {
-      return await reply;
-    } finally {
-      clearInterval(retry);
-    }
+    return await reply;
   }
 
   async close(): Promise<void> {

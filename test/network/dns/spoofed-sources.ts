@@ -7,21 +7,19 @@ import { resolver } from "./sandbox-client.ts";
 
 /** Queries the resolver in `netns` for `web` from the given loopback source address. */
 export async function askFrom(netns: TestNetns, address: string): Promise<Buffer> {
-  const fd = inNetnsAt(netns.path, () => sys.socket(sys.AF_INET, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0));
-  try {
-    sys.bind(fd, ipv4Sockaddr(address, 0), address);
-    sys.connect(fd, ipv4Sockaddr(resolver.address, resolver.port), "resolver");
-    sys.send(fd, queryFor("web"), "send", "resolver");
-    const buffer = Buffer.alloc(512);
-    let length: number | undefined;
-    await until(`a response to ${address}`, () => {
-      length = sys.recvNow(fd, buffer, "answer");
-      return length !== undefined;
-    });
-    return buffer.subarray(0, length);
-  } finally {
-    sys.close(fd);
-  }
+  using socket = sys.own(
+    inNetnsAt(netns.path, () => sys.socket(sys.AF_INET, sys.SOCK_DGRAM | sys.SOCK_NONBLOCK, 0)),
+  );
+  sys.bind(socket.fd, ipv4Sockaddr(address, 0), address);
+  sys.connect(socket.fd, ipv4Sockaddr(resolver.address, resolver.port), "resolver");
+  sys.send(socket.fd, queryFor("web"), "send", "resolver");
+  const buffer = Buffer.alloc(512);
+  let length: number | undefined;
+  await until(`a response to ${address}`, () => {
+    length = sys.recvNow(socket.fd, buffer, "answer");
+    return length !== undefined;
+  });
+  return buffer.subarray(0, length);
 }
 
 /** Returns a function that sends datagrams with spoofed sources to the resolver in `netns`. */

@@ -54,17 +54,13 @@ const cases: readonly (readonly [command: readonly string[], chain?: string])[] 
 
 test("finds the rules that must see every forwarded packet", () =>
   withNetns(["host"], async ({ host }) => {
-    const socket = host.run(() => NetlinkSocket.open(NETLINK_NETFILTER));
-    try {
-      for (const [[program = "", ...args], chain] of cases) {
-        host.exec(program, ...args);
-        assert.equal(findPerPacketChain(socket), chain, args.join(" "));
-        host.exec("nft", "flush ruleset");
-      }
-      await loadUfw(host.path);
-      assert.equal(findPerPacketChain(socket), undefined);
+    using socket = host.run(() => NetlinkSocket.open(NETLINK_NETFILTER));
+    for (const [[program = "", ...args], chain] of cases) {
+      host.exec(program, ...args);
+      assert.equal(findPerPacketChain(socket), chain, args.join(" "));
       host.exec("nft", "flush ruleset");
-    } finally {
-      socket.close();
     }
+    await loadUfw(host.path);
+    assert.equal(findPerPacketChain(socket), undefined);
+    host.exec("nft", "flush ruleset");
   }));

@@ -27,12 +27,8 @@ function withTwoTasks(work: (fixture: VipFixture) => Promise<void>): Promise<voi
 
 /** Returns a namespace's conntrack entries by source port. */
 function flowsIn({ path }: NamedNetns): ReadonlyMap<number | undefined, conntrack.Flow> {
-  const socket = NetlinkSocket.openAt(path, NETLINK_NETFILTER);
-  try {
-    return new Map(conntrack.listFlows(socket).map((flow) => [flow.original.sourcePort, flow]));
-  } finally {
-    socket.close();
-  }
+  using socket = NetlinkSocket.openAt(path, NETLINK_NETFILTER);
+  return new Map(conntrack.listFlows(socket).map((flow) => [flow.original.sourcePort, flow]));
 }
 
 let lastPort = 20_000;
@@ -84,24 +80,19 @@ test("balances an unanswered SYN again", (t) =>
         assert.ok(moved.length >= 25, `${moved.length} of 100`);
       });
       await t.test(`doesn't reset an ${family} SYN-ACK that comes too late`, async () => {
-        const link = RawLink.open(a.path, "eth0");
-        try {
-          const macs = { from: link.mac, to: linkOf(client.path, "eth0").mac };
-          const ends = { source: a[family], target: client[family] };
-          link.send(frame(macs, packet(ends, tcp(taskPort, 10_001, ["syn", "ack"], ""))));
-          // The reset for a closed port still goes out, and would follow the other.
-          link.send(frame(macs, packet(ends, tcp(taskPort, 10_002, ["syn"], ""))));
-          const offset = family === "ipv4" ? 34 : 54;
-          const ports: number[] = [];
-          await until("the closed port is reported", () => {
-            for (const one of link.drain())
-              if (one.length >= offset + 20) ports.push(one.readUInt16BE(offset));
-            return ports.includes(10_002);
-          });
-          assert.ok(!ports.includes(10_001));
-        } finally {
-          await link.close();
-        }
+        await using link = RawLink.open(a.path, "eth0");
+        const macs = { from: link.mac, to: linkOf(client.path, "eth0").mac };
+        const ends = { source: a[family], target: client[family] };
+        link.send(frame(macs, packet(ends, tcp(taskPort, 10_001, ["syn", "ack"], ""))));
+        // The reset for a closed port still goes out, and would follow the other.
+        link.send(frame(macs, packet(ends, tcp(taskPort, 10_002, ["syn"], ""))));
+        const offset = family === "ipv4" ? 34 : 54;
+        const ports: number[] = [];
+        await until("the closed port is reported", () => {
+          for (const one of link.drain()) if (one.length >= offset + 20) ports.push(one.readUInt16BE(offset));
+          return ports.includes(10_002);
+        });
+        assert.ok(!ports.includes(10_001));
       });
     }
     await t.test("a traced probe keeps its task, so that the trace shows why it fails", async () => {

@@ -12,7 +12,7 @@ test("allows exec only into tasks that are running on the local node", async () 
   const fixture = await ServiceFixture.create(2);
   await fixture.serve("web", { Replicas: 2 });
   const [[remote = ""] = [], [local = ""] = []] = fixture.tasks();
-  const child = spawn("sleep", ["1000"]);
+  using child = spawn("sleep", ["1000"]);
   const depsWith = (pid: number | undefined) => {
     const container: object = { pid, execAttached: async () => new FakeProcess() };
     const executors: object = { runtime: { find: async () => container }, engine: {} };
@@ -20,20 +20,16 @@ test("allows exec only into tasks that are running on the local node", async () 
   };
   const stopped = { code: "TASK_NOT_RUNNING" };
   const program = ExecCreate.parse({ Args: ["sh"] });
-  try {
-    await assert.rejects(taskTarget(depsWith(child.pid), remote), stopped);
-    await assert.rejects(taskTarget(depsWith(undefined), local), stopped);
-    const exiting = await taskTarget(depsWith(child.pid), local);
-    const running = await taskTarget(depsWith(process.pid), local);
-    await exiting.exec(program, undefined);
-    child.kill();
-    await once(child, "exit");
-    await assert.rejects(exiting.connect(80), stopped);
-    await assert.rejects(taskTarget(depsWith(child.pid), local), stopped);
-    await fixture.cluster.during(Services.of(fixture.manager).remove("web"));
-    await fixture.pass(1);
-    await assert.rejects(running.exec(program, undefined), stopped);
-  } finally {
-    child.kill();
-  }
+  await assert.rejects(taskTarget(depsWith(child.pid), remote), stopped);
+  await assert.rejects(taskTarget(depsWith(undefined), local), stopped);
+  const exiting = await taskTarget(depsWith(child.pid), local);
+  const running = await taskTarget(depsWith(process.pid), local);
+  await exiting.exec(program, undefined);
+  child.kill();
+  await once(child, "exit");
+  await assert.rejects(exiting.connect(80), stopped);
+  await assert.rejects(taskTarget(depsWith(child.pid), local), stopped);
+  await fixture.cluster.during(Services.of(fixture.manager).remove("web"));
+  await fixture.pass(1);
+  await assert.rejects(running.exec(program, undefined), stopped);
 });

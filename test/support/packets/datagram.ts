@@ -39,18 +39,16 @@ export function sendFrom(netns: string, options: SendOptions, payload: Uint8Arra
   const address = parseAddress(options.address);
   const isMapped = options.isMapped === true && isIpv4(address);
   const domain = isIpv4(address) && !isMapped ? sys.AF_INET : sys.AF_INET6;
-  const fd = inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_DGRAM, 0));
+  using socket = sys.own(inNetnsAt(netns, () => sys.socket(domain, sys.SOCK_DGRAM, 0)));
   try {
-    setOptions(fd, options, isIpv4(address));
+    setOptions(socket.fd, options, isIpv4(address));
     const { source = domain === sys.AF_INET ? "0.0.0.0" : "::", sourcePort = 0 } = options;
-    sys.bind(fd, socketAddress(parseAddress(source), sourcePort), source);
+    sys.bind(socket.fd, socketAddress(parseAddress(source), sourcePort), source);
     const target = isMapped ? parseAddress(`::ffff:${address}`) : address;
-    sys.connect(fd, socketAddress(target, options.port), address);
-    sys.send(fd, payload, "send", address);
+    sys.connect(socket.fd, socketAddress(target, options.port), address);
+    sys.send(socket.fd, payload, "send", address);
   } catch (error) {
     if (!isKernelError(error, "EPERM") || error.call !== "send") throw error;
-  } finally {
-    sys.close(fd);
   }
 }
 

@@ -77,17 +77,17 @@ export class RawLink {
   close(): Promise<void> {
     return sys.closeAsync(this.#fd);
   }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
 }
 
 export function linkOf(netns: string, name: string): { readonly index: number; readonly mac: MacAddress } {
-  const socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_ROUTE));
-  try {
-    const { index, mac } = rtnetlink.getLink(socket, name) ?? {};
-    if (index === undefined || mac === undefined) throw new Error(`${netns} has no Ethernet link ${name}`);
-    return { index, mac };
-  } finally {
-    socket.close();
-  }
+  using socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+  const { index, mac } = rtnetlink.getLink(socket, name) ?? {};
+  if (index === undefined || mac === undefined) throw new Error(`${netns} has no Ethernet link ${name}`);
+  return { index, mac };
 }
 
 /** Reads all queued datagrams from a socket without blocking. */

@@ -1,7 +1,7 @@
 // Minimal stand-ins for the Docker Hub images that the examples use, built from Debian packages.
 
 import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type CraftedImage, imageOf, type TarEntry } from "../../containers/images/crafted-image.ts";
@@ -24,25 +24,21 @@ const users: readonly TarEntry[] = [
 /** Builds a layer from packages and their dependencies, skipping the packages in `except`. */
 function layerOf(packages: readonly string[], except: readonly string[] = []): Buffer {
   const archives = debianArchives(...packages);
-  const root = mkdtempSync(join(tmpdir(), "weft-layer-"));
-  try {
-    for (const name of readdirSync(archives).filter((one) => !except.includes(one)))
-      execFileSync("tar", [
-        "-C",
-        root,
-        "-xf",
-        join(archives, name),
-        "--exclude=./usr/share/doc",
-        "--exclude=./usr/share/locale",
-      ]);
-    mkdirSync(join(root, "var/lib"), { recursive: true });
-    const reproducible = ["--sort=name", "--mtime=@0"];
-    return execFileSync("tar", ["-C", root, "--mode=go+rX", ...reproducible, "-c", "."], {
-      maxBuffer: 2 ** 30,
-    });
-  } finally {
-    rmSync(root, { recursive: true });
-  }
+  using root = mkdtempDisposableSync(join(tmpdir(), "weft-layer-"));
+  for (const name of readdirSync(archives).filter((one) => !except.includes(one)))
+    execFileSync("tar", [
+      "-C",
+      root.path,
+      "-xf",
+      join(archives, name),
+      "--exclude=./usr/share/doc",
+      "--exclude=./usr/share/locale",
+    ]);
+  mkdirSync(join(root.path, "var/lib"), { recursive: true });
+  const reproducible = ["--sort=name", "--mtime=@0"];
+  return execFileSync("tar", ["-C", root.path, "--mode=go+rX", ...reproducible, "-c", "."], {
+    maxBuffer: 2 ** 30,
+  });
 }
 
 let base: Buffer | undefined;

@@ -54,39 +54,31 @@ test("weft sends a plugin the same requests as Docker does", async () => {
       host.path,
       {},
       async ({ engine, socketPath }) => {
-        const plugin = new TestPlugin(host.path);
-        try {
-          await plugin.start();
-          register(plugin, socketPath);
-          const network = { Driver: plugin.name, IPAM: { Driver: plugin.name, Options: { c: "d" } } };
-          await engine.api.post("/networks/create", { Name: "net", Options: { a: "b" }, ...network });
-          const web = await engine.run({ name: "web", network: "net", ports: { "80/tcp": "8080" } });
-          await engine.remove(web);
-          await engine.deleteNetwork("net");
-          await plugin.untilEmpty();
-          docker = callsOf(plugin);
-        } finally {
-          await plugin.discard();
-        }
+        await using plugin = new TestPlugin(host.path);
+        await plugin.start();
+        register(plugin, socketPath);
+        const network = { Driver: plugin.name, IPAM: { Driver: plugin.name, Options: { c: "d" } } };
+        await engine.api.post("/networks/create", { Name: "net", Options: { a: "b" }, ...network });
+        const web = await engine.run({ name: "web", network: "net", ports: { "80/tcp": "8080" } });
+        await engine.remove(web);
+        await engine.deleteNetwork("net");
+        await plugin.untilEmpty();
+        docker = callsOf(plugin);
       },
       oldestDocker,
     ),
   );
   await withDaemon(async (daemon) => {
-    const plugin = new TestPlugin(daemon.netns.path);
-    try {
-      await plugin.start();
-      const drivers = ["-d", plugin.name, "--ipam-driver", plugin.name];
-      await daemon.ok("network", "create", ...drivers, "-o", "a=b", "--ipam-opt", "c=d", "net");
-      const options = ["--name", "web", "--network", "net", "-p", "8080:80"];
-      await daemon.ok("run", "-d", ...options, "--rootfs", "/", "busybox", "sleep", "1000");
-      await daemon.ok("rm", "-f", "web");
-      await daemon.ok("network", "rm", "net");
-      await plugin.untilEmpty();
-      weft = callsOf(plugin);
-    } finally {
-      await plugin.discard();
-    }
+    await using plugin = new TestPlugin(daemon.netns.path);
+    await plugin.start();
+    const drivers = ["-d", plugin.name, "--ipam-driver", plugin.name];
+    await daemon.ok("network", "create", ...drivers, "-o", "a=b", "--ipam-opt", "c=d", "net");
+    const options = ["--name", "web", "--network", "net", "-p", "8080:80"];
+    await daemon.ok("run", "-d", ...options, "--rootfs", "/", "busybox", "sleep", "1000");
+    await daemon.ok("rm", "-f", "web");
+    await daemon.ok("network", "rm", "net");
+    await plugin.untilEmpty();
+    weft = callsOf(plugin);
   });
   // Ignore the known differences from Docker 20.10: weft skips EndpointOperInfo, sends enable_ipv4 as newer
   // Docker versions do, and includes the network's IPAM options in address requests.

@@ -133,6 +133,10 @@ export class TestPlugin {
       .map((line) => JSON.parse(line) as PluginCall); // our JSON
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.discard();
+  }
+
   /** Kills the process and removes all its files. */
   async discard(): Promise<void> {
     await this.kill();

@@ -81,36 +81,26 @@ export async function withMap(
     "--no-proxy-server",
     "--host-resolver-rules=MAP rebound.example 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
   ];
-  const browser = await chromium.launch({ executablePath, args });
+  await using browser = await chromium.launch({ executablePath, args });
+  const page = await (
+    await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options })
+  ).newPage();
+  const errors: string[] = [];
+  page.setDefaultTimeout(90_000); // only reached on a real failure
+  page.on("pageerror", (error) => errors.push(String(error.stack)));
+  page.on("dialog", (dialog) => void dialog.dismiss().then(() => errors.push(`dialog: ${dialog.message()}`)));
+  page.on(
+    "console",
+    (message) => /Security Policy|Trusted/.test(message.text()) && errors.push(message.text()),
+  );
+  page.on("request", (request) => request.url().startsWith(url) || errors.push(`request: ${request.url()}`));
   try {
-    const page = await (
-      await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options })
-    ).newPage();
-    const errors: string[] = [];
-    page.setDefaultTimeout(90_000); // only reached on a real failure
-    page.on("pageerror", (error) => errors.push(String(error.stack)));
-    page.on(
-      "dialog",
-      (dialog) => void dialog.dismiss().then(() => errors.push(`dialog: ${dialog.message()}`)),
-    );
-    page.on(
-      "console",
-      (message) => /Security Policy|Trusted/.test(message.text()) && errors.push(message.text()),
-    );
-    page.on(
-      "request",
-      (request) => request.url().startsWith(url) || errors.push(`request: ${request.url()}`),
-    );
-    try {
-      await page.goto(url);
-      await page.locator(".card").first().waitFor();
-      await work(new MapPage(page));
-    } catch (error) {
-      console.error(errors, (await page.locator("body").ariaSnapshot()).slice(0, 4000));
-      throw error;
-    }
-    assert.deepEqual(errors, []);
-  } finally {
-    await browser.close();
+    await page.goto(url);
+    await page.locator(".card").first().waitFor();
+    await work(new MapPage(page));
+  } catch (error) {
+    console.error(errors, (await page.locator("body").ariaSnapshot()).slice(0, 4000));
+    throw error;
   }
+  assert.deepEqual(errors, []);
 }

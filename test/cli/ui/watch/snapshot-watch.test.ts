@@ -5,7 +5,7 @@ import type { Event, FlowReport } from "../../../../src/api/index.ts";
 import { type Finding, findingOf } from "../../../../src/api/index.ts";
 import type { Snapshot } from "../../../../src/cli/ui/snapshot.ts";
 import { SnapshotWatch } from "../../../../src/cli/ui/watch/snapshot-watch.ts";
-import { WeftError } from "../../../../src/core/index.ts";
+import { abortOnDispose, WeftError } from "../../../../src/core/index.ts";
 import { type AllOperations, sampleEvent, sampleFlow, sampleSummary } from "../../../api/fake-service.ts";
 import { daemonOf, openStream, type SampleCluster, sampleCluster } from "../sample-cluster.ts";
 import { type TestDeps, withDeps } from "../test-deps.ts";
@@ -260,22 +260,18 @@ test("keeps only the last 200 events received, sorted by time", () => {
   const waiting: Event[] = [];
   const events = () => openStream(waiting.splice(0), AbortSignal.abort());
   return withDeps({ ...daemonOf(sampleCluster), events }, async (deps) => {
-    const done = new AbortController();
+    using done = abortOnDispose();
     const watch = new SnapshotWatch(deps, done.signal);
     const ids = () => watch.snapshot().events.map(({ Id }) => Id);
-    try {
-      await deps.clock.until(
-        "the watch refreshes",
-        () => deps.calls.filter(([name]) => name === "info").length > 1,
-      );
-      waiting.push(...all);
-      await deps.clock.until("all events arrive", () => ids().includes("200"));
-      assert.deepEqual(
-        ids(),
-        all.slice(1).map(({ Id }) => Id),
-      );
-    } finally {
-      done.abort();
-    }
+    await deps.clock.until(
+      "the watch refreshes",
+      () => deps.calls.filter(([name]) => name === "info").length > 1,
+    );
+    waiting.push(...all);
+    await deps.clock.until("all events arrive", () => ids().includes("200"));
+    assert.deepEqual(
+      ids(),
+      all.slice(1).map(({ Id }) => Id),
+    );
   });
 });

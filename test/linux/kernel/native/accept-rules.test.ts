@@ -35,25 +35,21 @@ interface Host {
 
 function onHost(work: (host: Host) => Promise<void>): Promise<void> {
   return withNetns(["host"], async ({ host }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      await work({
-        host,
-        kernel,
-        run: async (op, object) => {
-          const [outcome] = await kernel.apply([{ op, object }]);
-          return isKernelError(outcome) ? outcome.errnoName : (outcome ?? "done");
-        },
-        found: async () => {
-          const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
-          return found.flatMap(({ object, marked }) =>
-            marked && object.kind === "accept-rule" ? [object] : [],
-          );
-        },
-      });
-    } finally {
-      kernel.close();
-    }
+    using kernel = new LinuxKernel(host.path);
+    await work({
+      host,
+      kernel,
+      run: async (op, object) => {
+        const [outcome] = await kernel.apply([{ op, object }]);
+        return isKernelError(outcome) ? outcome.errnoName : (outcome ?? "done");
+      },
+      found: async () => {
+        const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
+        return found.flatMap(({ object, marked }) =>
+          marked && object.kind === "accept-rule" ? [object] : [],
+        );
+      },
+    });
   });
 }
 

@@ -108,41 +108,33 @@ const rows: readonly (readonly [string, readonly DeleteFlowsEffect[], readonly s
 for (const [what, effects, left] of rows) {
   test(`deleting conntrack flows for ${what} keeps all other flows`, () =>
     withNetns(["host"], async ({ host }) => {
-      const kernel = new LinuxKernel(host.path);
-      try {
-        const socket = host.netlink(NETLINK_NETFILTER);
-        const names = new Map<number, string>();
-        for (const [name, entry] of Object.entries(flows)) {
-          insertFlow(host, entry);
-          for (const { id } of listFlows(socket)) if (!names.has(id)) names.set(id, name);
-        }
-        assert.deepEqual(
-          await kernel.run(effects),
-          effects.map(() => undefined),
-        );
-        assert.deepEqual(
-          listFlows(socket)
-            .map(({ id }) => names.get(id))
-            .sort(),
-          [...left].sort(),
-        );
-      } finally {
-        kernel.close();
+      using kernel = new LinuxKernel(host.path);
+      const socket = host.netlink(NETLINK_NETFILTER);
+      const names = new Map<number, string>();
+      for (const [name, entry] of Object.entries(flows)) {
+        insertFlow(host, entry);
+        for (const { id } of listFlows(socket)) if (!names.has(id)) names.set(id, name);
       }
+      assert.deepEqual(
+        await kernel.run(effects),
+        effects.map(() => undefined),
+      );
+      assert.deepEqual(
+        listFlows(socket)
+          .map(({ id }) => names.get(id))
+          .sort(),
+        [...left].sort(),
+      );
     }));
 }
 
 test("a missing network namespace does not prevent conntrack cleanup in other namespaces", () =>
   withNetns(["host"], async ({ host }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      insertFlow(host, flow({}));
-      const nowhere = deleteFlows({ netns: `${host.path}-nowhere` });
-      const [failed, done] = await kernel.run([nowhere, deleteFlows({})]);
-      assert.ok(isKernelError(failed, "ENOENT"));
-      assert.equal(done, undefined);
-      assert.deepEqual(listFlows(host.netlink(NETLINK_NETFILTER)), []);
-    } finally {
-      kernel.close();
-    }
+    using kernel = new LinuxKernel(host.path);
+    insertFlow(host, flow({}));
+    const nowhere = deleteFlows({ netns: `${host.path}-nowhere` });
+    const [failed, done] = await kernel.run([nowhere, deleteFlows({})]);
+    assert.ok(isKernelError(failed, "ENOENT"));
+    assert.equal(done, undefined);
+    assert.deepEqual(listFlows(host.netlink(NETLINK_NETFILTER)), []);
   }));

@@ -31,38 +31,34 @@ const element = (set: keyof typeof sets, value: SetElement): KernelObject => ({
 
 test("treats equivalent spellings of an nftables set element as equal", () =>
   withNetns(["host"], async ({ host }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      const wanted: readonly KernelObject[] = [
-        {
-          kind: "nft-table",
-          netns: hostNetns,
-          definition: { family: "inet", table: "weft", sets, chains: {} },
-        },
-        element("nets", { key: ["10.0.0.1/32"] }),
-        element("nets", { key: [{ from: "10.1.0.0", to: "10.1.0.255" }] }),
-        element("nets", { key: [{ from: "10.2.0.1", to: "10.2.0.9" }] }),
-        element("nets6", { key: ["::/0"] }),
-        element("own", { key: ["br0", "0.0.0.0/0"] }),
-        element("own", { key: ["br1", "10.0.0.1/32"] }),
-        element("brief", { key: ["10.0.0.1"] }),
-        element("ports", { key: [17, 53], data: ["FD00:0::2", 53] }),
-      ];
-      const outcomes = await kernel.apply(wanted.map((object) => ({ op: "create", object })));
-      assert.deepEqual(
-        outcomes,
-        wanted.map(() => undefined),
-      );
-      host.exec("nft", "add element inet weft brief { 10.0.0.2 timeout 1h }");
-      host.exec("nft", "add element inet weft learned { 10.0.0.3 }");
-      const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
-      const own = found.flatMap(({ object, marked }) => (marked ? [object] : []));
-      assert.deepEqual(own.map(identityOf).sort(), wanted.map(identityOf).sort());
-      for (const object of wanted) {
-        const same = own.find((one) => identityOf(one) === identityOf(object));
-        assert.equal(same && compare(object, same), "none", identityOf(object));
-      }
-    } finally {
-      kernel.close();
+    using kernel = new LinuxKernel(host.path);
+    const wanted: readonly KernelObject[] = [
+      {
+        kind: "nft-table",
+        netns: hostNetns,
+        definition: { family: "inet", table: "weft", sets, chains: {} },
+      },
+      element("nets", { key: ["10.0.0.1/32"] }),
+      element("nets", { key: [{ from: "10.1.0.0", to: "10.1.0.255" }] }),
+      element("nets", { key: [{ from: "10.2.0.1", to: "10.2.0.9" }] }),
+      element("nets6", { key: ["::/0"] }),
+      element("own", { key: ["br0", "0.0.0.0/0"] }),
+      element("own", { key: ["br1", "10.0.0.1/32"] }),
+      element("brief", { key: ["10.0.0.1"] }),
+      element("ports", { key: [17, 53], data: ["FD00:0::2", 53] }),
+    ];
+    const outcomes = await kernel.apply(wanted.map((object) => ({ op: "create", object })));
+    assert.deepEqual(
+      outcomes,
+      wanted.map(() => undefined),
+    );
+    host.exec("nft", "add element inet weft brief { 10.0.0.2 timeout 1h }");
+    host.exec("nft", "add element inet weft learned { 10.0.0.3 }");
+    const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
+    const own = found.flatMap(({ object, marked }) => (marked ? [object] : []));
+    assert.deepEqual(own.map(identityOf).sort(), wanted.map(identityOf).sort());
+    for (const object of wanted) {
+      const same = own.find((one) => identityOf(one) === identityOf(object));
+      assert.equal(same && compare(object, same), "none", identityOf(object));
     }
   }));

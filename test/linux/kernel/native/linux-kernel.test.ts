@@ -96,19 +96,15 @@ test("deletes a newly created bridge if configuring it fails", async () => {
 
 test("reads and deletes a veth whose peer is in an unknown namespace", async () => {
   await withNetns(["host", "elsewhere"], async ({ host, elsewhere }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      done(await create(kernel, veth(elsewhere.path)));
-      const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
-      const link = found.find(({ object }) => object.kind === "link" && object.name === "veth0");
-      assert.ok(link?.marked && link.object.kind === "link");
-      assert.deepEqual(link.object.spec, { type: "unknown" });
-      done(await kernel.apply([{ op: "delete", object: link.object }]));
-      assert.doesNotMatch(host.exec("ip", "link"), /veth0/);
-      await assert.rejects(create(kernel, link.object), (error) => isWeftError(error, "INTERNAL"));
-    } finally {
-      kernel.close();
-    }
+    using kernel = new LinuxKernel(host.path);
+    done(await create(kernel, veth(elsewhere.path)));
+    const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
+    const link = found.find(({ object }) => object.kind === "link" && object.name === "veth0");
+    assert.ok(link?.marked && link.object.kind === "link");
+    assert.deepEqual(link.object.spec, { type: "unknown" });
+    done(await kernel.apply([{ op: "delete", object: link.object }]));
+    assert.doesNotMatch(host.exec("ip", "link"), /veth0/);
+    await assert.rejects(create(kernel, link.object), (error) => isWeftError(error, "INTERNAL"));
   });
 });
 

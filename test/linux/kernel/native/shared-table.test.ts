@@ -83,56 +83,48 @@ const state = async (kernel: LinuxKernel, definition: Definition) => {
 
 test("rebuilding weft's nftables table preserves an admin's custom rules", () =>
   withNetns(["host"], async ({ host }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      const created = await kernel.apply([{ op: "create", object: table(first) }]);
-      assert.deepEqual(created, [undefined]);
-      for (const line of user.trim().split("\n")) host.exec("nft", line.trim());
-      const before = userObjects(host);
-      assert.equal(await state(kernel, first), "none");
-      host.exec("nft", "add element inet weft verdicts { ipv4 : jump inner }");
-      host.exec("nft", "add chain inet weft theirs { type filter hook input priority 0; }");
-      assert.equal(await state(kernel, first), "rebuild", "a third-party base chain counts as drift");
-      for (const [to, from] of [
-        [second, first],
-        [first, second],
-        [first, first],
-      ] as const) {
-        const [outcome] = await kernel.apply([{ op: "change", object: table(to), previous: table(from) }]);
-        assert.equal(outcome, undefined);
-        assert.equal(await state(kernel, to), "none");
-        assert.deepEqual(userObjects(host), before);
-        assert.doesNotMatch(host.exec("nft", "list ruleset"), /chain theirs|elements = \{ ipv4/);
-      }
-      host.exec("nft", "add table inet weft { flags dormant; }");
-      assert.equal(await state(kernel, first), "rebuild", "a dormant table counts as drift");
-      await kernel.apply([{ op: "change", object: table(first), previous: table(first) }]);
-      assert.equal(await state(kernel, first), "none");
+    using kernel = new LinuxKernel(host.path);
+    const created = await kernel.apply([{ op: "create", object: table(first) }]);
+    assert.deepEqual(created, [undefined]);
+    for (const line of user.trim().split("\n")) host.exec("nft", line.trim());
+    const before = userObjects(host);
+    assert.equal(await state(kernel, first), "none");
+    host.exec("nft", "add element inet weft verdicts { ipv4 : jump inner }");
+    host.exec("nft", "add chain inet weft theirs { type filter hook input priority 0; }");
+    assert.equal(await state(kernel, first), "rebuild", "a third-party base chain counts as drift");
+    for (const [to, from] of [
+      [second, first],
+      [first, second],
+      [first, first],
+    ] as const) {
+      const [outcome] = await kernel.apply([{ op: "change", object: table(to), previous: table(from) }]);
+      assert.equal(outcome, undefined);
+      assert.equal(await state(kernel, to), "none");
       assert.deepEqual(userObjects(host), before);
-      await kernel.apply([{ op: "delete", object: table(first) }]);
-      assert.equal(host.exec("nft", "list ruleset"), "");
-    } finally {
-      kernel.close();
+      assert.doesNotMatch(host.exec("nft", "list ruleset"), /chain theirs|elements = \{ ipv4/);
     }
+    host.exec("nft", "add table inet weft { flags dormant; }");
+    assert.equal(await state(kernel, first), "rebuild", "a dormant table counts as drift");
+    await kernel.apply([{ op: "change", object: table(first), previous: table(first) }]);
+    assert.equal(await state(kernel, first), "none");
+    assert.deepEqual(userObjects(host), before);
+    await kernel.apply([{ op: "delete", object: table(first) }]);
+    assert.equal(host.exec("nft", "list ruleset"), "");
   }));
 
 test("rebuilding weft's nftables table recreates a missing chain for custom rules", () =>
   withNetns(["host"], async ({ host }) => {
-    const kernel = new LinuxKernel(host.path);
-    try {
-      const { user: _user, ...others } = first.chains;
-      const withoutUser = { ...first, chains: { ...others, forward: { hook: forward, rules: [] } } };
-      await kernel.apply([{ op: "create", object: table(withoutUser) }]);
-      assert.equal(await state(kernel, first), "rebuild");
-      const change = { op: "change", object: table(first), previous: table(withoutUser) } as const;
-      assert.deepEqual(await kernel.apply([change]), [undefined]);
-      assert.equal(await state(kernel, first), "none");
-      host.exec("nft", "flush chain inet weft forward");
-      host.exec("nft", "delete chain inet weft user");
-      assert.equal(await state(kernel, first), "rebuild");
-      assert.deepEqual(await kernel.apply([change]), [undefined]);
-      assert.equal(await state(kernel, first), "none");
-    } finally {
-      kernel.close();
-    }
+    using kernel = new LinuxKernel(host.path);
+    const { user: _user, ...others } = first.chains;
+    const withoutUser = { ...first, chains: { ...others, forward: { hook: forward, rules: [] } } };
+    await kernel.apply([{ op: "create", object: table(withoutUser) }]);
+    assert.equal(await state(kernel, first), "rebuild");
+    const change = { op: "change", object: table(first), previous: table(withoutUser) } as const;
+    assert.deepEqual(await kernel.apply([change]), [undefined]);
+    assert.equal(await state(kernel, first), "none");
+    host.exec("nft", "flush chain inet weft forward");
+    host.exec("nft", "delete chain inet weft user");
+    assert.equal(await state(kernel, first), "rebuild");
+    assert.deepEqual(await kernel.apply([change]), [undefined]);
+    assert.equal(await state(kernel, first), "none");
   }));

@@ -108,28 +108,24 @@ test("does not treat replies from weft's own MAC addresses as IP conflicts", asy
 
 test("sends three evenly spaced probes per address", async () => {
   await withLink(async ({ machine, probe }) => {
-    const raw = RawLink.open(machine.path, "w0");
-    try {
-      raw.drain();
-      const sleeps: number[] = [];
-      const clock = instantClock();
-      const sleep = (ms: number, signal?: AbortSignal) => {
-        sleeps.push(ms);
-        return clock.sleep(ms, signal);
-      };
-      await probe({ addresses: [free4, free6], windowMs: 60 }, { ...clock, sleep });
-      const expected = [probeFrame(hostMac, free4), probeFrame(hostMac, free6)].map((one) =>
-        one.toString("hex"),
-      );
-      const received = raw.drain().map((one) => one.toString("hex"));
-      assert.deepEqual(
-        received.filter((one) => expected.includes(one)),
-        [...expected, ...expected, ...expected],
-      );
-      assert.deepEqual(sleeps, [10, 10, 10, 10, 10, 10]);
-    } finally {
-      await raw.close();
-    }
+    await using raw = RawLink.open(machine.path, "w0");
+    raw.drain();
+    const sleeps: number[] = [];
+    const clock = instantClock();
+    const sleep = (ms: number, signal?: AbortSignal) => {
+      sleeps.push(ms);
+      return clock.sleep(ms, signal);
+    };
+    await probe({ addresses: [free4, free6], windowMs: 60 }, { ...clock, sleep });
+    const expected = [probeFrame(hostMac, free4), probeFrame(hostMac, free6)].map((one) =>
+      one.toString("hex"),
+    );
+    const received = raw.drain().map((one) => one.toString("hex"));
+    assert.deepEqual(
+      received.filter((one) => expected.includes(one)),
+      [...expected, ...expected, ...expected],
+    );
+    assert.deepEqual(sleeps, [10, 10, 10, 10, 10, 10]);
   });
 });
 
@@ -139,15 +135,11 @@ async function whileSending(
   frames: (raw: RawLink) => readonly Buffer[],
   ours: MacAddress[] = [],
 ) {
-  const raw = RawLink.open(fixture.machine.path, "w0");
-  try {
-    const inject = () => {
-      for (const frame of frames(raw)) raw.send(frame);
-    };
-    return await fixture.probe({ addresses: [free4, free6], ours, windowMs: 30 }, instantClock(inject));
-  } finally {
-    await raw.close();
-  }
+  await using raw = RawLink.open(fixture.machine.path, "w0");
+  const inject = () => {
+    for (const frame of frames(raw)) raw.send(frame);
+  };
+  return await fixture.probe({ addresses: [free4, free6], ours, windowMs: 30 }, instantClock(inject));
 }
 
 test("when two hosts probe for the same IP address at once, the lower MAC address wins", async () => {
@@ -214,31 +206,27 @@ for (const count of [61, 200, 2000]) {
       host.run(() => {
         if (existsSync(limit)) writeFileSync(limit, "20480");
       });
-      const raw = RawLink.open(machine.path, "w0");
-      try {
-        const hop = { from: machineMac, to: broadcastMac };
-        const inject = () => {
-          raw.send(arp(hop, { operation: "reply", sender: four(count - 1), target: "192.0.2.200" }));
-          // When two hosts probe for the same address, the lower MAC wins.
-          raw.send(probeFrame(lowerMac, six(count - 1)));
-        };
-        const four = (i: number) => parseAddress(`10.1.${i >> 8}.${i & 255}`);
-        const six = (i: number) => parseAddress(`2001:db8:1::${(i + 1).toString(16)}`);
-        const prober = new AddressProber(host.fd, instantClock(inject));
-        const link = linkOf(host.path, "w0");
-        const results = await Promise.all(
-          Array.from({ length: count }, (_, i) =>
-            prober.probe(link, { addresses: [four(i), six(i)], ours: [], windowMs: 30 }),
-          ),
-        );
-        assert.deepEqual(results.slice(0, -1).flat(), []);
-        assert.deepEqual(results.at(-1), [
-          { address: four(count - 1), mac: machineMac },
-          { address: six(count - 1), mac: lowerMac },
-        ]);
-      } finally {
-        await raw.close();
-      }
+      await using raw = RawLink.open(machine.path, "w0");
+      const hop = { from: machineMac, to: broadcastMac };
+      const inject = () => {
+        raw.send(arp(hop, { operation: "reply", sender: four(count - 1), target: "192.0.2.200" }));
+        // When two hosts probe for the same address, the lower MAC wins.
+        raw.send(probeFrame(lowerMac, six(count - 1)));
+      };
+      const four = (i: number) => parseAddress(`10.1.${i >> 8}.${i & 255}`);
+      const six = (i: number) => parseAddress(`2001:db8:1::${(i + 1).toString(16)}`);
+      const prober = new AddressProber(host.fd, instantClock(inject));
+      const link = linkOf(host.path, "w0");
+      const results = await Promise.all(
+        Array.from({ length: count }, (_, i) =>
+          prober.probe(link, { addresses: [four(i), six(i)], ours: [], windowMs: 30 }),
+        ),
+      );
+      assert.deepEqual(results.slice(0, -1).flat(), []);
+      assert.deepEqual(results.at(-1), [
+        { address: four(count - 1), mac: machineMac },
+        { address: six(count - 1), mac: lowerMac },
+      ]);
     });
   });
 }

@@ -34,19 +34,15 @@ test("drain() returns the messages since the last call", async () => {
 
 test("after an overrun, a listener socket throws ENOBUFS once and then resumes receiving", async () => {
   await withNetns(1, ([ns]) => {
-    const fd = ns.run(() => openListener(NETLINK_ROUTE, [RTNLGRP_LINK], 4096));
-    try {
-      const socket = ns.netlink();
-      socket.request(Array.from({ length: 20 }, (_, i) => bridge(`b${i}`)));
-      const buffer = Buffer.alloc(64 * 1024);
-      const receive = () => sys.recv(fd, buffer, sys.MSG_DONTWAIT, "test");
-      assert.throws(receive, (error) => isKernelError(error, "ENOBUFS"));
-      discardAll(fd);
-      assert.throws(receive, (error) => isKernelError(error, "EAGAIN"));
-      socket.request([bridge("after")]);
-      assert.ok(receive() > 0);
-    } finally {
-      sys.close(fd);
-    }
+    using descriptor = sys.own(ns.run(() => openListener(NETLINK_ROUTE, [RTNLGRP_LINK], 4096)));
+    const socket = ns.netlink();
+    socket.request(Array.from({ length: 20 }, (_, i) => bridge(`b${i}`)));
+    const buffer = Buffer.alloc(64 * 1024);
+    const receive = () => sys.recv(descriptor.fd, buffer, sys.MSG_DONTWAIT, "test");
+    assert.throws(receive, (error) => isKernelError(error, "ENOBUFS"));
+    discardAll(descriptor.fd);
+    assert.throws(receive, (error) => isKernelError(error, "EAGAIN"));
+    socket.request([bridge("after")]);
+    assert.ok(receive() > 0);
   });
 });

@@ -25,16 +25,11 @@ let nextId = 0;
 export async function withScriptedKernel(work: (kernel: ScriptedKernel) => void): Promise<void> {
   const name = `weft-test-${process.pid}-${nextId++}`;
   const near = boundDatagramSocket(`${name}-near`);
-  const far = boundDatagramSocket(`${name}-far`);
+  using far = sys.own(boundDatagramSocket(`${name}-far`));
   sys.connect(near, abstractAddress(`${name}-far`), name);
-  sys.connect(far, abstractAddress(`${name}-near`), name);
-  const socket = NetlinkSocket.adopt(near, replyTimeoutMs);
-  try {
-    work({ socket, respond: (messages) => void sys.send(far, datagram(messages), "answer", name) });
-  } finally {
-    socket.close();
-    sys.close(far);
-  }
+  sys.connect(far.fd, abstractAddress(`${name}-near`), name);
+  using socket = NetlinkSocket.adopt(near, replyTimeoutMs);
+  work({ socket, respond: (messages) => void sys.send(far.fd, datagram(messages), "answer", name) });
 }
 
 function boundDatagramSocket(name: string): number {

@@ -15,12 +15,8 @@ test("opens a netlink socket in a user namespace", () => {
 test("names the sysctl to raise if a batch exceeds the send buffer", () =>
   withNetns(1, ([netns]) => {
     const fd = netns.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE));
-    const socket = NetlinkSocket.adopt(fd);
-    try {
-      sys.setBufferSize(fd, "send", 1);
-      const batch = Array.from({ length: 1000 }, () => deleteLink(99));
-      assert.throws(() => socket.request(batch), /EMSGSIZE.*net\.core\.wmem_max/);
-    } finally {
-      socket.close();
-    }
+    using socket = NetlinkSocket.adopt(fd);
+    sys.setBufferSize(fd, "send", 1);
+    const batch = Array.from({ length: 1000 }, () => deleteLink(99));
+    assert.throws(() => socket.request(batch), /EMSGSIZE.*net\.core\.wmem_max/);
   }));

@@ -59,26 +59,23 @@ test("errors include the call, the object and the kernel's extended ACK message"
 test("other processes cannot send messages to weft's netlink sockets", () =>
   withNetns(1, ([ns]) => {
     ns.netlink();
-    const listener = inNetnsAt(ns.path, () => openListener(NETLINK_ROUTE, [], 4096));
-    const attacker = inNetnsAt(ns.path, () => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE));
-    try {
-      // Columns of /proc/net/netlink: address, protocol, port. The kernel's own sockets have port 0.
-      const rows = ns.exec("cat", "/proc/net/netlink").split("\n").slice(1);
-      const ports = rows.map((row) => Number(row.split(/\s+/)[2])).filter((port) => port > 0);
-      assert.equal(ports.length, 2);
-      for (const port of ports) {
-        const address = Buffer.alloc(12); // struct sockaddr_nl
-        address.writeUInt16LE(sys.AF_NETLINK, 0);
-        address.writeUInt32LE(port, 4);
-        sys.connect(attacker, address, "weft's socket");
-        assert.throws(
-          () => sys.send(attacker, Buffer.alloc(16), "send", "weft's socket"),
-          (error) => isKernelError(error, "ECONNREFUSED"),
-        );
-      }
-    } finally {
-      sys.close(listener);
-      sys.close(attacker);
+    using _listener = sys.own(inNetnsAt(ns.path, () => openListener(NETLINK_ROUTE, [], 4096)));
+    using attacker = sys.own(
+      inNetnsAt(ns.path, () => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE)),
+    );
+    // Columns of /proc/net/netlink: address, protocol, port. The kernel's own sockets have port 0.
+    const rows = ns.exec("cat", "/proc/net/netlink").split("\n").slice(1);
+    const ports = rows.map((row) => Number(row.split(/\s+/)[2])).filter((port) => port > 0);
+    assert.equal(ports.length, 2);
+    for (const port of ports) {
+      const address = Buffer.alloc(12); // struct sockaddr_nl
+      address.writeUInt16LE(sys.AF_NETLINK, 0);
+      address.writeUInt32LE(port, 4);
+      sys.connect(attacker.fd, address, "weft's socket");
+      assert.throws(
+        () => sys.send(attacker.fd, Buffer.alloc(16), "send", "weft's socket"),
+        (error) => isKernelError(error, "ECONNREFUSED"),
+      );
     }
   }));
 
@@ -98,21 +95,17 @@ test("throws ENOBUFS when errors overflow the receive buffer, then recovers", as
     // Open the socket manually so that we can shrink its receive buffer.
     const fd = ns.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE));
     sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_RCVBUF, 4096);
-    const socket = NetlinkSocket.adopt(fd);
-    try {
-      const requests = Array.from({ length: 500 }, () => deleteLink("nothing"));
-      assert.throws(
-        () => socket.request(requests),
-        (error) => isKernelError(error, "ENOBUFS"),
-      );
-      assert.equal(getLink(socket, "lo")?.index, 1);
-      assert.deepEqual(
-        listLinks(socket).map((one) => one.name),
-        ["lo"],
-      );
-    } finally {
-      socket.close();
-    }
+    using socket = NetlinkSocket.adopt(fd);
+    const requests = Array.from({ length: 500 }, () => deleteLink("nothing"));
+    assert.throws(
+      () => socket.request(requests),
+      (error) => isKernelError(error, "ENOBUFS"),
+    );
+    assert.equal(getLink(socket, "lo")?.index, 1);
+    assert.deepEqual(
+      listLinks(socket).map((one) => one.name),
+      ["lo"],
+    );
   });
 });
 

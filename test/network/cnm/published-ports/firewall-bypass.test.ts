@@ -31,13 +31,9 @@ async function bypassesAfter(prepare: (host: TestNetns) => Promise<unknown>, scr
       firewalld() { nft "insert rule inet firewalld $*"; }
       ${script}`,
     );
-    const facts = new LinuxFacts(host.path);
-    try {
-      const ports = [80, 81, 82, 83].map((port) => tcp(port, on));
-      found = findBypasses(facts, [...ports, { ...tcp(80, on), protocol: "udp" }]);
-    } finally {
-      facts.close();
-    }
+    using facts = new LinuxFacts(host.path);
+    const ports = [80, 81, 82, 83].map((port) => tcp(port, on));
+    found = findBypasses(facts, [...ports, { ...tcp(80, on), protocol: "udp" }]);
   });
   return found.map(({ firewall, zone, ports }) => [firewall, zone ?? [], ports].flat().join(" ")).join();
 }

@@ -28,17 +28,15 @@ function send(
   { mark = 0, port = probePort } = {},
 ): void {
   const [IP_TRANSPARENT, SO_MARK] = [19, 36];
-  const fd = from.run(() => sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0));
+  using socket = sys.own(from.run(() => sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0)));
   try {
-    sys.setsockopt(fd, sys.IPPROTO_IP, IP_TRANSPARENT, 1);
-    sys.setsockopt(fd, sys.SOL_SOCKET, SO_MARK, mark);
-    sys.bind(fd, socketAddress(parseAddress(source), 0), source);
-    sys.connect(fd, socketAddress(parseAddress(destination), port), destination);
-    sendDatagram(fd, Uint8Array.of(0));
+    sys.setsockopt(socket.fd, sys.IPPROTO_IP, IP_TRANSPARENT, 1);
+    sys.setsockopt(socket.fd, sys.SOL_SOCKET, SO_MARK, mark);
+    sys.bind(socket.fd, socketAddress(parseAddress(source), 0), source);
+    sys.connect(socket.fd, socketAddress(parseAddress(destination), port), destination);
+    sendDatagram(socket.fd, Uint8Array.of(0));
   } catch (error) {
     assert.match(String(error), /EPERM/); // dropped by an output rule
-  } finally {
-    sys.close(fd);
   }
 }
 
