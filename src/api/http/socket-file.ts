@@ -66,7 +66,7 @@ export async function listenOnPath(
   }
   await once(server, "listening");
   try {
-    chownSync(temporaryPath, 0, groupId(access));
+    if (process.geteuid?.() === 0) chownSync(temporaryPath, 0, groupId(access)); // only root can give a file away
     chmodSync(temporaryPath, access.mode);
     renameSync(temporaryPath, socketPath);
   } catch (error) {
