@@ -1,9 +1,7 @@
 // Runs test files on this machine.
 import { spawnSync } from "node:child_process";
-import { mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { hash } from "node:crypto";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 
 export const quietOptions = [`--test-reporter=${new URL("./progress-reporter.mjs", import.meta.url)}`];
 /** How many test files run in parallel. Lower for the long tests, which each run a whole cluster. */
@@ -50,17 +48,20 @@ export function runOnHost(batches, { jobs, nodeOptions = ["--test-reporter=spec"
   const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
   if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/support/npm-environment.ts
   env.WEFT_BUILDER = "none"; // keep the CLI away from this machine's own Docker and Podman
-  using dir = mkdtempDisposableSync(join(tmpdir(), "weft-batches-"));
-  const programs = batches.map((batch, number) => {
-    if (batch.length === 1) return batch[0];
-    const program = join(dir.path, `${number}.mjs`);
-    writeFileSync(program, batch.map((file) => `import ${JSON.stringify(pathToFileURL(file))};\n`).join(""));
-    return program;
-  });
-  const args = [...nodeOptions, "--test", `--test-concurrency=${jobs}`, ...programs];
+  const args = [...nodeOptions, "--test", `--test-concurrency=${jobs}`, ...batches.map(programFor)];
   const { status, signal } = spawnSync(process.execPath, args, { stdio: "inherit", env });
   if (signal !== null) throw new Error(`the test run was killed by ${signal}`);
   return status;
+}
+
+/** Returns a module that loads a batch. It is named after its contents, so concurrent runs don't collide. */
+function programFor(batch, number) {
+  if (batch.length === 1) return batch[0];
+  const text = batch.map((file) => `import "../../${file}";\n`).join("");
+  const program = `dist/batches/${number}-${hash("sha256", text).slice(0, 8)}.js`;
+  mkdirSync("dist/batches", { recursive: true });
+  writeFileSync(program, text);
+  return program;
 }
 
 export function summary(where, files, status) {
