@@ -5,7 +5,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 
 export const quietOptions = [`--test-reporter=${new URL("./progress-reporter.mjs", import.meta.url)}`];
 /** How many test files run in parallel. Lower for the long tests, which each run a whole cluster. */
-export const concurrency = { quick: 3, long: 2 };
+export const concurrency = { quick: 4, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 32;
 /** A file that matches one of these needs its own process. */
@@ -57,7 +57,9 @@ export function runOnHost(batches, { jobs, nodeOptions = ["--test-reporter=spec"
 /** Returns a module that loads a batch. It is named after its contents, so concurrent runs don't collide. */
 function programFor(batch, number) {
   if (batch.length === 1) return batch[0];
-  const text = batch.map((file) => `import "../../${file}";\n`).join("");
+  const imports = batch.map((file) => `import "../../${file}";\n`).join("");
+  // Node saves its cache on exit, which is too late for the other batches and for this one's children.
+  const text = `${imports}process.getBuiltinModule("node:module").flushCompileCache();\n`;
   const program = `dist/batches/${number}-${hash("sha256", text).slice(0, 8)}.js`;
   mkdirSync("dist/batches", { recursive: true });
   writeFileSync(program, text);
