@@ -6,7 +6,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   /** One test with real software for each of the three promises. Part of `npm run check`. */
   promises: [
     "test/e2e/cluster/database/runtime.full.test.ts",
-    "test/e2e/cluster/zero-downtime.full.test.ts",
+    "test/e2e/cluster/zero-downtime-deploy.full.test.ts",
     "test/diagnostics/trace/application/diagnose.full.test.ts",
   ],
   /** Long simulations and end-to-end tests. `npm test` skips them, but they count toward coverage. */
@@ -58,6 +58,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/traefik.full.test.ts",
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
+    "test/e2e/cluster/zero-downtime.full.test.ts",
     "test/core/store/etcd-store.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",
   ],

@@ -8,4 +8,4 @@ import {
 
 needsKernel("vxlan", "nftables bridge");
 
-zeroDowntimeTests("weft", [...deployPhases, ...restartPhases, maintenancePhase]);
+zeroDowntimeTests("weft", [...deployPhases.slice(1), ...restartPhases, maintenancePhase]);
