@@ -1,5 +1,5 @@
 // Generates config.schema.json and policy.schema.json in docs/reference, and the config table in
-// docs/reference/daemon.md, from the zod schemas. Run after a build. --check verifies them instead.
+// docs/reference/daemon.md, from the zod schemas. --check verifies them instead.
 import { readFileSync } from "node:fs";
 import { z } from "zod";
 import { DaemonConfig } from "../src/daemon/config.ts";

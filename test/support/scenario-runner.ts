@@ -3,7 +3,7 @@
 // and then a `-`/`+` diff of the state tables (kernel, records, held). `$ tables` prints the full tables, and
 // `#` starts a comment.
 //
-// To regenerate the files, build the project, run this command, and review the diff:
+// To regenerate the files, run this command and review the diff:
 //    npm test -- --update scenarios
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -35,7 +35,6 @@ export function hostsFileOf(dir: string, name: string): string {
  */
 export async function startNode(launcher: Launcher, dir: string, node: LabNode): Promise<LabNode> {
   const { name, id } = node;
-  // tsc does not rewrite extensions in URLs, hence the .js.
   const program = fileURLToPath(new URL("./node-program.ts", import.meta.url));
   const container = await launcher.create({
     id,

@@ -45,7 +45,6 @@ interface Listener {
   retry?: Timer;
 }
 
-// Refers to the compiled .js file, because tsc does not rewrite this URL.
 const workerProgram = new URL("./dns-worker.ts", import.meta.url);
 /** The restart backoff resets once the thread has stayed up this long. */
 const stableMs = 60_000;

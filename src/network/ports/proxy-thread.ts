@@ -23,7 +23,6 @@ export interface ProxyWorkerStart {
   readonly ledger: SharedArrayBuffer;
 }
 
-// tsc does not rewrite this URL, so it refers to the compiled .js file.
 const workerProgram = new URL("./proxy-worker.ts", import.meta.url);
 
 /** The value 1 as a uint64, for incrementing an eventfd(2). */

@@ -4,7 +4,7 @@ import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import { atEnd } from "./cleanup.ts";
 
-/** Resolves a compiled script. `name` is relative to this directory and has no extension. */
+/** Resolves a script. `name` is relative to this directory and has no extension. */
 function programPath(name: string): string {
   return fileURLToPath(new URL(`./${name}.ts`, import.meta.url));
 }

@@ -6,7 +6,6 @@ import { type MonitorCommand, type MonitorReport, stopByte, wakeByte } from "./m
 /** Receives the reports for one socket. */
 export type ReportListener = (report: MonitorReport) => void;
 
-// tsc does not rewrite strings in URLs, so this must be the name of the compiled file.
 const workerFile = new URL("./monitor-worker.ts", import.meta.url);
 
 /**
