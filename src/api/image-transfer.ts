@@ -60,16 +60,14 @@ export async function sendImage(
   const sendLayers = async (missing: readonly string[]) => {
     for (const layer of missing) await send(stream, read(layer, missing));
   };
-  try {
-    // Read while sending, because an error can arrive at any time.
-    const [missing] = await Promise.all([response().then(Layers.parse), send(stream, [image.config])]);
-    if (!missing.every((layer) => image.layers.includes(layer)))
-      throw new WeftError("IMAGE_UNAVAILABLE", "the peer requested a layer of another image");
-    const [warnings] = await Promise.all([response(), sendLayers(missing)]);
-    return z.array(z.string()).parse(warnings);
-  } finally {
-    stream.destroy();
-  }
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => stream.destroy());
+  // Read while sending, because an error can arrive at any time.
+  const [missing] = await Promise.all([response().then(Layers.parse), send(stream, [image.config])]);
+  if (!missing.every((layer) => image.layers.includes(layer)))
+    throw new WeftError("IMAGE_UNAVAILABLE", "the peer requested a layer of another image");
+  const [warnings] = await Promise.all([response(), sendLayers(missing)]);
+  return z.array(z.string()).parse(warnings);
 }
 
 /** Requests layers from the sender, and yields each one's digest and gzip stream. Call it exactly once. */

@@ -201,6 +201,8 @@ export async function runCli(
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
   const context = new CliContext(environment);
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => context.daemon.close());
   try {
     await perform(args, context);
     return 0;
@@ -213,8 +215,6 @@ export async function runCli(
     if (["run", "exec"].includes(["container", "lab", "service"].includes(name) ? subcommand : name))
       return startFailureCode(error);
     return error instanceof UsageError ? 2 : 1;
-  } finally {
-    context.daemon.close();
   }
 }
 

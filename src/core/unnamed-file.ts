@@ -1,4 +1,4 @@
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
+import { closeSync, mkdtempDisposableSync, openSync, readFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -7,12 +7,8 @@ export class UnnamedFile {
   readonly #fd: number;
 
   constructor(content: string) {
-    const dir = mkdtempSync(join(tmpdir(), "weft-"));
-    try {
-      this.#fd = openSync(join(dir, "file"), "wx+", 0o600);
-    } finally {
-      rmSync(dir, { recursive: true });
-    }
+    using dir = mkdtempDisposableSync(join(tmpdir(), "weft-"));
+    this.#fd = openSync(join(dir.path, "file"), "wx+", 0o600);
     writeSync(this.#fd, content);
   }
 

@@ -25,12 +25,12 @@ export async function* transfer(
     inputError = error;
     connection.destroy();
   });
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => connection.destroy());
   try {
     yield* receive(connection, onWarning);
   } catch (error) {
     throw inputError ?? error;
-  } finally {
-    connection.destroy();
   }
 }
 

@@ -40,6 +40,8 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
   const report = new ReadinessReport(env);
   // Pass the real process.env, so that the systemd notification socket can be hidden from child processes.
   const manager = await ServiceManager.of(process.env, (message) => void context.printError(message));
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => manager.close());
   try {
     if (options.netns !== undefined) return await runInNetns(options, context, report, manager);
     manager.status("Restoring networks and containers");
@@ -66,8 +68,6 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
     report.send({ error: errorLine(error) });
     if (errorLine(error) !== "") manager.status(errorLine(error));
     throw error;
-  } finally {
-    manager.close();
   }
 }
 

@@ -169,12 +169,10 @@ async function withArchive<T>(
   }
   if (path !== undefined) return use(path);
   const copy = new UnnamedFile("");
-  try {
-    await pipeline(environment.stdin, createWriteStream(copy.path));
-    return await use(copy.path);
-  } finally {
-    copy.close();
-  }
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => copy.close());
+  await pipeline(environment.stdin, createWriteStream(copy.path));
+  return await use(copy.path);
 }
 
 function tagCommand(command: Command, context: CliContext): void {

@@ -32,12 +32,10 @@ export function exportCommand(command: Command, context: CliContext): void {
         throw new UsageError("refusing to write an archive to a terminal. Use -o or redirect stdout");
       const connection = await client.exportVolume(name, { node });
       const archive = transfer(connection, [], (warning) => context.printWarnings([warning]));
-      try {
-        if (isStdout) await pipeline(archive, environment.stdout, { end: false });
-        else await writeAtomically(resolve(environment.cwd(), output), archive);
-      } finally {
-        connection.destroy();
-      }
+      using cleanup = new DisposableStack();
+      cleanup.defer(() => connection.destroy());
+      if (isStdout) await pipeline(archive, environment.stdout, { end: false });
+      else await writeAtomically(resolve(environment.cwd(), output), archive);
     });
 }
 

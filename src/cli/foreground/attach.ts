@@ -109,11 +109,9 @@ async function followContainer(
   if (!context.isRemote)
     return followProcess(context, await localConnector(context, containerConsole, start), signals, options);
   const channel = await context.client.containerStream(Id);
-  try {
-    await followProcess(context, (Size) => channel.attach({ Start: start, Size }), signals, options);
-  } finally {
-    channel.close();
-  }
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => channel.close());
+  await followProcess(context, (Size) => channel.attach({ Start: start, Size }), signals, options);
 }
 
 /** Returns a function that attaches directly to conmon, so the session survives a daemon restart. */

@@ -26,44 +26,40 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   const { role } = options;
   const nodes = role === "first" ? undefined : await nodesOfCluster(context);
   const shell = new RootShell(address, context.environment);
-  try {
-    await shell.login();
-    const host = await step(context, shell, "inspecting", () => inspectHost(shell));
-    checkMembership(address, host.membership, nodes);
-    const wireguard = nodes?.some(({ Wireguard }) => Wireguard !== undefined) ?? options.wireguard;
-    await installWeft(context, shell, host, { ...options, wireguard, isManager: role !== "worker" });
+  using cleanup = new DisposableStack();
+  cleanup.defer(() => shell.close());
+  await shell.login();
+  const host = await step(context, shell, "inspecting", () => inspectHost(shell));
+  checkMembership(address, host.membership, nodes);
+  const wireguard = nodes?.some(({ Wireguard }) => Wireguard !== undefined) ?? options.wireguard;
+  await installWeft(context, shell, host, { ...options, wireguard, isManager: role !== "worker" });
 
-    const connection = shell.connectToDaemon();
-    const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
-    const { NodeId, NodeRole } = await daemon.info(); // the daemon may have been down during inspection
-    checkMembership(address, { NodeId, NodeRole }, nodes);
-    if (NodeId === undefined) checkPreviousNode(host.hostname, nodes ?? []);
-    await printFindings(context, daemon, address);
-    if (NodeId !== undefined) await warnUnusedOptions(context, address, options);
-    if (role === "first") {
-      if (NodeId === undefined)
-        await step(context, shell, "creating the cluster", () =>
-          createCluster(context, daemon, address, options),
-        );
-      else if (options.wireguard) await requireWireguard(daemon, address);
-      await switchContext(context, { ...address, usesSudo: host.usesSudo });
-      return await readyNode(daemon, "self");
-    }
-    const id =
-      NodeId ??
-      (await step(context, shell, "joining the cluster", () =>
-        join(context, daemon, address, role, options),
-      ));
-    const node = await readyNode(context.client, id);
-    if (role !== "manager" || node.Role === role) return node;
-    // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
-    throw new WeftError(
-      "IN_CLUSTER",
-      `${address.host} reports that it has already joined as worker ${node.Hostname}. If that is correct, run weft node promote ${node.Hostname}`,
-    );
-  } finally {
-    shell.close();
+  const connection = shell.connectToDaemon();
+  const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
+  const { NodeId, NodeRole } = await daemon.info(); // the daemon may have been down during inspection
+  checkMembership(address, { NodeId, NodeRole }, nodes);
+  if (NodeId === undefined) checkPreviousNode(host.hostname, nodes ?? []);
+  await printFindings(context, daemon, address);
+  if (NodeId !== undefined) await warnUnusedOptions(context, address, options);
+  if (role === "first") {
+    if (NodeId === undefined)
+      await step(context, shell, "creating the cluster", () =>
+        createCluster(context, daemon, address, options),
+      );
+    else if (options.wireguard) await requireWireguard(daemon, address);
+    await switchContext(context, { ...address, usesSudo: host.usesSudo });
+    return await readyNode(daemon, "self");
   }
+  const id =
+    NodeId ??
+    (await step(context, shell, "joining the cluster", () => join(context, daemon, address, role, options)));
+  const node = await readyNode(context.client, id);
+  if (role !== "manager" || node.Role === role) return node;
+  // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
+  throw new WeftError(
+    "IN_CLUSTER",
+    `${address.host} reports that it has already joined as worker ${node.Hostname}. If that is correct, run weft node promote ${node.Hostname}`,
+  );
 }
 
 /** Points later commands at a new cluster, so that the next `weft node add` doesn't join a different one. */

@@ -79,19 +79,17 @@ export async function joinCluster(
   return withTimeout(clock, handshakeTimeoutMs, async (signal) => {
     const { socket, certificate } = await dial(options);
     const connection = new RpcConnection(socket, "node", rejectRequests);
-    try {
-      const ca = certificate?.issuerCertificate?.toString();
-      if (ca === undefined || digestOf(ca) !== caDigest) throw wrongCluster(options);
-      const { id, role } = verifyPeer(certificate, ca);
-      if (role !== "manager") throw notAManager(shortId(id));
-      const body = { Token, SigningRequest, Node };
-      const response = await connection.call({ name: "join", body, protocol: protocolVersion }, signal);
-      const joined = parseResponse(JoinResponse, () => response);
-      const credentials = { certificate: joined.Certificate, key, ca };
-      return { cluster: joined.Cluster, node: joined.Node, psk: joined.Psk, credentials };
-    } finally {
-      connection.destroy();
-    }
+    using cleanup = new DisposableStack();
+    cleanup.defer(() => connection.destroy());
+    const ca = certificate?.issuerCertificate?.toString();
+    if (ca === undefined || digestOf(ca) !== caDigest) throw wrongCluster(options);
+    const { id, role } = verifyPeer(certificate, ca);
+    if (role !== "manager") throw notAManager(shortId(id));
+    const body = { Token, SigningRequest, Node };
+    const response = await connection.call({ name: "join", body, protocol: protocolVersion }, signal);
+    const joined = parseResponse(JoinResponse, () => response);
+    const credentials = { certificate: joined.Certificate, key, ca };
+    return { cluster: joined.Cluster, node: joined.Node, psk: joined.Psk, credentials };
   });
 }
 

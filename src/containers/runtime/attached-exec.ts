@@ -141,15 +141,13 @@ function withTerminal(program: string, argv: readonly string[], size: TerminalSi
     outputPipes: [],
     input: writerOf(file, terminalBytes, () => {}), // terminal input cannot be closed
     async *output() {
-      try {
-        for (;;) {
-          const buffer = Buffer.allocUnsafe(terminalBytes);
-          const count = await file.read(buffer).catch(() => 0); // EIO: the runtime has closed the slave
-          if (count === 0) return;
-          yield { stream: "stdout", text: buffer.subarray(0, count) };
-        }
-      } finally {
-        file.close();
+      using cleanup = new DisposableStack();
+      cleanup.defer(() => file.close());
+      for (;;) {
+        const buffer = Buffer.allocUnsafe(terminalBytes);
+        const count = await file.read(buffer).catch(() => 0); // EIO: the runtime has closed the slave
+        if (count === 0) return;
+        yield { stream: "stdout", text: buffer.subarray(0, count) };
       }
     },
     resize(newSize) {
@@ -183,21 +181,19 @@ function withConsoleSocket(program: string, argv: readonly string[], socket: str
     input: writerOf({ write }, terminalBytes, () => {}),
     async *output() {
       const file = (await terminal)?.file;
-      try {
-        for (let drained = 0; file !== undefined && drained < maxDrainBytes;) {
-          await setImmediate(); // reads are synchronous, so a fast writer could starve the event loop
-          const buffer = Buffer.allocUnsafe(terminalBytes);
-          const count = await file.read(buffer, isDone).catch(() => 0); // EIO: no process has the TTY open
-          if (isDone()) drained += count;
-          if (count > 0) yield { stream: "stdout", text: buffer.subarray(0, count) };
-          else if (isDone()) break;
-          else await clock.sleep(20); // the process can reopen /dev/tty
-        }
-        const message = (await errors).replaceAll("\n", "\r\n");
-        if (message !== "") yield { stream: "stdout", text: Buffer.from(message) };
-      } finally {
-        file?.close();
+      using cleanup = new DisposableStack();
+      cleanup.defer(() => file?.close());
+      for (let drained = 0; file !== undefined && drained < maxDrainBytes;) {
+        await setImmediate(); // reads are synchronous, so a fast writer could starve the event loop
+        const buffer = Buffer.allocUnsafe(terminalBytes);
+        const count = await file.read(buffer, isDone).catch(() => 0); // EIO: no process has the TTY open
+        if (isDone()) drained += count;
+        if (count > 0) yield { stream: "stdout", text: buffer.subarray(0, count) };
+        else if (isDone()) break;
+        else await clock.sleep(20); // the process can reopen /dev/tty
       }
+      const message = (await errors).replaceAll("\n", "\r\n");
+      if (message !== "") yield { stream: "stdout", text: Buffer.from(message) };
     },
     async resize(size) {
       const opened = await terminal.catch(() => undefined); // output() reports the error

@@ -299,11 +299,9 @@ export class LinuxFacts implements HostFacts {
   async trackedFlows(selection: conntrack.FlowSelection, path?: string): Promise<readonly conntrack.Flow[]> {
     const open = () => NetlinkSocket.open(NETLINK_NETFILTER);
     const socket = path === undefined ? inNetns(this.#fd, open) : inNetnsAt(path, open);
-    try {
-      return await conntrack.selectFlows(socket, selection);
-    } finally {
-      await socket.closeAsync();
-    }
+    await using cleanup = new AsyncDisposableStack();
+    cleanup.defer(() => socket.closeAsync());
+    return await conntrack.selectFlows(socket, selection);
   }
 
   elementsInSet(member: NftElementObject): readonly nftables.SetElement[] {

@@ -101,12 +101,10 @@ class EngineExec implements ExecProcess {
   /** Stops the process before disconnecting, since it would mistake the disconnect for EOF on stdin. */
   async detach(): Promise<void> {
     const { connection, clock } = this.#deps;
-    try {
-      const pid = await this.#pid();
-      if (pid !== undefined) await hangUp([pid], clock);
-    } finally {
-      connection.destroy();
-    }
+    using cleanup = new DisposableStack();
+    cleanup.defer(() => connection.destroy());
+    const pid = await this.#pid();
+    if (pid !== undefined) await hangUp([pid], clock);
   }
 
   async pid(): Promise<number | undefined> {

@@ -89,36 +89,34 @@ async function* watchAttempts(
 ): AsyncIterable<Attempt[]> {
   const socket = NetlinkSocket.openAt(hostNetns, NETLINK_NETFILTER);
   const tables = new EphemeralTables(socket);
-  try {
-    const table = attemptsTable(`${traceTablePrefix}${id.slice(0, 12)}-attempts`, filter, port);
-    tables.add(table);
-    const read = (prefix: string) =>
-      nftables
-        .listSets(socket, table)
-        .filter(({ set }) => set.startsWith(prefix))
-        .flatMap((one) => nftables.listElements(socket, one, one.type))
-        .map(({ key }) => [...key].map(String));
-    let previous = "";
-    for (
-      const end = clock.monotonic() + timeoutMs;
-      clock.monotonic() < end;
-      await clock.sleep(pollMs, signal)
-    ) {
-      const acked = read("acked").map(String);
-      const attempts = read("attempts").map((key) => {
-        const [client = "", clientPort, address = ""] = key;
-        return {
-          client: parseAddress(client),
-          clientPort: Number(clientPort),
-          address: parseAddress(address),
-          isAcked: acked.includes(String(key)),
-        };
-      });
-      if (JSON.stringify(attempts) !== previous) yield attempts;
-      previous = JSON.stringify(attempts);
-    }
-  } finally {
-    await tables.close();
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => tables.close());
+  const table = attemptsTable(`${traceTablePrefix}${id.slice(0, 12)}-attempts`, filter, port);
+  tables.add(table);
+  const read = (prefix: string) =>
+    nftables
+      .listSets(socket, table)
+      .filter(({ set }) => set.startsWith(prefix))
+      .flatMap((one) => nftables.listElements(socket, one, one.type))
+      .map(({ key }) => [...key].map(String));
+  let previous = "";
+  for (
+    const end = clock.monotonic() + timeoutMs;
+    clock.monotonic() < end;
+    await clock.sleep(pollMs, signal)
+  ) {
+    const acked = read("acked").map(String);
+    const attempts = read("attempts").map((key) => {
+      const [client = "", clientPort, address = ""] = key;
+      return {
+        client: parseAddress(client),
+        clientPort: Number(clientPort),
+        address: parseAddress(address),
+        isAcked: acked.includes(String(key)),
+      };
+    });
+    if (JSON.stringify(attempts) !== previous) yield attempts;
+    previous = JSON.stringify(attempts);
   }
 }
 

@@ -39,19 +39,17 @@ export function monitorDrops(): (() => readonly DroppedFrame[]) | undefined {
     throw error;
   }
   return () => {
-    try {
-      send("STOP");
-      return Array.from(alerts.drain(), ({ payload }) => {
-        const {
-          frame = [],
-          symbol = "",
-          reason = "dropped",
-        } = dropAttributes.read(payload.subarray(genlmsghdr.size));
-        return { frame: Buffer.from(frame), reason: `${reason} in ${symbol.replace(/\+.*/, "")}` };
-      });
-    } finally {
-      alerts.close();
-    }
+    using cleanup = new DisposableStack();
+    cleanup.defer(() => alerts.close());
+    send("STOP");
+    return Array.from(alerts.drain(), ({ payload }) => {
+      const {
+        frame = [],
+        symbol = "",
+        reason = "dropped",
+      } = dropAttributes.read(payload.subarray(genlmsghdr.size));
+      return { frame: Buffer.from(frame), reason: `${reason} in ${symbol.replace(/\+.*/, "")}` };
+    });
   };
 }
 
