@@ -23,7 +23,7 @@ export async function runTests(options, filters) {
   if (filters.length === 0) runScript("need-root.mjs");
   if (process.getuid?.() === 0) {
     const { installTools } = await import("../test-tools.mjs");
-    installTools(options.vm || chosen.some(isFull) ? "full" : "test");
+    installTools(options.vm || options.full || options.group !== undefined ? "full" : "test");
   }
   if (needsBuild(process.cwd(), chosen)) runScript("build.mjs");
 

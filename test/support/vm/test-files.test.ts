@@ -49,10 +49,15 @@ test("runs a test file in the VM only if the host kernel lacks a required featur
   assert.deepEqual(names(divide(files, new Set()).host), names(files));
 });
 
-test("builds only for slow tests and those that use the build, even through a fixture", () => {
+test("builds only for slow and end-to-end tests and those that use the build, even through a fixture", () => {
   const root = repositoryDir();
   const builds = (filter: string) => needsBuild(root, findTestFiles(root, [filter]));
-  for (const filter of ["cli/exit", "stability/interfaces", "e2e/nat.full"])
+  for (const filter of [
+    "cli/exit",
+    "stability/interfaces",
+    "store/etcd-store.full",
+    "e2e/fast-path/connections",
+  ])
     assert.ok(builds(filter), filter);
   for (const filter of ["core/mac", "manager/data-checks", "network/dns/dns-worker"])
     assert.ok(!builds(filter), filter);

@@ -75,9 +75,13 @@ export function usesModule(root: string, files: readonly TestFile[], module: str
   return files.some(({ source }) => importsOf(root, source).has(module));
 }
 
-/** Whether a test needs `npm run build`. Slow tests always get a build, because it adds little to their time. */
+/**
+ * Whether a test needs `npm run build`. Slow and end-to-end tests always get a build, because they can load its
+ * files through weft itself, such as the fast path's eBPF object.
+ */
 export function needsBuild(root: string, files: readonly TestFile[]): boolean {
-  return files.some(isFull) || usesModule(root, files, "test/support/build.ts");
+  const isEndToEnd = ({ source }: TestFile) => source.startsWith("test/e2e/");
+  return files.some(isFull) || files.some(isEndToEnd) || usesModule(root, files, "test/support/build.ts");
 }
 
 export function isFull({ source }: TestFile): boolean {
