@@ -28,14 +28,16 @@ export { type NodeHealth, usedByOthers } from "./node/node-health.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
 export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./overlay/cluster-networks.ts";
+export { PeersRecord } from "./overlay/ipsec-peers.ts";
 export { overlayMtuWarnings } from "./overlay/network-controller.ts";
+export { poolAddressesTable } from "./overlay/node-overlay.ts";
 export { listOf, maxMessageLength, StatusMessage } from "./protocol.ts";
 export { freeAll, isExposed, revokeAddress } from "./records/addresses.ts";
 export { fabricTable, leaderOf, leaderTable, settingsKey } from "./records/cluster-records.ts";
 export { ClusterTable } from "./records/cluster-table.ts";
 export { findNode } from "./records/find-node.ts";
 export type { ManagerAddress } from "./records/member-record.ts";
-export { NodeRecords } from "./records/node-records.ts";
+export { memberTable, NodeRecords } from "./records/node-records.ts";
 export { isResponsive, type NodeStatus, nodeStatus, statusOf, statusTables } from "./records/node-status.ts";
 export {
   advertisedAddressOf,

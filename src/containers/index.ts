@@ -13,7 +13,7 @@ export { type ContainerMounts, runtimeMounts } from "./container-mounts.ts";
 export { containerProcesses } from "./container-process.ts";
 export {
   type ContainerConfig,
-  type ContainerRecord,
+  ContainerRecord,
   labelsByOrigin,
   requireProcess,
   volumesOf,

@@ -2,7 +2,7 @@
 // Start with run-daemon.ts.
 // May import: diagnostics, services, services/docker-api, services/exec, services/secrets, engines,
 // containers, containers/images, containers/networking, containers/runtime, containers/volumes, policy,
-// cluster, api, network/cnm, network/drivers, network/ports, linux/facts, linux/kernel, core.
+// cluster, api, network/cnm, network/drivers, network/ports, linux/facts, linux/kernel, core, core/store.
 
 export { networkLossWarnings } from "../engines/index.ts";
 export { sendUnixDatagram } from "../linux/kernel/index.ts";

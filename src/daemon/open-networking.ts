@@ -10,7 +10,12 @@ import type { HostDeps } from "./host-deps.ts";
 import { loadDrivers } from "./load-drivers.ts";
 
 /** Cluster features beyond node membership and overlay networks. */
-const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, policyFeature, probeFeature];
+export const features: readonly ClusterFeature[] = [
+  serviceFeature,
+  secretFeature,
+  policyFeature,
+  probeFeature,
+];
 
 export interface Networking {
   readonly controller: Controller;

@@ -15,7 +15,10 @@ import { ImageId, listContainers } from "./engine-containers.ts";
 import { loadImage, pullImage } from "./engine-images.ts";
 
 /** Images that weft pulled, keyed by `ENGINE/ID`, with the canonical names used to pull them. */
-const pulledTable = new Table("pulled-image", recordOf({ id: z.string(), names: arrayOf(z.string()) }));
+export const pulledTable = new Table(
+  "pulled-image",
+  recordOf({ id: z.string(), names: arrayOf(z.string()) }),
+);
 
 const Names = z
   .array(z.string())

@@ -49,7 +49,7 @@ const EngineRecord = z.discriminatedUnion("name", [
 ]);
 type EngineRecord = z.infer<typeof EngineRecord>;
 
-const engineTable = new Table("engine", EngineRecord);
+export const engineTable = new Table("engine", EngineRecord);
 
 /** Manages the container engines registered on this host: at most one Docker and one Podman. */
 export class HostEngines implements EngineOperations {

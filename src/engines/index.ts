@@ -5,14 +5,15 @@
 
 export { Attachments } from "./attachments.ts";
 export { DockerImages } from "./docker/docker-images.ts";
+export { networkTable as dockerNetworkTable } from "./docker/docker-networks.ts";
 export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
 export { EngineArgs, findContainer, inspectContainer, listContainers } from "./engine-containers.ts";
 export { digestViaDocker } from "./engine-images.ts";
 export { engineMounts } from "./engine-mounts.ts";
-export { EngineTaskImages } from "./engine-task-images.ts";
+export { EngineTaskImages, pulledTable } from "./engine-task-images.ts";
 export { enginePublishers, nativeNetworks, type Publisher } from "./engine-usage.ts";
 export { EngineVolume, EngineVolumes, engineWriters } from "./engine-writers.ts";
-export { HostEngines } from "./host-engines.ts";
+export { engineTable, HostEngines } from "./host-engines.ts";
 export { disconnectUsers, networkLossWarnings } from "./network-users.ts";
 export { engineFindings, unaddedEngineFindings } from "./tested-versions.ts";

@@ -45,5 +45,6 @@ export { chooseSource, type RegistryTag } from "./shipping/choose-source.ts";
 export { ShippedImages } from "./shipping/shipped-images.ts";
 export { shippingFeature } from "./shipping/shipping-feature.ts";
 export { matchTasks, whereTasksRun } from "./task-names.ts";
+export { savedTable as savedStorageTable } from "./volumes/binding-recovery.ts";
 export { HostVolumeData } from "./volumes/host-volume-data.ts";
 export { LocalVolumes } from "./volumes/local-volumes.ts";

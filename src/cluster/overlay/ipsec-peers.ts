@@ -5,7 +5,7 @@ import type { Store } from "../../core/store/index.ts";
 import { mapOf, readRecord, recordOf } from "../../core/store/index.ts";
 import type { EncryptingHost } from "../../network/drivers/index.ts";
 
-const PeersRecord = recordOf({
+export const PeersRecord = recordOf({
   epoch: z.string(),
   /** Peer epochs, keyed by VTEP. */
   peers: mapOf(z.string()),

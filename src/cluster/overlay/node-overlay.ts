@@ -39,7 +39,7 @@ import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
 
 /** This node's addresses, keyed by pool ID. */
-const poolAddressesTable = new Table("pool-addresses", PoolAddresses);
+export const poolAddressesTable = new Table("pool-addresses", PoolAddresses);
 
 /** How long to wait for a network's records after subscribing. */
 const subscribeTimeoutMs = 2000;

@@ -70,6 +70,8 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
 export type AnyTable = Pick<
   ClusterTable<unknown>,
   | "keyPrefix"
+  | "schema"
+  | "indexPrefixes"
   | "audience"
   | "deleteWithNode"
   | "isEphemeral"

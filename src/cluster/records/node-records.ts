@@ -24,7 +24,7 @@ import {
   removedManagerTable,
 } from "./records.ts";
 
-const memberTable = new Table("member", MemberRecord);
+export const memberTable = new Table("member", MemberRecord);
 const memberKey = "own";
 const copiesDir = "copies/";
 

@@ -2,7 +2,7 @@
 // Start with images.ts.
 // May import: containers/runtime, api, network/ports, linux/kernel, core, core/store.
 
-export { ImageHealth, ImagePorts, type ImageRecord } from "./image-record.ts";
+export { ImageHealth, ImagePorts, type ImageRecord, imageTable } from "./image-record.ts";
 export {
   type ExportedImage,
   type ImageArchive,

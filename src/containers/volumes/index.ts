@@ -4,4 +4,4 @@
 
 export { assertSpace, VolumeFiles } from "./volume-files.ts";
 export { checkVolume } from "./volume-mount.ts";
-export { assertUnreserved, isStagingVolume, Volumes, volumeFilter } from "./volumes.ts";
+export { assertUnreserved, isStagingVolume, Volumes, volumeFilter, volumeTable } from "./volumes.ts";

@@ -32,7 +32,7 @@ import { checkVolume, mountVolume } from "./volume-mount.ts";
 const VolumeRecord = VolumeCreate.extend({ created: z.number() });
 type VolumeRecord = z.infer<typeof VolumeRecord>;
 
-const volumeTable = new Table("volume", VolumeRecord);
+export const volumeTable = new Table("volume", VolumeRecord);
 
 export interface VolumesInit {
   /** The controller's root directory. Its `run` subdirectory is a tmpfs. */

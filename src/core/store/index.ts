@@ -27,4 +27,4 @@ export type {
   StoreWrite,
   Transaction,
 } from "./store.ts";
-export { Table } from "./table.ts";
+export { type RecordKind, Table } from "./table.ts";

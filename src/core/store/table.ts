@@ -6,6 +6,14 @@ import type { Store, StoreReader, StoreValue, Transaction } from "./store.ts";
 /** Returns a record's index value, which must contain only valid key characters and no slash. */
 type Indexer<R> = (record: R) => string;
 
+/** Describes the records under one key prefix. Every {@link Table} is one. */
+export interface RecordKind {
+  readonly keyPrefix: string;
+  readonly schema: z.ZodType;
+  /** The key prefix of each secondary index. Index entries have the value `true`. */
+  readonly indexPrefixes?: readonly string[];
+}
+
 /**
  * Typed access to the records under one key prefix. A table holds no data itself, so each method takes a
  * store or transaction. Keys are relative to the prefix. Reads throw STORE if a record does not match the
@@ -15,6 +23,7 @@ export class Table<R, Index extends string = never> {
   /** The table name followed by a slash. */
   readonly keyPrefix: string;
   readonly schema: z.ZodType<R>;
+  readonly indexPrefixes: readonly string[];
   readonly #indexes: readonly (readonly [string, Indexer<R>])[];
   /** Cache of validated records, keyed by the raw stored object, so each is validated only once. */
   readonly #records = new WeakMap<object, R>();
@@ -24,6 +33,7 @@ export class Table<R, Index extends string = never> {
     this.keyPrefix = `${name}/`;
     this.schema = schema;
     this.#indexes = Object.entries<Indexer<R>>(indexes ?? {});
+    this.indexPrefixes = this.#indexes.map(([index]) => this.#indexPrefix(index));
   }
 
   has(reader: StoreReader, key: string): boolean {
@@ -128,6 +138,10 @@ export class Table<R, Index extends string = never> {
   }
 
   #indexKey(index: string, value: string, key: string): string {
-    return `indexes/${this.keyPrefix}${index}/${value}/${key}`;
+    return `${this.#indexPrefix(index)}${value}/${key}`;
+  }
+
+  #indexPrefix(index: string): string {
+    return `indexes/${this.keyPrefix}${index}/`;
   }
 }

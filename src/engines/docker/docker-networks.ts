@@ -23,7 +23,7 @@ const DockerNetworkRecord = recordOf({
 type DockerNetworkRecord = z.infer<typeof DockerNetworkRecord>;
 
 /** Keyed by Docker network ID. */
-const networkTable = new Table("network", DockerNetworkRecord);
+export const networkTable = new Table("network", DockerNetworkRecord);
 
 /** The subset of a Docker API network that weft reads. */
 export const EngineNetwork = z.object({

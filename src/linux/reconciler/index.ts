@@ -5,7 +5,7 @@
 export type { Changes } from "./desired.ts";
 export { type ReconcileStep, resourceRanks } from "./diff.ts";
 export type { Drift } from "./drift.ts";
-export { Journal, type JournalEntry } from "./journal.ts";
+export { Journal, type JournalEntry, journalTable } from "./journal.ts";
 export {
   identityOfPlanned,
   type OwnerId,

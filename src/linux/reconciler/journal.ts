@@ -48,7 +48,10 @@ const JournalEntry = recordOf({
 export type JournalEntry = z.infer<typeof JournalEntry>;
 
 /** Journal entries, tagged with the host and boot they belong to. See {@link Journal.startOn}. */
-const table = new Table("journal", recordOf({ ...JournalEntry.unwrap().shape, host: z.string().optional() }));
+export const journalTable = new Table(
+  "journal",
+  recordOf({ ...JournalEntry.unwrap().shape, host: z.string().optional() }),
+);
 
 /**
  * A write-ahead record of original values, kept in the controller's store so that they can be restored even
@@ -63,25 +66,25 @@ export class Journal {
   }
 
   get(identity: Identity): JournalEntry | undefined {
-    const stored = table.get(this.#store, keyOf(identity));
+    const stored = journalTable.get(this.#store, keyOf(identity));
     return stored && withoutHost(stored);
   }
 
   entries(): Iterable<JournalEntry> {
-    return table.list(this.#store).map(withoutHost);
+    return journalTable.list(this.#store).map(withoutHost);
   }
 
   /** Writes the entries. Resolves when they are durable. */
   async record(entries: readonly JournalEntry[]): Promise<void> {
     await this.#store.transact((transaction) => {
       for (const entry of entries)
-        table.put(transaction, keyOf(identityOf(entry.object)), { ...entry, host: this.#host });
+        journalTable.put(transaction, keyOf(identityOf(entry.object)), { ...entry, host: this.#host });
     });
   }
 
   async forget(identities: readonly Identity[]): Promise<void> {
     await this.#store.transact((transaction) => {
-      for (const identity of identities) table.delete(transaction, keyOf(identity));
+      for (const identity of identities) journalTable.delete(transaction, keyOf(identity));
     });
   }
 
@@ -91,7 +94,7 @@ export class Journal {
    */
   async startOn(host: string): Promise<void> {
     this.#host = host;
-    const stored = table.list(this.#store);
+    const stored = journalTable.list(this.#store);
     const others = stored.filter((entry) => entry.host !== undefined && entry.host !== host);
     const unnamed = stored.filter((entry) => entry.host === undefined); // recorded before the first start
     if (others.length > 0) await this.forget(others.map(({ object }) => identityOf(object)));

@@ -34,6 +34,7 @@ export { optionBlockerOf } from "./policies/gaps.ts";
 export type { Policies, ScopedPolicies } from "./policies/policies.ts";
 export { bypassWarning, describeBypass, FirewallBypass } from "./published-ports/firewall-bypass.ts";
 export type { AppRecords } from "./records/app-records.ts";
+export { controllerRecords, driverStates } from "./records/catalog.ts";
 export { configuredHosts } from "./records/configured-hosts.ts";
 export { isConnected } from "./records/endpoint-state.ts";
 export { awaitsNetns } from "./records/lookups.ts";
@@ -41,10 +42,10 @@ export { checkHostname, checkName, findIgnoringCase, isName } from "./records/na
 export type {
   ContainerLabels,
   EndpointRecord,
-  NetworkRecord,
   RemoteRecord,
   SandboxRecord,
 } from "./records/records.ts";
+export { NetworkRecord } from "./records/records.ts";
 export { checkRecords, hasRecords, readAppRecords, restoreRecords } from "./records/root-dir.ts";
 export type { HostDrift } from "./recovery/drift.ts";
 export { networkRuleSets } from "./rule-sets.ts";

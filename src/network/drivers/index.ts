@@ -5,7 +5,7 @@
 
 export { type Announcement, announced, announcedEntry, announcementType } from "./announcement.ts";
 export { BridgeDriver } from "./bridge/bridge-driver.ts";
-export type { BridgeFacts } from "./bridge/facts.ts";
+export { type BridgeFacts, BridgeState } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export { hostLinkName } from "./bridge/plan.ts";
 export * from "./contract.ts";
@@ -36,7 +36,7 @@ export { NativeDriver } from "./native-driver.ts";
 export { HostDriver, NullDriver } from "./null-driver.ts";
 export { conflictProbeOption, probesForConflicts, rejectMultipleSubnets } from "./options.ts";
 export type { EncryptingHost, EncryptionConfig } from "./overlay/encryption.ts";
-export type { OverlayFacts, OverlayNode } from "./overlay/facts.ts";
+export { type OverlayFacts, type OverlayNode, OverlayState } from "./overlay/facts.ts";
 export { hasMeshIpv6, meshIpv6Address, meshIpv6Subnet, supportsMeshIpv6 } from "./overlay/mesh-ipv6.ts";
 export {
   checkOverlayMtu,
@@ -61,5 +61,6 @@ export {
   type WireguardConfig,
 } from "./overlay/wireguard.ts";
 export type { ParentFacts, ParentState, ParentUse, ParentUser } from "./parent/index.ts";
+export { ParentNetworkState } from "./parent/index.ts";
 export { RemoteDriver } from "./remote/remote-driver.ts";
 export { DriverState, JoinResult, RemoteEndpoint, TableEntry } from "./results.ts";

@@ -8,7 +8,7 @@ import {
   runAll,
   WeftError,
 } from "../../core/index.ts";
-import type { StoreKey, StoreReader, Transaction } from "../../core/store/index.ts";
+import type { RecordKind, StoreKey, StoreReader, Transaction } from "../../core/store/index.ts";
 import {
   AddressText,
   arrayOf,
@@ -28,6 +28,8 @@ const LeaseRecord = recordOf({
   kind: z.enum(["gateway", "aux", "endpoint"]),
 });
 export type LeaseRecord = z.infer<typeof LeaseRecord>;
+
+export const leaseRecords: RecordKind = { keyPrefix: "ipam/", schema: LeaseRecord };
 
 /** The fields that identify a lease and make up its store key. */
 export interface LeaseName {
@@ -114,7 +116,7 @@ const maxPartLength = 200;
 
 /** Returns the key prefix for a pool's leases: `ipam/DRIVER/POOL/`, with both parts percent-encoded. */
 export function leasePrefix(driver: string, poolId: PoolId): string {
-  return `ipam/${keyPart(driver)}/${keyPart(poolId)}/`;
+  return `${leaseRecords.keyPrefix}${keyPart(driver)}/${keyPart(poolId)}/`;
 }
 
 export function leaseKey({ driver, poolId, address }: LeaseName): StoreKey {

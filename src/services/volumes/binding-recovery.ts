@@ -35,7 +35,7 @@ const NodeData = z.object({
   Data: listOf(ReplicaData, maxRecords),
 });
 
-const savedTable = new Table("storage", NodeData);
+export const savedTable = new Table("storage", NodeData);
 const savedKey = "own";
 
 /** Merges a node's records into the restored ones. `Restored` is the time of the restore, in Unix ms. */

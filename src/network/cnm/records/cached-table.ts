@@ -30,19 +30,19 @@ export class Index<R extends { readonly id: Id }> {
 
 /** A store table with an indexed in-memory copy, which operations and planners read. */
 export class CachedTable<R extends { readonly id: Id }> {
-  readonly #stored: Table<R>;
+  readonly stored: Table<R>;
   readonly #indexes: readonly Index<R>[];
   readonly #records = new Map<Id, R>();
   #revision = 0;
 
   constructor(name: string, schema: z.ZodType<R>, indexes: readonly Index<R>[] = []) {
-    this.#stored = new Table(name, schema);
+    this.stored = new Table(name, schema);
     this.#indexes = indexes;
   }
 
   /** Loads all records from the store. Throws STORE if one fails schema validation. */
   load(reader: StoreReader): void {
-    for (const record of this.#stored.list(reader)) this.set(record);
+    for (const record of this.stored.list(reader)) this.set(record);
   }
 
   /** Incremented on every in-memory change. */
@@ -64,13 +64,13 @@ export class CachedTable<R extends { readonly id: Id }> {
 
   /** Whether the record exists in the given store or transaction. */
   isStored(reader: StoreReader, id: Id): boolean {
-    return this.#stored.has(reader, id);
+    return this.stored.has(reader, id);
   }
 
   /** Writes or deletes a stored record. Throws INVALID_OPTION for one that {@link load} would reject. */
   write(transaction: Transaction, id: Id, record: R | undefined): void {
-    if (record === undefined) this.#stored.delete(transaction, id);
-    else this.#stored.put(transaction, id, record);
+    if (record === undefined) this.stored.delete(transaction, id);
+    else this.stored.put(transaction, id, record);
   }
 
   /** Adds or replaces a record in memory. */

@@ -45,7 +45,7 @@ export interface OverlayFacts {
 }
 
 /** An overlay network's driver state: a snapshot of host settings, stored in the network record. */
-const OverlayState = recordOf({
+export const OverlayState = recordOf({
   ...BridgeState.unwrap().shape,
   node: OverlayNode,
   /** Set if an IPv4-only network's bridge carries IPv6 for the routing mesh. See mesh-ipv6.ts. */

@@ -33,7 +33,7 @@ import { acceptsRouterAdvertisements, planEndpointOnParent, planParent } from ".
 import { checkIfReplaced, refreshParent } from "./refresh-parent.ts";
 
 /** A macvlan or ipvlan network's driver state: host settings stored in the network record. */
-const ParentNetworkState = recordOf({
+export const ParentNetworkState = recordOf({
   parent: ParentState,
   ipv6Available: z.boolean(),
   /** Whether the kernel has the ra_defrtr_metric sysctl. */
