@@ -9,6 +9,8 @@ export interface NamedContext {
   /** Same format as `weft --host`. */
   readonly Host: string;
   readonly Description: string;
+  /** The SSH addresses at which nodes were reached, by node ID. */
+  readonly Addresses?: Readonly<Record<string, string>>;
 }
 
 /** The user's saved contexts and the name of the current one. */
@@ -45,6 +47,18 @@ export function writeContexts(variables: Variables, contexts: ContextFile): void
   mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
   writeFileSync(partial, `${JSON.stringify(contexts, null, 2)}\n`, { mode: 0o600 });
   renameDurably(partial, file);
+}
+
+/** Applies `change` to the saved copy of `context`, unless it was removed or points elsewhere by now. */
+export function updateContext(
+  variables: Variables,
+  { Name, Host }: Pick<NamedContext, "Name" | "Host">,
+  change: (saved: NamedContext) => NamedContext,
+): void {
+  const file = readContexts(variables);
+  const Contexts = file.Contexts.map((one) => (one.Name === Name && one.Host === Host ? change(one) : one));
+  if (JSON.stringify(Contexts) !== JSON.stringify(file.Contexts))
+    writeContexts(variables, { ...file, Contexts });
 }
 
 /**

@@ -75,11 +75,16 @@ export class SelectedDaemon {
     throw new UsageError(`context ${JSON.stringify(name)} does not exist. See weft context ls`);
   }
 
+  /** The selected context, as it was when the command first used it. Throws UsageError or INVALID_CONFIG. */
+  get selected(): NamedContext {
+    if (this.host !== undefined) return this.defaultContext;
+    this.#selected ??= this.find(this.contextName);
+    return this.#selected;
+  }
+
   /** A local socket path or an SSH address. Throws UsageError or INVALID_CONFIG. */
   get address(): string | SshAddress {
-    if (this.host !== undefined) return parseHost(this.host);
-    this.#selected ??= this.find(this.contextName);
-    return parseHost(this.#selected.Host);
+    return parseHost(this.host ?? this.selected.Host);
   }
 
   /** Connection options for a client. SSH is not started until the first request. */

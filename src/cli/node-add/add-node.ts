@@ -3,6 +3,7 @@ import type { Node, NodeRole } from "../../api/index.ts";
 import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError, shortId, systemClock, WeftError, waitUntil } from "../../core/index.ts";
 import { switchToHost } from "../contexts/context-file.ts";
+import { rememberNodeAddress } from "../contexts/node-addresses.ts";
 import type { CliContext } from "../framework/context.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
 import { type HostMembership, inspectHost } from "./inspect-host.ts";
@@ -53,6 +54,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   const id =
     NodeId ??
     (await step(context, shell, "joining the cluster", () => join(context, daemon, address, role, options)));
+  rememberNodeAddress(context, id, { ...address, usesSudo: host.usesSudo });
   const node = await readyNode(context.client, id);
   if (role !== "manager" || node.Role === role) return node;
   // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
