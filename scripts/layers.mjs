@@ -16,6 +16,7 @@ export const layers = {
     "api",
     "network",
     "linux",
+    "migrations",
     "core",
   ],
   "src/cli": [

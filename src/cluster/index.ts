@@ -1,6 +1,6 @@
 // Clustering: managers own the state of nodes, overlay networks and addresses; nodes apply it.
 // Start with node/cluster-node.ts, then manager/manager.ts. feature.ts says how to add to it.
-// May import: cluster/gossip, api, network/cnm, network/drivers, network/ipam, network/load-balancer,
+// May import: migrations, cluster/gossip, api, network/cnm, network/drivers, network/ipam, network/load-balancer,
 // network/policy-rules, linux/facts, linux/kernel, linux/reconciler, core, core/store.
 
 export {

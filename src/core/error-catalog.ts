@@ -138,6 +138,10 @@ export const errorCatalog = {
     "Unavailable",
     "The store or backup was written by a newer version of weft. Use that version or later.",
   ),
+  SCHEMA_TOO_OLD: entry(
+    "Unavailable",
+    "The store or backup was written by a development build that is too old to migrate. It was not changed. Use the build that wrote it.",
+  ),
   STORE: entry("Unavailable", "The store cannot be read or written. See the message for details."),
   DISK_FULL: entry(
     "Unavailable",

@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { LmdbStore } from "../../src/core/store/index.ts";
 import type { SandboxRecord } from "../../src/index.ts";
-import { schema } from "../../src/network/cnm/records/schema.ts";
+import { hostSchema } from "../../src/migrations/index.ts";
 import { seededFraction } from "../support/seeded-random.ts";
 import {
   type ChurnLine,
@@ -128,7 +128,7 @@ suite("controller recovery after SIGKILL", () => {
       const { id, key } = await host.controller.createSandbox("box");
       await host.controller.close();
       execFileSync("umount", [key]);
-      const store = await LmdbStore.open({ path: join(host.root, "store"), schema });
+      const store = await LmdbStore.open({ path: join(host.root, "store"), schema: hostSchema });
       const record = store.get(`sandboxes/${id}`) as SandboxRecord; // from src/network/cnm
       await store.transact((tx) => tx.put(`sandboxes/${id}`, { ...record, state: "deleting" }));
       await store.close();

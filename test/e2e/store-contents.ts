@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { LmdbStore } from "../../src/core/store/index.ts";
+import { hostSchema } from "../../src/migrations/index.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../src/network/cnm/index.ts";
-import { schema } from "../../src/network/cnm/records/schema.ts";
 
 export interface StoreContents {
   readonly networks: readonly NetworkRecord[];
@@ -15,7 +15,7 @@ export interface StoreContents {
 
 /** Reads the store under `root`. No controller may have it open. */
 export async function readStore(root: string): Promise<StoreContents> {
-  await using store = await LmdbStore.open({ path: join(root, "store"), schema });
+  await using store = await LmdbStore.open({ path: join(root, "store"), schema: hostSchema });
   const below = <T>(dir: string) => [...store.range(dir)].map(({ value }) => value as T); // from src/network/cnm
   const leases = [...store.range("ipam/")].map(({ key, value }) => ({
     key,

@@ -14,8 +14,8 @@ import { networkTable } from "../../src/cluster/records/records.ts";
 import { parseContainer } from "../../src/containers/container-registry.ts";
 import { DirStore, LmdbStore, type StoreReader } from "../../src/core/store/index.ts";
 import { restoreStore } from "../../src/daemon/index.ts";
+import { hostSchema } from "../../src/migrations/index.ts";
 import { readAppRecords } from "../../src/network/cnm/index.ts";
-import { schema } from "../../src/network/cnm/records/schema.ts";
 import { Tables } from "../../src/network/cnm/records/tables.ts";
 import { policyTable } from "../../src/policy/cluster-policies.ts";
 import { policyFeature } from "../../src/policy/index.ts";
@@ -78,7 +78,7 @@ for (const version of readdirSync(backups)) {
     await restoreStore({ root, run: root }, gunzipSync(readFileSync(join(backups, version, "store.mdb.gz"))));
     const containers = (await readAppRecords(root, "containers")).map(parseContainer);
     assert.deepEqual(containers.map(({ name }) => name.split(".")[0]).sort(), ["db", "done", "web"]);
-    await using store = await LmdbStore.open({ path: join(root, "store"), schema });
+    await using store = await LmdbStore.open({ path: join(root, "store"), schema: hostSchema });
     assertHostRecords(store);
     const { joined } = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
     assertClusterRecords(localStores(store, joined).used);
@@ -99,8 +99,8 @@ for (const version of readdirSync(backups)) {
 }
 
 for (const [version, code, message] of [
-  [99, "SCHEMA_NEWER", /has format version 99, .* Upgrade to the weft version that wrote it/],
-  [2, "INVALID_REQUEST", /has format version 2, .* Restore it with the weft version that wrote it/],
+  [99, "SCHEMA_NEWER", /has format 99, .* Upgrade to the weft version that wrote it/],
+  [2, "SCHEMA_TOO_OLD", /has format 2, from a development build/],
 ] as const)
   test(`reports a cluster backup in format ${version} as incompatible rather than corrupt`, () =>
     assert.rejects(readBackup(gzipSync(`{"format":"weft cluster ${version}"}\n`), []), { code, message }));

@@ -5,12 +5,14 @@ import { type Clock, type Id, inSlices, isWeftError, type Random, WeftError } fr
 import {
   batchesOf,
   MemoryStore,
+  migrationFrom,
   type Store,
   type StoreEntry,
   type StoreReader,
   type Transaction,
   writeBatched,
 } from "../../core/store/index.ts";
+import { clusterSchema, formatVersion } from "../../migrations/index.ts";
 import { singleUseTokenTable } from "../ca/single-use-tokens.ts";
 import { forgetKey } from "../membership/node-keys.ts";
 import { nodeOf, removeNode } from "../membership/nodes.ts";
@@ -23,13 +25,11 @@ import { awaitingReconnect, livenessTable, statusOf, statusTables } from "../rec
 import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "../records/records.ts";
 import type { Manager } from "./manager.ts";
 
-const formatVersion = 3;
 /**
  * A backup is in JSON Lines format: this header, followed by chunks of entries. Each line is a separate gzip
  * member (RFC 1952 §2.2).
  */
-const Header = z.object({ format: z.literal(`weft cluster ${formatVersion}`), entries: z.int() });
-const AnyHeader = z.object({ format: z.string().regex(/^weft cluster \d{1,9}$/) });
+const Header = z.object({ format: z.string().regex(/^weft cluster \d{1,9}$/), entries: z.int().optional() });
 const Chunk = z.array(z.object({ key: z.string(), value: z.unknown() }));
 /** Maximum uncompressed size of a backup. */
 const maxBytes = 2 ** 30;
@@ -57,7 +57,7 @@ export async function createBackup(
       "the cluster state is too large to back up. Remove large secrets and configs that you no longer need",
     );
   };
-  const lines = [line({ format: Header.shape.format.value, entries: entries.length })];
+  const lines = [line({ format: `weft cluster ${formatVersion}`, entries: entries.length })];
   for await (const chunk of batchesOf(entries)) {
     checkRecords(chunk, tables);
     lines.push(line(chunk));
@@ -72,36 +72,30 @@ function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[
   }
 }
 
-/** Throws if a backup's header is from an incompatible version of weft. */
-function checkFormat(header: unknown): void {
-  const version = Number(AnyHeader.parse(header).format.split(" ").at(-1));
-  if (version === formatVersion) return;
-  const problem = `the backup has format version ${version}, but this build supports version ${formatVersion}`;
-  throw version > formatVersion
-    ? new WeftError("SCHEMA_NEWER", `${problem}. Upgrade to the weft version that wrote it, or later`)
-    : new WeftError("INVALID_REQUEST", `${problem}. Restore it with the weft version that wrote it`);
-}
-
-/** Loads a backup into memory. Throws SCHEMA_NEWER, or INVALID_REQUEST if the file or a record is invalid. */
+/**
+ * Loads a backup into memory, and migrates it if it has an older format. Throws SCHEMA_NEWER, SCHEMA_TOO_OLD, or
+ * INVALID_REQUEST if the file or a record is invalid.
+ */
 export async function readBackup(file: Uint8Array, tables: readonly AnyTable[]): Promise<Store> {
   try {
     const store = new MemoryStore();
     const [head, ...chunks] = linesIn(gunzipSync(file, { maxOutputLength: maxBytes }));
-    const header: unknown = JSON.parse(String(head));
-    checkFormat(header);
-    let missing = Header.parse(header).entries;
+    const { format, entries } = Header.parse(JSON.parse(String(head)));
+    const migrate = migrationFrom(Number(format.split(" ").at(-1)), clusterSchema, "the backup");
+    let count = 0;
     for await (const [line] of inSlices(chunks, 1)) {
       const chunk = Chunk.parse(JSON.parse(String(line)));
-      checkRecords(chunk, tables);
       await writeBatched(store, chunk);
-      missing -= chunk.length;
+      count += chunk.length;
     }
-    if (missing !== 0) throw new Error("the backup is truncated");
+    if (count !== entries) throw new Error("the backup is truncated");
+    await store.transact(migrate);
+    for await (const chunk of batchesOf([...store.range("")])) checkRecords(chunk, tables);
     if (![clusterTable, fabricTable].every((table) => table.has(store, settingsKey)))
       throw new Error("the backup contains no cluster settings");
     return store;
   } catch (cause) {
-    if (isWeftError(cause, "SCHEMA_NEWER") || isWeftError(cause, "INVALID_REQUEST")) throw cause;
+    if (isWeftError(cause, "SCHEMA_NEWER") || isWeftError(cause, "SCHEMA_TOO_OLD")) throw cause;
     throw new WeftError(
       "INVALID_REQUEST",
       "the file is corrupt or was not created by weft cluster backup. Use another backup",

@@ -5,11 +5,13 @@ import type { LmdbDatabase } from "./lmdb-database.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
 import { dataFile } from "./lmdb-files.ts";
 
+export const partialBackupPrefix = ".weft-backup-";
+
 /** Implements {@link Store.backup}. Writes a temporary copy, then links it into place atomically. */
 export function writeBackup(database: LmdbDatabase, file: string): Promise<void> {
   const target = resolve(file);
   return withStoreErrorsAsync(database.path, `be backed up to ${target}`, async () => {
-    using dir = mkdtempDisposableSync(join(dirname(target), ".weft-backup-")); // mode 0700
+    using dir = mkdtempDisposableSync(join(dirname(target), partialBackupPrefix)); // mode 0700
     const copy = join(dir.path, dataFile);
     await database.copyTo(dir.path);
     chmodSync(copy, 0o600);

@@ -1,9 +1,9 @@
-// Reads the entire store in the given directory and prints a `CheckResult` as one JSON line. Runs as a
+// Prints each entry of the store in the given directory as a JSON line, and then a `CheckResult`. Runs as a
 // separate process because LMDB can crash with SIGSEGV or SIGBUS on a corrupt file.
-import { writeSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { open } from "lmdb";
 import { messageOf } from "../index.ts";
-import type { CheckedStore, CheckResult } from "./check-store.ts";
+import type { CheckedStore, CheckLine, CheckResult } from "./check-store.ts";
 import { checkKey } from "./key.ts";
 import { checkIntegrity } from "./lmdb-database.ts";
 import { isVersion } from "./schema.ts";
@@ -29,7 +29,7 @@ function check(dir: string): CheckedStore {
   let entries = 0;
   for (const { key, value } of data.getRange({})) {
     checkKey(key);
-    decodeValue(key, value);
+    print({ key, value: decodeValue(key, value) });
     entries++;
   }
   return { schema, revision, entries };
@@ -44,4 +44,8 @@ function result(): CheckResult {
   }
 }
 
-writeSync(1, `${JSON.stringify(result())}\n`);
+function print(line: CheckLine): void {
+  writeFileSync(1, `${JSON.stringify(line)}\n`);
+}
+
+print(result());

@@ -30,32 +30,32 @@ export class DirStore implements Store {
   }
 
   range(prefix: string, limit?: number): Iterable<StoreEntry> {
-    return this.#relative(this.#store.range(this.#dir + prefix, limit));
+    return relativeTo(this.#dir, this.#store.range(this.#dir + prefix, limit));
   }
 
   transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T> {
-    return this.#store.transact(
-      (transaction) =>
-        work({
-          get: (key) => transaction.get(this.#dir + key),
-          range: (prefix) => this.#relative(transaction.range(this.#dir + prefix)),
-          put: (key, value) => transaction.put(this.#dir + key, value),
-          delete: (key) => transaction.delete(this.#dir + key),
-        }),
-      options,
-    );
+    return this.#store.transact((transaction) => work(inDir(transaction, this.#dir)), options);
   }
 
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
     return this.#store.watch(this.#dir + prefix, ({ revision, writes }) =>
-      listener({ revision, writes: this.#relative(writes) }),
+      listener({ revision, writes: relativeTo(this.#dir, writes) }),
     );
   }
 
   async close(): Promise<void> {}
+}
 
-  #relative<E extends { readonly key: StoreKey }>(entries: Iterable<E>): E[] {
-    const { length } = this.#dir;
-    return Array.from(entries, (entry) => ({ ...entry, key: entry.key.slice(length) }));
-  }
+/** Returns a view of a transaction under the key prefix `dir`. */
+export function inDir(transaction: Transaction, dir: string): Transaction {
+  return {
+    get: (key) => transaction.get(dir + key),
+    range: (prefix) => relativeTo(dir, transaction.range(dir + prefix)),
+    put: (key, value) => transaction.put(dir + key, value),
+    delete: (key) => transaction.delete(dir + key),
+  };
+}
+
+function relativeTo<E extends { readonly key: StoreKey }>(dir: string, entries: Iterable<E>): E[] {
+  return Array.from(entries, (entry) => ({ ...entry, key: entry.key.slice(dir.length) }));
 }

@@ -5,7 +5,7 @@
 export { batchesOf, deleteBatched, writeBatched } from "./batches.ts";
 export { CachedStore } from "./cached-store.ts";
 export { type CheckedStore, checkStore } from "./check-store.ts";
-export { DirStore } from "./dir-store.ts";
+export { DirStore, inDir } from "./dir-store.ts";
 export { EtcdClient, etcdFull, grpcStatus, toEtcd } from "./etcd-client.ts";
 export { EtcdStore } from "./etcd-store.ts";
 export { freeBytes } from "./lmdb-errors.ts";
@@ -15,7 +15,7 @@ export { MemoryStore } from "./memory-store.ts";
 export { MovableStore } from "./movable-store.ts";
 export * from "./record-schema.ts";
 export { previousFile, restoreStore } from "./restore-store.ts";
-export type { Migration, Schema } from "./schema.ts";
+export { type Migration, migrationFrom, type Schema } from "./schema.ts";
 export { Slowness } from "./slowness.ts";
 export type {
   Store,

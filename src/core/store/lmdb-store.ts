@@ -1,11 +1,12 @@
-import { isWeftError, type Unsubscribe } from "../index.ts";
+import type { Unsubscribe } from "../index.ts";
 import { writeBackup } from "./backup.ts";
 import { checkKey, checkPrefix } from "./key.ts";
 import { Lifetime } from "./lifetime.ts";
 import { LmdbDatabase, type StoreMeta } from "./lmdb-database.ts";
 import { storeError } from "./lmdb-errors.ts";
+import { eraseMigrationCopy, migrateDatabase } from "./lmdb-migration.ts";
 import { runWork } from "./overlay.ts";
-import { type Migration, migrationsFrom, type Schema } from "./schema.ts";
+import type { Schema } from "./schema.ts";
 import type {
   Store,
   StoreChange,
@@ -45,11 +46,8 @@ export class LmdbStore implements Store {
   }
 
   /**
-   * Opens or creates the store and migrates it to the current schema. Each migration step is one transaction,
-   * so a crash never leaves the store between versions.
-   *
-   * Throws SCHEMA_NEWER, without writing anything, if the store is from a newer version of weft. Also throws
-   * STORE if it cannot be opened or migrated, or DISK_FULL.
+   * Opens or creates the store and migrates it to the current schema; see {@link migrateDatabase}. Throws
+   * SCHEMA_NEWER, SCHEMA_TOO_OLD, STORE or DISK_FULL without changing it.
    */
   static async open(options: LmdbStoreOptions): Promise<LmdbStore> {
     const { path, schema } = options;
@@ -97,6 +95,10 @@ export class LmdbStore implements Store {
     return this.#lifetime.track(writeBackup(this.#database, file));
   }
 
+  eraseMigrationCopy(): void {
+    eraseMigrationCopy(this.#database.path);
+  }
+
   close(): Promise<void> {
     return this.#lifetime.close(() => this.#database.close());
   }
@@ -114,32 +116,17 @@ export class LmdbStore implements Store {
   async #upgradeTo(schema: Schema): Promise<void> {
     const meta = this.#database.meta();
     if (meta === undefined) return this.#database.create(schema.version);
-    for (const step of migrationsFrom(meta.schema, schema, this.#database.path)) await this.#migrate(step);
+    if (meta.schema !== schema.version) await migrateDatabase(this.#database, meta, schema);
   }
 
-  async #migrate(step: Migration): Promise<void> {
-    try {
-      await this.#commit((transaction) => step.migrate(transaction), step);
-    } catch (cause) {
-      if (isWeftError(cause, "DISK_FULL")) throw cause;
-      const verb = `be migrated from schema version ${step.from} to ${step.from + 1}`;
-      throw storeError(this.#database.path, verb, cause);
-    }
-  }
-
-  /** Runs one transaction. For a migration step, it also sets the schema version. */
-  async #commit<T>(work: (transaction: Transaction) => T, step?: Migration): Promise<T> {
+  async #commit<T>(work: (transaction: Transaction) => T): Promise<T> {
     let outcome: { readonly result: T } | undefined;
     let commit: Commit | undefined;
     try {
       await this.#database.transact(() => {
         const meta = this.#meta();
-        if (step !== undefined && meta.schema !== step.from) {
-          throw new Error("another process migrated it concurrently. Try again");
-        }
         const { result, writes } = this.#lifetime.work(() => runWork(this.#database, work));
         outcome = { result };
-        if (step !== undefined) this.#database.writeMeta({ schema: step.from + 1 });
         if (writes.size === 0) return;
         commit = { revision: meta.revision + 1, writes };
         this.#database.write(writes);

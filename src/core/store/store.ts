@@ -78,6 +78,8 @@ export interface Store extends StoreReader {
    * DISK_FULL or STORE, leaving no partial file. Not implemented by in-memory stores.
    */
   backup?(file: string): Promise<void>;
+  /** Deletes the copy from before the last migration, which may hold secrets that have been erased since. */
+  eraseMigrationCopy?(): void;
   /** Waits for the commits in progress, then closes files and connections. */
   close(): Promise<void>;
 }

@@ -15,6 +15,7 @@ import {
   requireRoot,
   unmountPrivateDir,
 } from "../../linux/kernel/index.ts";
+import { hostSchema } from "../../migrations/index.ts";
 import { RestartingResolver } from "../dns/index.ts";
 import { openFastPathHost } from "../fast-path/index.ts";
 import {
@@ -27,7 +28,6 @@ import {
 import { type ControllerDeps, type ControllerOptions, nativeDriverNames } from "./controller-options.ts";
 import { sandboxOwner } from "./plans/owners.ts";
 import { lockController, RootPaths } from "./records/root-dir.ts";
-import { schema } from "./records/schema.ts";
 import { engineFileHandler } from "./resources/engine-files.ts";
 import { portHandler } from "./resources/port-holder.ts";
 import { nameHandlers } from "./resources/resolver.ts";
@@ -61,7 +61,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
   try {
     opened(lockController(paths, hostNetnsPath));
     const dns = opened(new RestartingResolver()); // its thread is slowest to start, so launch it first without waiting
-    const store = opened(await LmdbStore.open({ path: paths.store, schema }));
+    const store = opened(await LmdbStore.open({ path: paths.store, schema: hostSchema }));
     closeOnExecBelow(realpathSync(paths.store));
     if (!isMountPoint(paths.run)) onFailure.push(() => unmountPrivateDir(paths.run));
     prepareRunDir(paths);

@@ -1,6 +1,6 @@
 // Docker's Container Network Model: network, endpoint and sandbox records, and the operations on them.
 // Start with endpoints/connect.ts.
-// May import: network/dns, network/drivers, network/fast-path, network/ipam, network/load-balancer,
+// May import: migrations, network/dns, network/drivers, network/fast-path, network/ipam, network/load-balancer,
 // network/plugin-client, network/policy-rules, network/ports, linux/facts, linux/kernel, linux/reconciler,
 // core, core/store.
 

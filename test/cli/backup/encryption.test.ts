@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { WeftError } from "../../../src/core/index.ts";
 import { LmdbStore } from "../../../src/core/store/index.ts";
-import { schema } from "../../../src/network/cnm/records/schema.ts";
+import { hostSchema } from "../../../src/migrations/index.ts";
 import { weft } from "../cli-fixture.ts";
 import { assertRejected, assertRestores, data, service, setUp } from "./backup-fixture.ts";
 
@@ -75,7 +75,7 @@ test("cluster restore decrypts a backup only if the file is intact and the key m
 
 test("store restore never leaves a decrypted copy of the backup on disk", async (t) => {
   const { directory, file, write, alice, bob } = setUp(t);
-  const store = await LmdbStore.open({ path: join(directory, "source"), schema });
+  const store = await LmdbStore.open({ path: join(directory, "source"), schema: hostSchema });
   await store.backup(file);
   await store.close();
   const encrypted = write("encrypted", execFileSync("age", ["-r", alice.recipient, file]));

@@ -1,11 +1,18 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync, statSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { LmdbStore, type Migration, type Schema } from "../../../src/core/store/index.ts";
+import {
+  checkStore,
+  LmdbStore,
+  type Migration,
+  restoreStore,
+  type Schema,
+} from "../../../src/core/store/index.ts";
 import { TestProcess } from "./child-process.ts";
 import { crashingMigrations } from "./migration-crasher.ts";
+import { smallDisk } from "./small-disk.ts";
 import { temporaryDir } from "./temporary-dir.ts";
 
 const version1: Schema = { version: 1, migrations: [] };
@@ -17,6 +24,8 @@ const append = (from: number): Migration => ({
     for (const { key, value } of tx.range("n/")) tx.put(key, `${value}${from + 1}`);
   },
 });
+
+const version2: Schema = { version: 2, migrations: [append(1)] };
 
 describe("schema versioning", () => {
   test("creates a new store at the current version without running migrations", async (t) => {
@@ -42,7 +51,7 @@ describe("schema versioning", () => {
           { key: "n/2", value: "1234" },
         ],
       );
-      assert.equal(store.revision, 4);
+      assert.equal(store.revision, 2);
       await store.close();
     }
   });
@@ -54,8 +63,8 @@ describe("schema versioning", () => {
     await assert.rejects(LmdbStore.open({ path, schema: version1 }), {
       code: "SCHEMA_NEWER",
       kind: "Unavailable",
-      message: /schema version 7, but this build only supports up to 1/,
-      details: { path, stored: 7, supported: 1 },
+      message: /format 7, but this build only supports up to 1/,
+      details: { stored: 7, supported: 1 },
     });
     assert.deepEqual(fingerprint(path), before);
     const store = await LmdbStore.open({ path, schema: { version: 7, migrations: [] } });
@@ -69,54 +78,77 @@ describe("schema versioning", () => {
     const schema: Schema = { version: 3, migrations: [append(1)] };
     const before = fingerprint(path);
     await assert.rejects(LmdbStore.open({ path, schema }), {
-      code: "STORE",
-      message: /schema version 1, .* no migration from version 2 to 3/,
+      code: "SCHEMA_TOO_OLD",
+      message: /has format 1, from a development build/,
     });
     assert.deepEqual(fingerprint(path), before);
   });
 
-  test("rolls back a migration that throws", async (t) => {
+  const unreadable = () => assert.fail("a record it cannot read");
+  for (const [name, schema] of Object.entries({
+    "a later step throws": { version: 3, migrations: [append(1), { from: 2, migrate: unreadable }] },
+    "the result is invalid": { version: 3, migrations: [append(1), append(2)], verify: unreadable },
+  }))
+    test(`changes nothing if ${name}`, async (t) => {
+      const path = temporaryDir(t);
+      await fill(path);
+      const before = fingerprint(path);
+      const error = {
+        code: "STORE",
+        message: /from format 1 to 3: a record it cannot read. Nothing was changed/,
+      };
+      await assert.rejects(checkStore({ path, schema }), error);
+      await assert.rejects(LmdbStore.open({ path, schema }), error);
+      assert.deepEqual(fingerprint(path), before);
+    });
+
+  test("a check migrates only in memory", async (t) => {
     const path = temporaryDir(t);
     await fill(path);
-    const failing: Migration = {
-      from: 2,
-      migrate(tx) {
-        append(2).migrate(tx);
-        throw new Error("a record it cannot read");
-      },
-    };
-    await assert.rejects(LmdbStore.open({ path, schema: { version: 3, migrations: [append(1), failing] } }), {
-      code: "STORE",
-      message: /be migrated from schema version 2 to 3: a record it cannot read/,
-    });
-    const store = await LmdbStore.open({ path, schema: { version: 2, migrations: [] } });
-    assert.deepEqual(
-      [...store.range("")].map((e) => e.value),
-      ["12", "12"],
-    );
-    await store.close();
+    const before = fingerprint(path);
+    const verified = [];
+    const verify = (records) => verified.push(records.get("n/1"));
+    assert.equal((await checkStore({ path, schema: { ...version2, verify } })).schema, 1);
+    assert.deepEqual([verified, fingerprint(path)], [["12"], before]);
   });
 
-  test("rolls back a migration if the process is killed partway through", async (t) => {
-    const path = temporaryDir(t);
+  test("keeps a copy that the previous version restores, until it is erased", async (t) => {
+    const [path, restored] = [temporaryDir(t), temporaryDir(t)];
     await fill(path);
-    assert.equal(await new TestProcess(t, "migration-crasher", [path]).wait(), "SIGKILL");
-    await assert.rejects(LmdbStore.open({ path, schema: version1 }), {
-      details: { path, stored: 2, supported: 1 },
-    });
-    const store = await LmdbStore.open({
-      path,
-      schema: { version: 3, migrations: crashingMigrations(() => {}) },
-    });
-    assert.deepEqual(
-      [...store.range("")],
-      [
-        { key: "n/1", value: "1+2+3" },
-        { key: "n/2", value: "1+2+3" },
-      ],
-    );
-    await store.close();
+    await using store = await LmdbStore.open({ path, schema: version2 });
+    await restoreStore(join(path, "data.mdb.before-migration"), { path: restored, schema: version1 });
+    await using previous = await LmdbStore.open({ path: restored, schema: version1 });
+    assert.deepEqual([store.get("n/1"), previous.get("n/1")], ["12", "1"]);
+    store.eraseMigrationCopy();
+    assert.deepEqual(readdirSync(path), ["data.mdb", "lock.mdb"]);
   });
+
+  test("changes nothing if the disk has no space for the copy", async (t) => {
+    const disk = smallDisk(t, 4096);
+    const path = join(disk, "store");
+    await fill(path);
+    writeFileSync(join(disk, "filler"), Buffer.alloc(3200 * 1024));
+    const before = fingerprint(path);
+    const error = { code: "DISK_FULL", message: /Nothing was changed. Free up \d/ };
+    await assert.rejects(checkStore({ path, schema: version2 }), error);
+    await assert.rejects(LmdbStore.open({ path, schema: version2 }), error);
+    assert.deepEqual(fingerprint(path), before);
+    rmSync(join(disk, "filler"));
+    await using store = await LmdbStore.open({ path, schema: version2 });
+    assert.equal(store.get("n/1"), "12");
+  });
+
+  for (const moment of ["migrating", "copying", "writing"])
+    test(`starts over if the process is killed while ${moment}`, async (t) => {
+      const path = temporaryDir(t);
+      await fill(path);
+      assert.equal(await new TestProcess(t, "migration-crasher", [path, moment]).wait(), "SIGKILL");
+      assert.deepEqual(await checkStore({ path, schema: version1 }), { schema: 1, revision: 1, entries: 2 });
+      const schema = { version: 3, migrations: crashingMigrations(() => {}) };
+      await using store = await LmdbStore.open({ path, schema });
+      assert.deepEqual([store.get("n/1"), store.get("n/2")], ["1+2+3", "1+2+3"]);
+      assert.deepEqual(readdirSync(path), ["data.mdb", "data.mdb.before-migration", "lock.mdb"]);
+    });
 });
 
 async function fill(path: string, schema: Schema = version1): Promise<void> {

@@ -4,7 +4,7 @@ import { copyFileSync, mkdirSync, readFileSync, rmSync, statfsSync, writeFileSyn
 import { join } from "node:path";
 import { suite, test } from "node:test";
 import { LmdbStore } from "../../../src/core/store/index.ts";
-import { schema } from "../../../src/network/cnm/records/schema.ts";
+import { hostSchema } from "../../../src/migrations/index.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
@@ -103,10 +103,14 @@ suite("host maintenance", () => {
 
       copyFileSync(intact, data(daemon));
       const later = {
-        version: schema.version + 1,
-        migrations: [{ from: schema.version, migrate: () => {} }],
+        version: hostSchema.version + 1,
+        migrations: [{ from: hostSchema.version, migrate: () => {} }],
       };
-      const newerSchema = { ...schema, ...later, migrations: [...schema.migrations, ...later.migrations] };
+      const newerSchema = {
+        ...hostSchema,
+        ...later,
+        migrations: [...hostSchema.migrations, ...later.migrations],
+      };
       await (await LmdbStore.open({ path: join(daemon.root, "store"), schema: newerSchema })).close();
       assert.match(
         await startupError(daemon),

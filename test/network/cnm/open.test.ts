@@ -108,7 +108,7 @@ test("rejects a store written by a newer version and leaves it unchanged", () =>
       for (let i = 0; i < 2; i++) {
         await assert.rejects(Controller.open({ root, hostNetns: host.path }), (error) => {
           assert.ok(isWeftError(error, "SCHEMA_NEWER"), String(error));
-          assert.match(error.message, /schema version 99, but this build only supports up to \d+/);
+          assert.match(error.message, /format 99, but this build only supports up to \d+/);
           return true;
         });
       }

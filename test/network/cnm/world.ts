@@ -14,11 +14,11 @@ import {
   openUdpAndTcp,
   unmountPrivateDir,
 } from "../../../src/linux/kernel/index.ts";
+import { hostSchema } from "../../../src/migrations/index.ts";
 import { type ControllerDeps, nativeDriverNames } from "../../../src/network/cnm/controller-options.ts";
 import { withOverrides } from "../../../src/network/cnm/dry-run/with-overrides.ts";
 import { Controller, type ControllerEvent } from "../../../src/network/cnm/index.ts";
 import { RootPaths } from "../../../src/network/cnm/records/root-dir.ts";
-import { schema } from "../../../src/network/cnm/records/schema.ts";
 import { portHandler } from "../../../src/network/cnm/resources/port-holder.ts";
 import { nameHandlers } from "../../../src/network/cnm/resources/resolver.ts";
 import { type NameLookup, RestartingResolver } from "../../../src/network/dns/index.ts";
@@ -272,7 +272,7 @@ export async function withLinux(
       hand: new LinuxAdmin(host),
       observePorts: (own) => new ObservedPortSockets(host.path, own),
       async open() {
-        store ??= await LmdbStore.open({ path: paths.store, schema });
+        store ??= await LmdbStore.open({ path: paths.store, schema: hostSchema });
         return openLinux(host.path, resolvConfPath, paths, store, () => {
           store = undefined;
         });

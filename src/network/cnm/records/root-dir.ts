@@ -20,8 +20,8 @@ import {
   sys,
   writeLock,
 } from "../../../linux/kernel/index.ts";
+import { hostSchema } from "../../../migrations/index.ts";
 import { appPrefix } from "./app-records.ts";
-import { schema } from "./schema.ts";
 
 /** The layout of a controller's root directory. */
 export class RootPaths {
@@ -134,7 +134,10 @@ function lockNamespace(netnsPath: string): number {
 export function checkRecords(
   where: { readonly root: string } | { readonly backup: string },
 ): Promise<CheckedStore> {
-  return checkStore({ path: "root" in where ? new RootPaths(where.root).store : where.backup, schema });
+  return checkStore({
+    path: "root" in where ? new RootPaths(where.root).store : where.backup,
+    schema: hostSchema,
+  });
 }
 
 /** Whether a root directory has a database, even a corrupt one. Throws if it is inaccessible. */
@@ -151,13 +154,15 @@ export function hasRecords(root: string): boolean {
 export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {
   const paths = new RootPaths(root);
   using _lock = sys.own(lockRoot(paths));
-  return await restoreStore(backup, { path: paths.store, schema });
+  return await restoreStore(backup, { path: paths.store, schema: hostSchema });
 }
 
 /** Reads an application's records without opening a controller. Throws CONTROLLER_RUNNING or STORE. */
 export async function readAppRecords(root: string, name: string): Promise<readonly StoreEntry[]> {
   const paths = new RootPaths(root);
   const lock = lockRoot(paths);
-  await using store = await LmdbStore.open({ path: paths.store, schema }).finally(() => closeFd(lock));
+  await using store = await LmdbStore.open({ path: paths.store, schema: hostSchema }).finally(() =>
+    closeFd(lock),
+  );
   return [...new DirStore(store, appPrefix(name)).range("")];
 }
