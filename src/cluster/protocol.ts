@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { minMtu, unprintable } from "../core/index.ts";
-import { IdText } from "../core/store/index.ts";
+import { IdText, plainSchemas } from "../core/store/index.ts";
 
 // Nodes are upgraded one at a time, so adjacent weft versions must interoperate. Unknown fields are ignored,
 // and every new field needs a default for older nodes.
@@ -21,7 +21,7 @@ export const handshakeTimeoutMs = 60_000;
  * whereas z.array().max() would create an issue for every invalid item in a huge list.
  */
 export function listOf<Item extends z.ZodType>(item: Item, max: number) {
-  return z
+  const list = z
     .array(z.unknown())
     .max(max)
     .transform((items, context) => {
@@ -37,6 +37,8 @@ export function listOf<Item extends z.ZodType>(item: Item, max: number) {
       }
       return checked;
     });
+  plainSchemas.set(list, z.array(item));
+  return list;
 }
 
 /** An unparsed address or subnet. */

@@ -31,6 +31,8 @@ export function loadDrivers(paths: readonly string[]): readonly Driver[] {
   });
 }
 
+const DriverPaths = z.array(z.string());
+
 /** Saves the driver module paths so that a purge can load them without the config file. */
 export function saveDriverPaths(root: string, paths: readonly string[]): void {
   const file = join(root, "drivers.json");
@@ -41,5 +43,5 @@ export function saveDriverPaths(root: string, paths: readonly string[]): void {
 export function savedDriverPaths(root: string): readonly string[] {
   const file = join(root, "drivers.json");
   const saved = existsSync(file) ? readFileSync(file, "utf8") : ""; // a full disk can also leave it empty
-  return saved === "" ? [] : z.array(z.string()).parse(JSON.parse(saved)).filter(existsSync);
+  return saved === "" ? [] : DriverPaths.parse(JSON.parse(saved)).filter(existsSync);
 }

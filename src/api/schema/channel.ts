@@ -18,9 +18,7 @@ export type ChannelAttach = z.infer<typeof ChannelAttach>;
 export const ChannelControl = z.union([
   z.strictObject({ Size }),
   z.strictObject({
-    Signal: z.custom<NodeJS.Signals>(
-      (name) => typeof name === "string" && Object.hasOwn(constants.signals, name),
-    ),
+    Signal: z.string().refine((name): name is NodeJS.Signals => Object.hasOwn(constants.signals, name)),
   }),
 ]);
 export type ChannelControl = z.infer<typeof ChannelControl>;

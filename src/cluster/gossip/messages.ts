@@ -1,7 +1,7 @@
 // The wire format. UDP and TCP carry the same JSON messages, which are parsed only after decryption.
 
 import { z } from "zod";
-import { type Id, isId, parseUntrustedJson } from "../../core/index.ts";
+import { isId, parseUntrustedJson } from "../../core/index.ts";
 
 /** Maximum entries per node and scope. */
 export const maxEntries = 2048;
@@ -17,7 +17,7 @@ function boundedList<Item extends z.ZodType>(item: Item, max: number) {
   return z.custom((list) => Array.isArray(list) && list.length <= max).pipe(z.array(item).readonly());
 }
 
-const FullId = z.custom<Id>((text) => typeof text === "string" && isId(text));
+const FullId = z.string().refine(isId);
 const ShortText = z.string().max(64);
 const Version = z.int().min(0);
 

@@ -27,7 +27,7 @@ import { type AnyTable, ClusterTable } from "./cluster-table.ts";
 import { ClusterNetwork } from "./records.ts";
 
 const PluginFailure = recordOf({
-  code: z.custom<ErrorCode>((code) => typeof code === "string" && Object.hasOwn(errorCatalog, code)),
+  code: z.string().refine((code): code is ErrorCode => Object.hasOwn(errorCatalog, code)),
   message: z.string(),
 });
 export type PluginFailure = z.infer<typeof PluginFailure>;

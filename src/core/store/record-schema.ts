@@ -26,13 +26,21 @@ export function mapOf<Value extends z.ZodType>(value: Value) {
   return z.record(z.string(), value).readonly();
 }
 
+/**
+ * Maps a schema that validates with its own code to a plain schema of the same shape, because zod can't see into
+ * it. test/stability/formats uses this to detect changes to stored records and messages.
+ */
+export const plainSchemas = new WeakMap<z.ZodType, z.ZodType>();
+
 /** Relaxes an API schema for use in stored records by ignoring size limits and unknown keys. */
 export function withoutLimits<T>(schema: z.ZodType<T>): z.ZodType<T> {
   const ignored = ["too_small", "too_big", "unrecognized_keys"];
-  return z.custom<T>((value) => {
+  const relaxed = z.custom<T>((value) => {
     const issues = schema.safeParse(value).error?.issues ?? [];
     return issues.every(({ code }) => ignored.includes(code));
   });
+  plainSchemas.set(relaxed, schema);
+  return relaxed;
 }
 
 function textOf<T extends string>(what: string, isValid: (text: string) => boolean) {
