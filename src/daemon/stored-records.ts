@@ -13,7 +13,7 @@ import { savedStorageTable } from "../services/index.ts";
 import { features } from "./open-networking.ts";
 
 /** The managers' tables. They have the same keys in etcd and in cluster backups. */
-const clusterTables = tablesWith(features);
+export const clusterTables = tablesWith(features);
 
 /** The kinds of records in each directory of the store. Their key prefixes are relative to the directory. */
 export const storedRecords: Readonly<Record<string, readonly RecordKind[]>> = {
