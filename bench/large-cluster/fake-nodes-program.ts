@@ -3,7 +3,7 @@
 // reply when each one completes.
 
 import { setTimeout } from "node:timers/promises";
-import type { RecordChanges } from "../../src/cluster/protocol.ts";
+import { protocolVersion, type RecordChanges } from "../../src/cluster/protocol.ts";
 import { fabricTable, settingsKey } from "../../src/cluster/records/cluster-records.ts";
 import { digestOf } from "../../src/cluster/records/known-records.ts";
 import type { Admission } from "../../src/cluster/records/member-record.ts";
@@ -137,6 +137,7 @@ class FakeNode {
         common.get(fabricTable.keyPrefix + settingsKey)?.value,
       );
       const status = {
+        Protocol: protocolVersion,
         KeysRevision: keyring.revision,
         CasRevision: cas.revision,
         Released: [],

@@ -255,6 +255,8 @@ export interface SecretOperations {
 
 /** Cluster and node operations. All but `init` and `join` throw NOT_IN_CLUSTER on a standalone host. */
 export interface ClusterOperations {
+  /** Throws UPGRADE_PENDING if a live node has another protocol version, and so would miss a change. */
+  requireUpgraded(): Promise<void>;
   /** Streams a backup of all cluster records and secrets. Works even without a quorum. */
   backupCluster(): Promise<AsyncIterable<Uint8Array>>;
   /** Restores a cluster from a backup, with this host as its only manager. */

@@ -38,7 +38,14 @@ export { ClusterTable } from "./records/cluster-table.ts";
 export { findNode } from "./records/find-node.ts";
 export type { ManagerAddress } from "./records/member-record.ts";
 export { memberTable, NodeRecords } from "./records/node-records.ts";
-export { isResponsive, type NodeStatus, nodeStatus, statusOf, statusTables } from "./records/node-status.ts";
+export {
+  isResponsive,
+  type NodeStatus,
+  nodeStatus,
+  pausesDeploys,
+  statusOf,
+  statusTables,
+} from "./records/node-status.ts";
 export {
   advertisedAddressOf,
   type ClusterNetwork,

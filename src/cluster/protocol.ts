@@ -2,13 +2,17 @@ import { z } from "zod";
 import { minMtu, unprintable } from "../core/index.ts";
 import { IdText, plainSchemas } from "../core/store/index.ts";
 
-// Nodes are upgraded one at a time, so adjacent weft versions must interoperate. Unknown fields are ignored,
-// and every new field needs a default for older nodes.
+// Nodes exchange requests and records only if they have the same protocol version. The exceptions are gossip and
+// the routes marked `isFrozen`, which keep a node and its tasks alive during an upgrade. Those only ever gain
+// optional fields, and ignore unknown ones.
 //
 // All lengths are bounded so that a malicious node cannot exhaust other nodes' memory.
 
-/** Changes only when nodes can no longer interoperate, which requires a new major version of weft. */
-export const protocolVersion = 1;
+/** Must be raised whenever a message or a cluster table changes. */
+export const protocolVersion = 2;
+
+/** The sender's protocol version, in a frozen message. The first version did not send it. */
+const Protocol = z.int().min(1).default(1);
 
 /** A connection is closed when the peer's host has not responded for this long. */
 export const idleTimeoutMs = 15_000;
@@ -110,6 +114,7 @@ export const maxReleased = 16;
 export const Heartbeat = z.object({
   /** Identifies the daemon process, so managers can ignore late heartbeats after its shutdown notice. */
   Run: IdText,
+  Protocol,
   /** The last cluster keyring revision the node has applied. */
   KeysRevision: z.int().min(0),
   /** The latest CA revision for which the node has a certificate. */
@@ -155,6 +160,7 @@ export const LastSeenNodes = listOf(z.object({ Node: IdText, Ago: z.number().min
 export type LastSeenNodes = z.infer<typeof LastSeenNodes>;
 
 export const ManagerStatus = z.object({
+  Protocol,
   HasQuorum: z.boolean(),
   /** When the store was last restored from a backup, in Unix ms, or 0 if never. */
   Restored: z.number(),

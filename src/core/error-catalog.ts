@@ -294,7 +294,11 @@ export const errorCatalog = {
   ),
   INCOMPATIBLE_PEER: entry(
     "Forbidden",
-    "The node and the manager run weft versions that cannot share a cluster. Upgrade the older one.",
+    "The node and the manager run weft versions that have different cluster protocols. Upgrade the older one.",
+  ),
+  UPGRADE_PENDING: entry(
+    "Unavailable",
+    "The nodes run weft versions with different protocols, so deploys are paused. Nothing was changed. Upgrade the nodes that `weft status` lists.",
   ),
   NODE_CLONED: entry(
     "Forbidden",

@@ -5,6 +5,9 @@ import type { FormatMigration } from "./migration.ts";
 /** The version of everything that weft stores: a host's store, etcd and both kinds of backup. */
 export const formatVersion = 4;
 
+/** The format of an etcd that doesn't record one. */
+export const unmarkedFormat = 3;
+
 const migrations: readonly FormatMigration[] = [from3];
 
 /** The managers' records, in etcd or a cluster backup. */

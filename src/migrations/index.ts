@@ -2,4 +2,4 @@
 // Start with formats.ts.
 // May import: core, core/store.
 
-export { clusterSchema, formatVersion, hostSchema } from "./formats.ts";
+export { clusterSchema, formatVersion, hostSchema, unmarkedFormat } from "./formats.ts";

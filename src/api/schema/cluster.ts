@@ -204,6 +204,7 @@ export type NodeState = z.infer<typeof NodeState>;
 export const NodeStatusCode = z.enum([
   "ready",
   "unready",
+  "incompatible",
   "shutdown",
   "daemon-stopped",
   "awaiting-reconnect",

@@ -15,6 +15,7 @@ export const checkNames = {
   "cluster-probes": () => "cluster: probes",
   "cluster-quorum": () => "cluster: managers",
   "cluster-reachability": () => "cluster",
+  "cluster-upgrade": () => "cluster: upgrade",
   "cluster-wireguard": () => "cluster: WireGuard",
   "connection-limit": () => "connection limit",
   container: (subject) => `container ${subject}`,

@@ -75,7 +75,9 @@ async function readStatus({ client }: CliContext): Promise<Status> {
     const isStandalone = isWeftError(error, "NOT_IN_CLUSTER");
     if (
       !isStandalone &&
-      !(["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED"] as const).some((code) => isWeftError(error, code))
+      !(["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED", "UPGRADE_PENDING", "SCHEMA_NEWER"] as const).some(
+        (code) => isWeftError(error, code),
+      )
     )
       throw error;
     const [findings, engines, capacity] = await Promise.all([
@@ -174,13 +176,16 @@ function capacityCells(capacity: Capacity | undefined): readonly string[] {
   return [text(capacity?.Memory), text(fullest)];
 }
 
-/** Reports a node that is down only once, and not also as unchecked and unreachable. */
+/** Reports a node that is down or awaits an upgrade only once, and not also as unchecked and unreachable. */
 function withoutSymptoms(problems: Status["Problems"], nodes: readonly Node[]): Status["Problems"] {
   const isReportedDown = (name: unknown) =>
     nodes.some(({ Hostname, Status }) => Hostname === name && Status === "down") &&
     problems.some(({ Code, Subject }) => Code === "cluster-node-state" && Subject === name);
-  return problems.filter(({ Code, Args }) => {
-    if (Code === "node-unchecked") return !isReportedDown(Args.node);
+  const isIncompatible = (name: unknown) =>
+    nodes.some(({ Hostname, StatusCode }) => Hostname === name && StatusCode === "incompatible");
+  return problems.filter(({ Code, Subject, Args }) => {
+    if (Code === "cluster-node-state") return !isIncompatible(Subject);
+    if (Code === "node-unchecked") return !isReportedDown(Args.node) && !isIncompatible(Args.node);
     if (Code === "cluster-reachability") return ![Args.nodes].flat().every(isReportedDown);
     return true;
   });

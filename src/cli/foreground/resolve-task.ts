@@ -10,6 +10,7 @@ export const noSuchTask: readonly ErrorCode[] = [
   "NOT_IN_CLUSTER",
   "NOT_A_MANAGER",
   "NO_QUORUM",
+  "UPGRADE_PENDING",
 ];
 
 /** Matches a full task name, a slot name or a task ID. */

@@ -1,10 +1,13 @@
 import { type Clock, isWeftError, type Jobs } from "../../core/index.ts";
 import { type EtcdClient, Slowness, toEtcd } from "../../core/store/index.ts";
+import { formatVersion } from "../../migrations/index.ts";
 
 /** A manager's current status in the leader election. */
 export type Leadership = "leader" | "follower" | "no quorum";
 
-const key = toEtcd("leader");
+/** Each format has its own key, so a manager that a migration has locked out can't keep the others from leading. */
+const key = toEtcd(`leader/${formatVersion}`);
+const allKeys = { key: toEtcd("leader"), range_end: toEtcd("leader0") }; // "0" follows "/"
 /** TTL of the leader's etcd lease. */
 const leaseSeconds = 5;
 /** Report quorum loss after etcd has failed for this long. Must be below the lease TTL minus `attemptMs`. */
@@ -13,6 +16,12 @@ const attemptMs = 1000;
 /** Each failure in a row adds `attemptMs` to the next timeout, up to this many times. */
 const maxBackoff = 2;
 const renewIntervalMs = 500;
+
+/** Whether a manager of any version is the leader. Throws STORE. */
+export async function hasLeader(etcd: EtcdClient, timeoutMs: number): Promise<boolean> {
+  const { kvs = [] } = await etcd.call("kv/range", allKeys, timeoutMs);
+  return kvs.length > 0;
+}
 
 /**
  * Runs leader election until `jobs` stops, calling `onChange` after each attempt. The leader is the manager

@@ -11,6 +11,7 @@ import {
   type Jobs,
   messageOf,
   programs,
+  renameDurably,
   WeftError,
 } from "../../core/index.ts";
 import { EtcdClient } from "../../core/store/index.ts";
@@ -101,6 +102,13 @@ export class EtcdProcess {
   async erase(): Promise<void> {
     await this.stop();
     rmSync(this.#dir, { recursive: true, force: true });
+  }
+
+  /** Durably saves a cluster backup from before a migration. {@link erase} deletes it too. */
+  keepBackup(backup: Uint8Array): void {
+    const path = join(this.#dir, "before-migration.backup");
+    writeFileSync(`${path}.new`, backup, { mode: 0o600 });
+    renameDurably(`${path}.new`, path);
   }
 
   #replaceFile(name: string, content: string): void {

@@ -28,6 +28,7 @@ function reasonOf({ freeBytes, saveFailure, infoFailure, streamFailure, ...times
   if (saveFailure !== undefined) return `cannot save cluster state: ${messageOf(saveFailure)}`;
   if (isWeftError(infoFailure, "INVALID_REQUEST"))
     return `node info on the managers is out of date: ${infoFailure.message}`;
-  if (times.streamDownMs <= times.heartbeatTimeout) return "";
+  if (times.streamDownMs <= times.heartbeatTimeout && !isWeftError(streamFailure, "INCOMPATIBLE_PEER"))
+    return "";
   return `cannot sync cluster state from the managers: ${messageOf(streamFailure ?? "no updates received")}`;
 }

@@ -43,6 +43,7 @@ export async function createBackup(
   records: StoreReader,
   tables: readonly AnyTable[],
   limits = { plain: maxBytes, packed: maxBackupBytes },
+  format = formatVersion,
 ): Promise<readonly Uint8Array[]> {
   const entries = [...records.range("")];
   const left = { ...limits };
@@ -57,7 +58,7 @@ export async function createBackup(
       "the cluster state is too large to back up. Remove large secrets and configs that you no longer need",
     );
   };
-  const lines = [line({ format: `weft cluster ${formatVersion}`, entries: entries.length })];
+  const lines = [line({ format: `weft cluster ${format}`, entries: entries.length })];
   for await (const chunk of batchesOf(entries)) {
     checkRecords(chunk, tables);
     lines.push(line(chunk));
@@ -65,7 +66,8 @@ export async function createBackup(
   return lines;
 }
 
-function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[]): void {
+/** Throws STORE if a record fails its table's validation. */
+export function checkRecords(entries: Iterable<StoreEntry>, tables: readonly AnyTable[]): void {
   for (const { key, value } of entries) {
     const table = tableOf(tables, key);
     table?.read(key.slice(table.keyPrefix.length), value);

@@ -78,6 +78,16 @@ export function limitRate(
   throw error;
 }
 
+/** Throws INCOMPATIBLE_PEER unless a request has this manager's protocol version. */
+function checkProtocol({ protocol = 0 }: RpcRequest): void {
+  if (protocol === protocolVersion) return;
+  const [age, side] = protocol > protocolVersion ? ["a newer", "managers"] : ["an older", "node"];
+  throw new WeftError(
+    "INCOMPATIBLE_PEER",
+    `the node uses ${age} cluster protocol than the manager, which runs weft ${weftVersion}. Upgrade weft on the ${side}`,
+  );
+}
+
 /**
  * Serves one connection to a manager. A connection can outlive a certificate, a CA or the node itself, so the
  * client is authenticated again for every request and every record update.
@@ -107,11 +117,11 @@ export class NodeSession {
     const { name, reference = "" } = request;
     const route = routes.get(name);
     const isForwarded = request.node !== undefined && route?.prefersLeader === true;
-    this.#checkProtocol(request);
     this.#daemon ??= request.daemon;
     // A follower has already charged the node whose request it forwards.
     const isManager = nodeTable.get(manager.store, this.#client.node ?? "")?.role === "manager";
     if (!(isForwarded && isManager)) limitRate(this.#deps, this.#client, 1 + bytes / bytesPerToken);
+    if (!route?.isFrozen) checkProtocol(request);
 
     if (name === "join") {
       const { Token, ...join } = check(JoinRequest, request.body, "body");
@@ -129,8 +139,7 @@ export class NodeSession {
       return { kind: "result", value: undefined };
     }
 
-    if (route === undefined)
-      throw new WeftError("ROUTE_NOT_FOUND", `unknown RPC ${name}. Upgrade the managers first`);
+    if (route === undefined) throw new WeftError("ROUTE_NOT_FOUND", `unknown RPC ${name}`);
     const maxBytes = route.bodyBytes ?? maxRequestBytes;
     if (bytes > maxBytes)
       throw new WeftError("BODY_TOO_LARGE", `request body is too large: the limit is ${maxBytes} bytes`);
@@ -170,17 +179,6 @@ export class NodeSession {
       if (isManagerUnavailable(error) || (isWeftError(error) && error.kind === "Forbidden")) return undefined;
       throw error;
     }
-  }
-
-  /** Disconnects a client that uses another protocol version, and throws INCOMPATIBLE_PEER. */
-  #checkProtocol({ protocol = protocolVersion }: RpcRequest): void {
-    if (protocol === protocolVersion) return;
-    const error = new WeftError(
-      "INCOMPATIBLE_PEER",
-      `the node uses cluster protocol ${protocol}, but the manager runs weft ${weftVersion}, which uses protocol ${protocolVersion}. Upgrade weft on the ${protocol > protocolVersion ? "managers" : "node"}`,
-    );
-    this.#refuse(error);
-    throw error;
   }
 
   /** Authenticates the client, and disconnects it on failure unless renewing its certificate could help. */

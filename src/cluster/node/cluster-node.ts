@@ -31,6 +31,7 @@ import { healthOf, type NodeHealth } from "./node-health.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodePath } from "./paths.ts";
+import { nodesToUpgrade, upgradePending } from "./pending-upgrade.ts";
 import { checkInitPorts, checkJoinPorts } from "./port-conflicts.ts";
 import { type AdvertiseOptions, prepareHost } from "./prepare-host.ts";
 import { changeRole, noManagerError, type Quorum, quorumOf, waitForRole } from "./quorum.ts";
@@ -249,12 +250,24 @@ export class ClusterNode {
     return (this.#session?.role.leadership ?? "no quorum") !== "no quorum";
   }
 
-  /** The local manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, NO_QUORUM or NODE_CLONED. */
+  /** The local manager. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, NO_QUORUM, NODE_CLONED or UPGRADE_PENDING. */
   get manager(): Manager {
     const { role, removal } = this.#joined;
     if (role.manager !== undefined) return role.manager;
     if (isWeftError(removal, "NODE_CLONED")) throw removal;
-    throw noManagerError(this.records, this.#etcd.lastMessage);
+    if (role.isAwaitingUpgrade) throw upgradePending([]);
+    throw role.formatError ?? noManagerError(this.records, this.#etcd.lastMessage);
+  }
+
+  /** Whether this host is a manager that serves nothing until the other managers are upgraded. */
+  get isAwaitingUpgrade(): boolean {
+    return this.#session?.role.isAwaitingUpgrade ?? false;
+  }
+
+  /** Throws UPGRADE_PENDING on a manager if a live node could not receive a change to the records. */
+  async requireUpgraded(): Promise<void> {
+    const nodes = this.#session === undefined ? [] : await nodesToUpgrade(this.#session);
+    if (nodes.length > 0) throw upgradePending(nodes);
   }
 
   /** Runs health checks, which can take seconds. Undefined outside a cluster or on a clone. */
@@ -377,6 +390,7 @@ export class ClusterNode {
     notifyPlugins(this.#controller, this.records, this.isLastManager, this.#init.log);
     this.overlay.peers.clear();
     await this.#eraseState();
+    this.#init.store.eraseMigrationCopy?.();
     for (const part of hostParts) await this.#controller?.planHost(part);
     await this.#controller?.idle(); // a new cluster needs the ports
     this.#session = undefined;

@@ -50,6 +50,17 @@ export class ManagerRole {
     return this.#term?.leadership ?? "no quorum";
   }
 
+  /** Whether etcd has an older format, which can't be migrated while older managers use it. */
+  get isAwaitingUpgrade(): boolean {
+    return this.#term?.format.state === "waiting";
+  }
+
+  /** Why this version can't use or migrate the records in etcd, if that is the case. */
+  get formatError(): unknown {
+    const format = this.#term?.format;
+    return format?.state === "unusable" ? format.error : undefined;
+  }
+
   /** Opens the manager store if this host has one. Idempotent. */
   start(): void {
     if (this.#init.records.joined.management !== undefined) this.#term ??= new ManagerTerm(this.#init);
@@ -108,8 +119,8 @@ export class ManagerRole {
     );
     const hasEtcd = etcdOf(member) !== undefined || (own?.role === "manager" && others.length > 0);
     const now = clock.monotonic();
-    this.#noQuorumSince =
-      hasEtcd && this.leadership === "no quorum" ? (this.#noQuorumSince ?? now) : undefined;
+    const hasLostQuorum = hasEtcd && this.leadership === "no quorum" && !this.isAwaitingUpgrade;
+    this.#noQuorumSince = hasLostQuorum ? (this.#noQuorumSince ?? now) : undefined;
     if (!hasEtcd || now - (this.#noQuorumSince ?? now) >= etcdFailOpenMs) return undefined;
     const managers = others.flatMap(({ id, address }) => [address, this.manager?.sources.get(id) ?? address]);
     const usable = managers.filter((one) => isIP(one) !== 0 && !one.includes("%")); // socket addresses can be empty or have a zone
@@ -194,6 +205,7 @@ export class ManagerRole {
     await this.#endTerm();
     await etcd.erase();
     await deleteBatched(localStores.used);
+    this.#init.store.eraseMigrationCopy?.();
     const { node, manager } = records.joined;
     const other = records.nodes.find(({ id, role }) => role === "manager" && id !== node);
     const host = other === undefined ? manager.host : advertisedAddressOf(other);

@@ -1,5 +1,6 @@
 import { type Clock, type Jobs, type Random, WeftError } from "../../core/index.ts";
 import { CachedStore, deleteBatched, EtcdStore, MovableStore, type Store } from "../../core/store/index.ts";
+import { formatVersion } from "../../migrations/index.ts";
 import type { NodeCredentials } from "../certificates/certificates.ts";
 import { campaign, type Leadership } from "../etcd/election.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
@@ -12,6 +13,7 @@ import { leaderOf } from "../records/cluster-records.ts";
 import { etcdOf } from "../records/member-record.ts";
 import type { Managers } from "../rpc/managers.ts";
 import { managerRoutes } from "../rpc/routes.ts";
+import { EtcdMigrator, type FormatStatus } from "./etcd-migrator.ts";
 import { type LeaderDeps, runLeaderJobs } from "./leader-jobs.ts";
 import type { localStores } from "./local-stores.ts";
 import { refreshNodeInfo } from "./node-info-controller.ts";
@@ -20,6 +22,8 @@ import type { NodeNetwork } from "./node-network.ts";
 export interface ManagerTermInit extends LeaderDeps {
   /** `used` holds the cluster records until a second manager is added. */
   readonly localStores: ReturnType<typeof localStores>;
+  /** The host's whole store. */
+  readonly store: Pick<Store, "eraseMigrationCopy">;
   readonly etcd: EtcdProcess;
   readonly managers: Managers;
   readonly network: NodeNetwork;
@@ -45,6 +49,7 @@ export class ManagerTerm {
   readonly #init: ManagerTermInit;
   readonly #abort = new AbortController();
   readonly #jobs: Jobs;
+  readonly #migrator: EtcdMigrator;
   #open: { readonly manager: Manager; readonly store: MovableStore } | undefined;
   #server: Awaited<ReturnType<NodeNetwork["serve"]>> | undefined;
   #campaign: Promise<void> | undefined;
@@ -57,6 +62,7 @@ export class ManagerTerm {
   constructor(init: ManagerTermInit) {
     this.#init = init;
     this.#jobs = init.jobs.group(this.#abort.signal);
+    this.#migrator = new EtcdMigrator(init);
     if (etcdOf(init.records.joined) === undefined) {
       this.#use(new CachedStore(init.localStores.used));
       this.manager?.addressReports.expect(init.records.joined.node);
@@ -67,6 +73,10 @@ export class ManagerTerm {
   /** Undefined until the local etcd reaches quorum. */
   get manager(): Manager | undefined {
     return this.#open?.manager;
+  }
+
+  get format(): FormatStatus {
+    return this.#migrator.status;
   }
 
   get leadership(): Leadership {
@@ -113,15 +123,21 @@ export class ManagerTerm {
     await this.#open?.store.close();
   }
 
-  /** Waits until the local etcd is a voter with quorum. Throws STORE after {@link etcdStartMs}. */
+  /**
+   * Waits until the local etcd is a voter with quorum and has the current format. Throws STORE if it doesn't
+   * respond after {@link etcdStartMs}, or any error from a migration.
+   */
   async #openEtcd(): Promise<Store> {
     const { etcd, clock, random } = this.#init;
     const deadline = clock.monotonic() + etcdStartMs;
     for (;;) {
       try {
         await this.#reportProgress();
-        return await EtcdStore.open({ client: etcd.client, clock, random, jobs: this.#jobs });
+        await this.#migrator.reconcile();
+        const init = { client: etcd.client, format: formatVersion, clock, random, jobs: this.#jobs };
+        if (this.format.state === "current") return await EtcdStore.open(init);
       } catch (cause) {
+        if (this.format.state === "unusable") throw cause;
         if (clock.monotonic() > deadline)
           throw new WeftError("STORE", `etcd failed to start or reach quorum: ${etcd.lastMessage}`, {
             cause,
@@ -146,13 +162,13 @@ export class ManagerTerm {
     const { etcd, clock, localStores, wake } = this.#init;
     const jobs = this.#jobs;
     void jobs.add("pre-etcd state cleanup").retry({ delayMs: 1000 }, () => deleteBatched(localStores.used));
+    const space = new SpaceReclaimer(etcd.client, clock);
+    void jobs.add("etcd space").repeat({ delayMs: spacePollMs }, () => space.reconcile());
     if (this.#open === undefined)
       await jobs.add("etcd store").retry({ delayMs: etcdPollMs, maxDelayMs: etcdPollMs }, async () => {
         this.#use(await this.#openEtcd());
         wake();
       });
-    const space = new SpaceReclaimer(etcd.client, clock);
-    void jobs.add("etcd space").repeat({ delayMs: spacePollMs }, () => space.reconcile());
     await campaign(etcd.client, clock, jobs, (leadership) => this.#setLeadership(leadership));
   }
 

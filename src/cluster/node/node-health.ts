@@ -6,6 +6,7 @@ import type { NodeRecords } from "../records/node-records.ts";
 import type { NodeStatus } from "../records/node-status.ts";
 import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import type { NodePath } from "./paths.ts";
+import { nodesToUpgrade } from "./pending-upgrade.ts";
 import { type Quorum, quorumOf } from "./quorum.ts";
 import type { Session } from "./session.ts";
 
@@ -17,6 +18,10 @@ export interface NodeHealth {
   readonly silent: readonly string[];
   /** Nodes that are not ready or have a warning. A worker only knows about itself. */
   readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
+  /** The nodes whose upgrade deploys are waiting for. */
+  readonly toUpgrade: readonly string[];
+  /** Whether this manager serves nothing until the others are upgraded. Its `quorum` then means nothing. */
+  readonly isAwaitingUpgrade: boolean;
   /** Hostnames of the nodes blocking CA rotation. Undefined on a worker or if no rotation is in progress. */
   readonly awaitedByCa: readonly string[] | undefined;
   /** Number of gossip entries rejected since the daemon started. */
@@ -47,9 +52,15 @@ export async function healthOf(
 ): Promise<NodeHealth> {
   const { records } = session;
   await session.tunnels.syncPorts({ again: true });
-  const [quorum] = await Promise.all([quorumOf(session), session.checkPaths({ again: true })]);
+  const [quorum, toUpgrade] = await Promise.all([
+    quorumOf(session),
+    nodesToUpgrade(session),
+    session.checkPaths({ again: true }),
+  ]);
   return {
     quorum,
+    toUpgrade,
+    isAwaitingUpgrade: session.role.isAwaitingUpgrade,
     needingSetup: host.networks.absent().filter(({ needsSetup }) => needsSetup),
     usedByOthers: usedByOthers(records),
     nodes: records.nodes.length,

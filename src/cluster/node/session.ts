@@ -26,7 +26,7 @@ import { notReadyReasonOf } from "../liveness/not-ready-reason.ts";
 import type { NodeLog } from "../node-log.ts";
 import { NetworkController } from "../overlay/network-controller.ts";
 import { TunnelController } from "../overlay/tunnel-controller.ts";
-import { type Heartbeat, maxMessageLength, type ShutdownNotice } from "../protocol.ts";
+import { type Heartbeat, maxMessageLength, protocolVersion, type ShutdownNotice } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { type NodeStatus, nodeStatus } from "../records/node-status.ts";
 import { Managers } from "../rpc/managers.ts";
@@ -142,6 +142,7 @@ export class Session {
       nodeRpc,
       features,
       localStores: localStores(host.store, records.member),
+      store: host.store,
       etcd,
       managers,
       probes,
@@ -290,7 +291,7 @@ export class Session {
     const until = (isDone: () => boolean) =>
       waitUntil(this.clock, { timeoutMs: catchUpMs, intervalMs: 20 }, () => signal.aborted || isDone());
     const load = async () => {
-      await until(() => this.#hasSnapshot);
+      await until(() => this.#hasSnapshot || isWeftError(this.follower.job.failure, "INCOMPATIBLE_PEER"));
       if (!signal.aborted) await this.update();
       await until(() => this.remotes.isCurrent);
       await this.remotes.applied;
@@ -401,6 +402,7 @@ export class Session {
     const isConnected = this.#heartbeats.job.failure === undefined;
     const { failure } = this.addresses.job;
     return {
+      Protocol: protocolVersion,
       KeysRevision: this.#gossip.keysRevision,
       CasRevision: this.certificate.casRevision,
       Released: this.networks.released(),

@@ -3,7 +3,7 @@ import { NodeState, NodeStatusCode } from "../../api/index.ts";
 import { deepEqual, type Id } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { recordOf } from "../../core/store/index.ts";
-import { Heartbeat, ShutdownNotice } from "../protocol.ts";
+import { Heartbeat, protocolVersion, ShutdownNotice } from "../protocol.ts";
 import { type AnyTable, ClusterTable } from "./cluster-table.ts";
 
 /** Node status, derived from heartbeats and shutdown notices rather than from gossip. */
@@ -20,6 +20,7 @@ export type NodeStatus = z.infer<typeof NodeStatus>;
 const statuses: Readonly<Record<NodeStatusCode, readonly [state: NodeState, reason: string]>> = {
   ready: ["ready", ""],
   unready: ["unready", ""],
+  incompatible: ["unready", ""],
   shutdown: ["down", "host was shut down"],
   "daemon-stopped": ["away", "daemon was stopped, but containers are still running"],
   "awaiting-reconnect": ["disconnected", "has not reconnected since the cluster was restored"],
@@ -61,6 +62,7 @@ export const defaultTimes: LivenessTimes = { heartbeatTimeout: 8000, restartGrac
 export const heartbeatsPerTimeout = 6;
 
 const ReportedRecord = Heartbeat.pick({
+  Protocol: true,
   KeysRevision: true,
   CasRevision: true,
   NotReadyReason: true,
@@ -95,7 +97,14 @@ export const statusTables: readonly AnyTable[] = [reportedTable, shutdownNoticeT
 
 /** Returns the state reported in a node's last heartbeat. */
 export function reportedBy(reader: StoreReader, node: Id): ReportedRecord {
-  return reportedTable.get(reader, node) ?? { KeysRevision: 0, CasRevision: 0, NotReadyReason: "" };
+  return (
+    reportedTable.get(reader, node) ?? {
+      Protocol: protocolVersion,
+      KeysRevision: 0,
+      CasRevision: 0,
+      NotReadyReason: "",
+    }
+  );
 }
 
 /** Derives a node's status from its liveness record, shutdown notice and last heartbeat. */
@@ -106,8 +115,20 @@ export function statusOf(reader: StoreReader, node: Id): NodeStatus {
   if (liveness?.state === "down") return liveness;
   if (shutdownNotice !== undefined) return nodeStatus("daemon-stopped");
   if (liveness !== undefined) return liveness;
-  const { NotReadyReason, Warning = "" } = reportedBy(reader, node);
+  const { Protocol, NotReadyReason, Warning = "" } = reportedBy(reader, node);
+  if (Protocol !== protocolVersion) {
+    const age = Protocol < protocolVersion ? "an older" : "a newer";
+    return nodeStatus("incompatible", `uses ${age} cluster protocol than this manager`);
+  }
   return NotReadyReason === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", NotReadyReason);
+}
+
+/**
+ * Whether a node may be running tasks while it can't receive records, because it has another protocol version.
+ * Its clients would not follow a replaced task, and it would not enforce a new policy, so deploys must wait.
+ */
+export function pausesDeploys(reader: StoreReader, node: Id): boolean {
+  return reportedBy(reader, node).Protocol !== protocolVersion && statusOf(reader, node).state !== "down";
 }
 
 /** Whether a node with this status is sending heartbeats. */
@@ -130,6 +151,12 @@ function hasRestarted(reader: StoreReader, node: Id, { Run }: Heartbeat): boolea
   return (shutdownNoticeTable.get(reader, node)?.Run ?? Run) !== Run;
 }
 
-function reportOf({ KeysRevision, CasRevision, NotReadyReason, Warning }: Heartbeat): ReportedRecord {
-  return { KeysRevision, CasRevision, NotReadyReason, ...(Warning && { Warning }) };
+function reportOf({
+  Protocol,
+  KeysRevision,
+  CasRevision,
+  NotReadyReason,
+  Warning,
+}: Heartbeat): ReportedRecord {
+  return { Protocol, KeysRevision, CasRevision, NotReadyReason, ...(Warning && { Warning }) };
 }

@@ -23,7 +23,7 @@ const RpcRequest = z.object({
   node: IdText.optional(),
   /** The caller's daemon instance ID, for clone detection. Sent with a connection's first request. */
   daemon: IdText.optional(),
-  /** The caller's protocol version. Sent with a connection's first request. */
+  /** The caller's protocol version. Omitted for a frozen route. */
   protocol: z.int().optional(),
 });
 export type RpcRequest = z.infer<typeof RpcRequest>;

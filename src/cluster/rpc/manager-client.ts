@@ -113,13 +113,15 @@ export class ManagerClient implements ManagerCaller {
 
   /** Calls a route. A manager that forwards a request passes the `node` that it came from. */
   async call<Body, Result>(
-    { name, response }: ManagerRoute<never, Body, Result>,
+    { name, response, isFrozen }: ManagerRoute<never, Body, Result>,
     body?: Body,
     reference?: string,
     node?: Id,
   ): Promise<Result> {
-    const result = await this.#send({ name, body, reference, node }, (connection, request, signal) =>
-      connection.call(request, signal),
+    const protocol = isFrozen ? undefined : protocolVersion;
+    const result = await this.#send(
+      { name, body, reference, node, protocol },
+      (connection, request, signal) => connection.call(request, signal),
     );
     return response === undefined ? (undefined as Result) : parseResponse(response, () => result); // routes without a schema return void
   }
@@ -143,9 +145,8 @@ export class ManagerClient implements ManagerCaller {
    * quorum or no longer accepts the node's certificate; the next call throws the reason.
    */
   async *records(signal: AbortSignal, Known = ""): AsyncIterable<RecordChanges> {
-    const opening = this.#send({ name: "records", body: { Known } }, (connection, request, timeout) =>
-      connection.open(request, timeout),
-    );
+    const first = { name: "records", body: { Known }, protocol: protocolVersion };
+    const opening = this.#send(first, (connection, request, timeout) => connection.open(request, timeout));
     const close = () => void opening.then((stream) => stream.destroy()).catch(() => {}); // thrown below
     signal.addEventListener("abort", close);
     try {
@@ -190,7 +191,7 @@ export class ManagerClient implements ManagerCaller {
     const attempt = async (link: Link, signal: AbortSignal) => {
       signal.throwIfAborted();
       if (isRemoved(link.manager)) throw notAManager(shortId(link.manager));
-      const sent = link.isUsed ? request : { ...request, ...compact({ daemon }), protocol: protocolVersion };
+      const sent = link.isUsed ? request : { ...request, ...compact({ daemon }) };
       link.isUsed = true;
       return send(link.connection, sent, signal);
     };

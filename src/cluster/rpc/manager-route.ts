@@ -1,5 +1,5 @@
 import type { z } from "zod";
-import { isWeftError, WeftError } from "../../core/index.ts";
+import { type ErrorCode, isWeftError, WeftError } from "../../core/index.ts";
 
 /** Defines a node-to-manager RPC. It must be idempotent, because nodes retry. */
 export interface ManagerRoute<Request, Body = unknown, Result = unknown> {
@@ -17,6 +17,8 @@ export interface ManagerRoute<Request, Body = unknown, Result = unknown> {
   readonly prefersLeader?: true;
   /** Restricts the route to managers. By default any node may call it. */
   readonly isForManagers?: true;
+  /** Works between any two protocol versions, so its messages may only gain optional fields. */
+  readonly isFrozen?: true;
   run(request: Request, body: Body, reference: string): Promise<Result> | Result;
 }
 
@@ -31,11 +33,16 @@ export interface ManagerCaller {
 
 /** Whether an error means the manager is unavailable, so a retry or another manager may succeed. */
 export function isManagerUnavailable(error: unknown): boolean {
-  return (
-    isWeftError(error) &&
-    ["MANAGER_UNREACHABLE", "RESPONSE_LOST", "NO_QUORUM", "NOT_A_MANAGER"].includes(error.code)
-  );
+  return isWeftError(error) && unavailableCodes.includes(error.code);
 }
+
+const unavailableCodes: readonly ErrorCode[] = [
+  "MANAGER_UNREACHABLE",
+  "RESPONSE_LOST",
+  "NO_QUORUM",
+  "NOT_A_MANAGER",
+  "INCOMPATIBLE_PEER",
+];
 
 export function notAManager(node: string): WeftError {
   return new WeftError("NOT_A_MANAGER", `this operation requires a manager, but node ${node} is a worker`);

@@ -11,7 +11,7 @@ import {
 } from "../../core/index.ts";
 import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import type { NodeNetwork } from "../node/node-network.ts";
-import { type ManagerStatus, maxKnown, type RecordChanges } from "../protocol.ts";
+import { type ManagerStatus, maxKnown, protocolVersion, type RecordChanges } from "../protocol.ts";
 import { digestOf, withKnown } from "../records/known-records.ts";
 import type { ManagerAddress } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
@@ -194,14 +194,14 @@ export class Managers implements ManagerCaller {
     return response;
   }
 
-  /** Finds a manager with quorum, trying other hosts in case the managers moved or were replaced. */
+  /** Finds a compatible manager with quorum, trying other hosts in case the managers moved or were replaced. */
   async #search(): Promise<void> {
     const timeoutMs = this.#hedgeDelay.ms * this.#hosts().length;
-    const hasQuorum = this.#request(requireQuorum, true).catch(() => false); // the next request reports why
-    if (await within(this.#init.clock, timeoutMs, hasQuorum)) return;
+    const isUsable = this.#request(requireUsable, true).catch(() => false); // the next request reports why
+    if (await within(this.#init.clock, timeoutMs, isUsable)) return;
     const hosts = selection.searchHosts(this.#view, ++this.#round);
     const statuses = await this.#statuses(hosts);
-    const found = hosts.find((_, i) => statuses[i]?.HasQuorum);
+    const found = hosts.find((_, i) => statuses[i]?.HasQuorum && statuses[i].Protocol === protocolVersion);
     if (found !== undefined) this.#switchTo(found);
   }
 
@@ -312,7 +312,9 @@ export class Managers implements ManagerCaller {
   }
 }
 
-async function requireQuorum(manager: ManagerCaller): Promise<true> {
-  if ((await manager.call(managerRoutes.status)).HasQuorum) return true;
-  throw new WeftError("NO_QUORUM", "the manager has no quorum");
+async function requireUsable(manager: ManagerCaller): Promise<true> {
+  const { HasQuorum, Protocol } = await manager.call(managerRoutes.status);
+  if (!HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
+  if (Protocol === protocolVersion) return true;
+  throw new WeftError("INCOMPATIBLE_PEER", `the manager uses cluster protocol ${Protocol}`);
 }

@@ -322,7 +322,7 @@ export class NodeRpc {
     if (!nodeTable.has(manager.store, node))
       throw new WeftError("NODE_REMOVED", "node was removed from the cluster");
     const status = manager.statusOf(node);
-    if (status.state === "down" || (isWaiting && !isResponsive(status)))
+    if (status.state === "down" || status.code === "incompatible" || (isWaiting && !isResponsive(status)))
       throw new WeftError("NODE_UNREACHABLE", `node is ${status.state} (${status.reason})`);
   }
 }

@@ -12,6 +12,7 @@ import {
   LeaveRequest,
   ManagerStatus,
   NodeInfo,
+  protocolVersion,
   RenewRequest,
   RenewResponse,
   ShutdownNotice,
@@ -42,6 +43,7 @@ export const managerRoutes = {
   /** Returns a new certificate for the node. The only route that accepts an expired or replaced one. */
   renew: route({
     name: "renew",
+    isFrozen: true,
     body: RenewRequest,
     response: RenewResponse,
     run: async ({ manager, node, peer, instance: { source } }, { SigningRequest, Token: token }) => {
@@ -68,18 +70,25 @@ export const managerRoutes = {
   /** Reports whether this manager has quorum and when the cluster was last restored. */
   status: route({
     name: "status",
+    isFrozen: true,
     response: ManagerStatus,
-    run: ({ manager, hasQuorum }) => ({ HasQuorum: hasQuorum, Restored: manager.info().restored ?? 0 }),
+    run: ({ manager, hasQuorum }) => ({
+      Protocol: protocolVersion,
+      HasQuorum: hasQuorum,
+      Restored: manager.info().restored ?? 0,
+    }),
   }),
   /** Updates the node's info. */
   update: route({
     name: "node-info",
+    isFrozen: true,
     body: NodeInfo,
     run: ({ manager, node, source }, info) => manager.updateNodeInfo(node, info, source),
   }),
   /** Records a heartbeat. Throws NO_QUORUM if this manager may be stale, so that the node fails over. */
   heartbeat: route({
     name: "heartbeat",
+    isFrozen: true,
     isHedged: true,
     body: Heartbeat,
     response: HeartbeatResponse,
@@ -93,6 +102,7 @@ export const managerRoutes = {
   /** Records a graceful daemon shutdown. */
   shutdownNotice: route({
     name: "shutdown-notice",
+    isFrozen: true,
     isHedged: true,
     body: ShutdownNotice,
     bodyBytes: 2 * shutdownNoticeBytes,
@@ -104,6 +114,7 @@ export const managerRoutes = {
   /** Tells another manager when each node was last seen. */
   lastSeen: route({
     name: "last-seen",
+    isFrozen: true,
     isForManagers: true,
     response: LastSeenNodes,
     run: ({ manager }) => manager.liveness.lastSeen(),

@@ -10,13 +10,25 @@ import {
 } from "../index.ts";
 import { BatchingStore } from "./batching-store.ts";
 import { type EtcdClient, type EtcdEntry, toEtcd } from "./etcd-client.ts";
+import {
+  allKeys,
+  commitKey,
+  commitRequest,
+  formatIn,
+  formatKey,
+  nameOf,
+  pagesAt,
+  writeOf,
+} from "./etcd-layout.ts";
 import type { Writes } from "./overlay.ts";
+import { schemaNewer } from "./schema.ts";
 import { Slowness } from "./slowness.ts";
 import type { StoreKey, StoreValue } from "./store.ts";
-import { decodeValue, frozenCopy } from "./value.ts";
 
 export interface EtcdStoreInit {
   readonly client: EtcdClient;
+  /** The format that this version reads and writes. An older store must be migrated first; see migrateEtcd(). */
+  readonly format: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly jobs: Jobs;
@@ -24,15 +36,6 @@ export interface EtcdStoreInit {
   readonly giveUpAfterMs?: number;
 }
 
-const entryDir = "store/entries/";
-/** Every commit writes its ID to this key, so the key's etcd version is the store revision. */
-const commitKey = toEtcd("store/commit");
-const allKeys = { key: toEtcd("store/"), range_end: toEtcd("store0") }; // "0" follows "/"
-/** Maximum page size for reads. Large because etcd 3.4 scans all remaining keys for each page. */
-const maxPageSize = 2500;
-/** etcd can't limit responses by size, so pages start small and grow while responses stay small. */
-const minPageSize = 20;
-const smallPageBytes = 2_000_000;
 const retryMs = 50;
 
 /**
@@ -91,16 +94,8 @@ export class EtcdStore extends BatchingStore {
   protected override persist(writes: Writes): Promise<boolean> {
     const { client, clock, random } = this.#init;
     const id = toEtcd(newId(random));
-    const changes = Array.from(writes, ([name, value]) => {
-      const key = toEtcd(entryDir + name);
-      return value === undefined
-        ? { request_delete_range: { key } }
-        : { request_put: { key, value: toEtcd(JSON.stringify(value)) } };
-    });
-    const txn = {
-      compare: [{ key: commitKey, target: "VERSION", version: this.#seen.commits }],
-      success: [...changes, { request_put: { key: commitKey, value: id } }],
-    };
+    const { commits } = this.#seen;
+    const txn = commitRequest(commits, id, writes, commits === 0 ? this.#init.format : undefined);
     this.#pending = { revision: this.#seen.commits + 1 };
     const pending = this.#pending;
     let attempts = 0;
@@ -175,9 +170,10 @@ export class EtcdStore extends BatchingStore {
   async #watch(job: Job, signal: AbortSignal): Promise<void> {
     const responses = this.#init.client.watch({ ...allKeys, start_revision: this.#seen.etcd + 1 }, signal);
     for await (const { events = [], compact_revision } of responses) {
+      const changed = events.map(({ kv }) => kv);
+      this.#checkFormat(changed);
       job.succeed();
       if (compact_revision !== undefined) return this.#load();
-      const changed = events.map(({ kv }) => kv);
       const commits = groupBy(changed, ({ mod_revision }) => mod_revision);
       for (const [revision, entries] of commits)
         this.#applyRevision(revision, entries, new Map(entries.flatMap(writeOf)));
@@ -191,6 +187,7 @@ export class EtcdStore extends BatchingStore {
     const deleted = new Set(Array.from(this.range(""), ({ key }) => key));
     const writes = new Map<StoreKey, StoreValue>();
     for await (const page of pagesAt(client, header.revision)) {
+      this.#checkFormat(page);
       for (const entry of page) deleted.delete(nameOf(entry));
       const changed = page.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd);
       for (const [name, value] of changed.flatMap(writeOf)) writes.set(name, value);
@@ -203,6 +200,13 @@ export class EtcdStore extends BatchingStore {
     );
   }
 
+  /** Throws SCHEMA_NEWER once the store has been migrated. The cache then stays behind, so no commit can succeed. */
+  #checkFormat(entries: readonly EtcdEntry[]): void {
+    const supported = this.#init.format;
+    const [stored = supported] = entries.filter(({ key }) => key === formatKey).map(formatIn);
+    if (stored > supported) throw schemaNewer("the cluster's state", { stored, supported });
+  }
+
   /** Applies the writes of one etcd revision, if `entries` includes the commit key. */
   #applyRevision(etcdRevision: string, entries: readonly EtcdEntry[], writes: Writes): void {
     const commit = entries.find(({ key }) => key === commitKey);
@@ -212,37 +216,4 @@ export class EtcdStore extends BatchingStore {
     this.apply({ revision: this.#seen.commits, writes });
     this.#onCommit();
   }
-}
-
-/** Yields all entries at an etcd revision, one page at a time. Throws STORE. */
-async function* pagesAt(client: EtcdClient, revision: string): AsyncIterable<readonly EtcdEntry[]> {
-  let key = toEtcd(entryDir);
-  let limit = minPageSize;
-  const read = () => client.call("kv/range", { ...allKeys, key, limit, revision });
-  for (;;) {
-    const { kvs = [], more } = await read().catch(() => {
-      limit = minPageSize; // retry once with a small page
-      return read();
-    });
-    yield kvs;
-    if (more !== true) return;
-    key = toEtcd(`${fromEtcd(kvs.at(-1)?.key ?? "")}\0`);
-    const bytes = kvs.reduce((sum, { value = "" }) => sum + value.length, 0);
-    if (bytes < smallPageBytes) limit = Math.min(maxPageSize, 2 * limit);
-  }
-}
-
-/** Converts an etcd entry to a store write, skipping the commit key. */
-function writeOf(entry: EtcdEntry): readonly (readonly [StoreKey, StoreValue | undefined])[] {
-  if (entry.key === commitKey) return [];
-  const key = nameOf(entry);
-  return [[key, entry.value && frozenCopy(key, decodeValue(key, fromEtcd(entry.value)))]];
-}
-
-function nameOf({ key }: EtcdEntry): StoreKey {
-  return fromEtcd(key).slice(entryDir.length);
-}
-
-function fromEtcd(base64: string): string {
-  return Buffer.from(base64, "base64").toString();
 }

@@ -7,6 +7,7 @@ export { CachedStore } from "./cached-store.ts";
 export { type CheckedStore, checkStore } from "./check-store.ts";
 export { DirStore, inDir } from "./dir-store.ts";
 export { EtcdClient, etcdFull, grpcStatus, toEtcd } from "./etcd-client.ts";
+export { etcdFormat, migrateEtcd } from "./etcd-migration.ts";
 export { EtcdStore } from "./etcd-store.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";

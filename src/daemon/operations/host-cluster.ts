@@ -25,6 +25,7 @@ import {
   type ManagerAddress,
   managerPort,
   type NodeRecord,
+  nodeStatus,
   overlayMtuWarnings,
   parseWireguardSubnet,
   tablesWith,
@@ -52,6 +53,10 @@ export class HostCluster implements ClusterOperations {
   constructor(node: ClusterNode, prober?: Pick<NodeProber, "probeNow" | "losses">) {
     this.#node = node;
     this.#prober = prober;
+  }
+
+  requireUpgraded(): Promise<void> {
+    return this.#node.requireUpgraded();
   }
 
   async init(request: ClusterInit): Promise<ClusterMembership> {
@@ -224,10 +229,10 @@ export class HostCluster implements ClusterOperations {
         ["active", "pause", "drain"],
         ({ availability }) => availability,
       ),
-      status: enumFilter("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
+      status: enumFilter("status", NodeState.options, ({ id }) => this.#directory.statusOf(id).state),
     });
     const losses = this.#prober?.losses() ?? [];
-    return [...this.#node.manager.nodes()]
+    return [...this.#directory.nodes()]
       .sort((a, b) => a.joined - b.joined)
       .filter((node) => matches({ ...node, name: node.hostname }))
       .map((node) => this.#view(node, losses));
@@ -250,6 +255,7 @@ export class HostCluster implements ClusterOperations {
       removedLabels: RemovedLabels,
     };
     const { id } = this.#find(reference);
+    if (Role === "manager" || Availability === "drain") await this.requireUpgraded();
     await this.#node.manager.updateNode(id, compact(change));
     if (Role !== undefined) await this.#node.setRole(id, Role, { force: Force });
   }
@@ -281,15 +287,23 @@ export class HostCluster implements ClusterOperations {
     };
   }
 
+  /** A manager that awaits the others' upgrade lists the nodes it last knew, so that the upgrade can resume. */
+  get #directory(): Pick<ClusterNode["manager"], "nodes" | "statusOf"> {
+    if (!this.#node.isAwaitingUpgrade) return this.#node.manager;
+    return { nodes: () => this.#node.records.nodes, statusOf: () => nodeStatus("unconfirmed") };
+  }
+
   #find(reference: string): NodeRecord {
     return findNode(
-      this.#node.manager.nodes(),
+      this.#directory.nodes(),
       reference === "self" ? this.#node.records.joined.node : reference,
     );
   }
 
   /** Returns the most urgent status message for a node, or "" if there is none. */
   #statusMessage({ id, hasNameCollision }: NodeRecord, losses: readonly Loss[]): string {
+    if (this.#node.isAwaitingUpgrade)
+      return "status is unknown until all managers are upgraded. Run weft status";
     const { manager } = this.#node;
     if (!this.#node.hasQuorum)
       return "status may be stale because this manager has no quorum. Run weft doctor";
@@ -319,8 +333,8 @@ export class HostCluster implements ClusterOperations {
       Role: role,
       Availability: availability,
       Labels: { ...labels },
-      Status: this.#node.manager.statusOf(id).state,
-      StatusCode: this.#node.manager.statusOf(id).code,
+      Status: this.#directory.statusOf(id).state,
+      StatusCode: this.#directory.statusOf(id).code,
       Message: this.#statusMessage(node, losses),
       Address: address,
       DataAddress: vtep,

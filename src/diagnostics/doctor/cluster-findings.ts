@@ -20,6 +20,11 @@ const finding = defineFindings({
     `${a.nodes.join(", ")} ${a.nodes.length === 1 ? "is" : "are"} unreachable`,
     "check that weft is running on each node and that firewalls between the hosts allow the cluster ports",
   ],
+  "cluster-upgrade/pending": (a: { nodes: readonly string[] }) => [
+    "problem",
+    `deploys are paused until weft is upgraded on ${a.nodes.join(", ")}. Running tasks are not affected`,
+    "run `weft node upgrade --all`, or upgrade those nodes by hand, managers first",
+  ],
   "cluster-gossip/entries-rejected": (a: { count: number }) => [
     "note",
     `${a.count} gossip entries from other nodes were rejected since the daemon started`,
@@ -33,6 +38,8 @@ export function clusterFindings({
   silent,
   paths,
   quorum,
+  toUpgrade,
+  isAwaitingUpgrade,
   unready,
   needingSetup,
   awaitedByCa,
@@ -42,7 +49,8 @@ export function clusterFindings({
   isManager,
 }: NodeHealth): readonly Finding[] {
   const others = [
-    quorumFinding(quorum),
+    ...(toUpgrade.length === 0 ? [] : [finding("cluster-upgrade/pending", "", { nodes: toUpgrade })]),
+    ...(isAwaitingUpgrade ? [] : [quorumFinding(quorum)]),
     ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
     ...needingSetup.map(({ network, reason }) =>
       finding("cluster-network/unavailable", network.name, { message: reason }),

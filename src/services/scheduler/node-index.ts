@@ -1,4 +1,11 @@
-import { type NodeRecord, type NodeStatus, nodeTable, statusOf, statusTables } from "../../cluster/index.ts";
+import {
+  type NodeRecord,
+  type NodeStatus,
+  nodeTable,
+  pausesDeploys,
+  statusOf,
+  statusTables,
+} from "../../cluster/index.ts";
 import { deepEqual, Events, type Id, isId } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
 
@@ -13,6 +20,7 @@ export class NodeIndex {
   readonly changes = new Events<Id>();
   readonly #store: Store;
   readonly #nodes = new Map<Id, KnownNode>();
+  readonly #incompatible = new Set<Id>();
 
   /** Loads all nodes and watches them for as long as the store is open. Throws STORE. */
   constructor(store: Store) {
@@ -28,7 +36,14 @@ export class NodeIndex {
     return this.#nodes;
   }
 
+  /** Whether deploys are paused, because a live node has another protocol version. */
+  get isPaused(): boolean {
+    return this.#incompatible.size > 0;
+  }
+
   #read(id: Id): void {
+    if (pausesDeploys(this.#store, id)) this.#incompatible.add(id);
+    else this.#incompatible.delete(id);
     const node = nodeTable.get(this.#store, id);
     const known = node && { node, status: statusOf(this.#store, id) };
     if (deepEqual(known, this.#nodes.get(id))) return;

@@ -24,13 +24,20 @@ const failedOneOffDelay = 60_000;
 /**
  * Creates, stops and schedules tasks to bring a batch of replicas (slots) to their desired state. It is
  * stateless, so a manager can resume after a crash at any point. `WorkQueue` selects the batch.
+ *
+ * While deploys are paused for an upgrade, it replaces only tasks that have failed. Some nodes can't learn of new
+ * tasks then, so their requests would fail if a running one stopped.
  */
 export function orchestrate(board: TaskBoard): void {
+  const { isPaused } = board.index.nodes;
+  const isLeftAlone = ({ wanted }: Slot) =>
+    isPaused && wanted.some(({ status }) => status.state === "running");
   for (const slot of board.slots) markOrphans(slot);
   finishMove(board);
   for (const slot of board.serviceSlots) {
     cancelPausedStep(slot);
     settleOrphans(slot);
+    if (isLeftAlone(slot)) continue;
     if (isJob(slot.service.spec)) {
       cancelJobTasks(slot);
       startJobTask(slot);
@@ -40,9 +47,10 @@ export function orchestrate(board: TaskBoard): void {
       scaleSlot(slot);
     }
   }
-  for (const service of board.completeServices) continueUpdate(board, service);
+  if (!isPaused) for (const service of board.completeServices) continueUpdate(board, service);
   for (const slot of board.serviceSlots) {
     stopFenced(slot);
+    if (isLeftAlone(slot)) continue;
     if (!board.endedUpdates.has(slot.service.id)) cutOver(board, slot);
     stopReplaced(slot);
     shareRestartPolicy(slot);
@@ -52,7 +60,7 @@ export function orchestrate(board: TaskBoard): void {
     orphanUnstopped(slot);
   }
   place(board);
-  startMove(board);
+  if (!isPaused) startMove(board);
   for (const slot of board.serviceSlots) {
     rejectUnstarted(slot);
     pruneHistory(slot);

@@ -49,7 +49,7 @@ interface Timer {
  * - A node change queues the slots of the node's tasks, and the node's slot in every global service.
  * - Unschedulable tasks are queued when nodes, load, volume locations or volume sharing change.
  * - Tasks that are stuck on a node are also queued when any node accepts a task.
- * - The start or end of a volume move queues every slot.
+ * - The start or end of a volume move, or of a pause in deploys, queues every slot.
  * - A request to rebalance queues its first service. Every pass advances a rebalance.
  * - An expired timer queues its slot.
  * - Changing the heartbeat timeout queues every slot, because the timers depend on it.
@@ -85,9 +85,14 @@ export class WorkQueue {
     let timeout = heartbeatTimeoutIn(store);
     const fence = () => activeMove(store)?.state === "copying" && activeMove(store)?.id;
     let move = fence();
+    let { isPaused } = index.nodes;
     this.#stops = [
       index.changes.subscribe((change) => this.#onTask(change)),
-      index.nodes.changes.subscribe((id) => this.#onNode(id)),
+      index.nodes.changes.subscribe((id) => {
+        if (index.nodes.isPaused !== isPaused) this.queueAll();
+        isPaused = index.nodes.isPaused;
+        this.#onNode(id);
+      }),
       serviceTable.watch(store, (keys) => {
         for (const id of keys.filter(isId)) this.#onService(id);
       }),

@@ -12,7 +12,13 @@ const full = { code: "ETCD_FULL" };
 /** Starts an etcd with a 2 MB quota. `fill` writes to the keys from `keyOf` until etcd is full. */
 async function smallEtcd(t: TestContext) {
   const { client, stop } = await startEtcd(["--quota-backend-bytes=2000000"]);
-  const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, jobs: testJobs() });
+  const store = await EtcdStore.open({
+    format: 1,
+    client,
+    clock: systemClock,
+    random: systemRandom,
+    jobs: testJobs(),
+  });
   t.after(() => store.close().finally(stop));
   const value = toEtcd("x".repeat(100_000));
   const fill = (keyOf: (round: number) => string) =>

@@ -4,7 +4,7 @@ import { z } from "zod";
 import { check } from "../../../src/api/http/request-validation.ts";
 import { createSigningRequest, signRequest } from "../../../src/cluster/certificates/index.ts";
 import { RejectionLog } from "../../../src/cluster/manager/rejection-log.ts";
-import { JoinRequest, RecordsRequest } from "../../../src/cluster/protocol.ts";
+import { JoinRequest, protocolVersion, RecordsRequest } from "../../../src/cluster/protocol.ts";
 import { joinCluster } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { systemClock, WeftError } from "../../../src/core/index.ts";
@@ -80,7 +80,7 @@ test("every route rejects and disconnects an anonymous client before validating 
     for (const name of ["records", "reverse", "unknown", ...routes.map((route) => route.name)]) {
       const connection = await rawConnection(server);
       await assert.rejects(
-        connection.call({ name, node }, connection.closed),
+        connection.call({ name, node, protocol: protocolVersion }, connection.closed),
         { code: "CERTIFICATE_REJECTED" },
         name,
       );
@@ -93,9 +93,12 @@ test("a host that guesses a join token is disconnected", () =>
     const Token = server.manager.authority.joinToken("worker").replace(/.{25}$/, "0".repeat(25));
     const connection = await rawConnection(server);
     const body = { Token, SigningRequest: "", Node: nodeInfo(1) };
-    await assert.rejects(connection.call({ name: "join", body }, connection.closed), {
-      code: "JOIN_TOKEN_REJECTED",
-    });
+    await assert.rejects(
+      connection.call({ name: "join", body, protocol: protocolVersion }, connection.closed),
+      {
+        code: "JOIN_TOKEN_REJECTED",
+      },
+    );
     assert.ok(connection.closed.aborted);
   }));
 

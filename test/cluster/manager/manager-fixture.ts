@@ -3,6 +3,7 @@ import { type CertificateAuthority, joinIdentity } from "../../../src/cluster/ce
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import type { ManagerServer } from "../../../src/cluster/manager/serve-manager.ts";
 import { type ManagerServerOptions, serveManager } from "../../../src/cluster/manager/serve-manager.ts";
+import { protocolVersion } from "../../../src/cluster/protocol.ts";
 import { clusterIn } from "../../../src/cluster/records/cluster-records.ts";
 import type { Admission, ManagerAddress } from "../../../src/cluster/records/member-record.ts";
 import { RpcConnection, type RpcRequest } from "../../../src/cluster/rpc/connection.ts";
@@ -134,12 +135,15 @@ export async function rawCall(
   request: RpcRequest,
 ): Promise<unknown> {
   const connection = await rawConnection(server, member);
-  return connection.call(request, connection.closed).finally(() => connection.destroy());
+  return connection
+    .call({ protocol: protocolVersion, ...request }, connection.closed)
+    .finally(() => connection.destroy());
 }
 
 /** A heartbeat from a healthy node. */
 export const heartbeat = {
   Run: newId(systemRandom),
+  Protocol: protocolVersion,
   KeysRevision: 0,
   CasRevision: 0,
   Released: [],

@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { createSessionDeps, NodeSession } from "../../../src/cluster/manager/node-session.ts";
+import { protocolVersion } from "../../../src/cluster/protocol.ts";
 import { RateLimiter } from "../../../src/cluster/rpc/rate-limiter.ts";
 import { ServiceFixture } from "../simulation/service-fixture.ts";
 
@@ -22,7 +23,9 @@ test("only requests that a manager forwards are exempt from the rate limit", asy
     const member = host === undefined ? undefined : fixture.host(host).node.records.joined;
     const certificate = member && new X509Certificate(member.credentials.certificate);
     const client = { source: "192.0.2.9", node: member?.node, certificate };
-    return fixture.cluster.during(new NodeSession(deps, new PassThrough(), client).handle(request, 100));
+    return fixture.cluster.during(
+      new NodeSession(deps, new PassThrough(), client).handle({ ...request, protocol: protocolVersion }, 100),
+    );
   };
   const own = { name: "subscribe", reference: manager.networks()[0]?.id ?? assert.fail() };
   const forwarded = { ...own, node: fixture.idOf(2) };

@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { instanceTable } from "../../../src/cluster/membership/clones.ts";
+import { protocolVersion } from "../../../src/cluster/protocol.ts";
 import { ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { newId } from "../../../src/core/index.ts";
@@ -144,6 +145,7 @@ for (const restarts of [1, 2])
     }
     const late = {
       Run: newId(cluster.random),
+      Protocol: protocolVersion,
       KeysRevision: 0,
       CasRevision: 0,
       Released: [],

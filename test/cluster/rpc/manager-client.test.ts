@@ -119,8 +119,9 @@ for (const [offset, advice] of [
       );
       const expected = { code: "INCOMPATIBLE_PEER", message: advice };
       await assert.rejects(join(server, 2), expected);
-      await assert.rejects(client.call(managerRoutes.status), expected);
-      await assert.rejects(client.call(managerRoutes.status), expected); // a retry must not skip the check
+      await assert.rejects(client.call(managerRoutes.addressesReported), expected);
+      assert.equal((await client.call(managerRoutes.status)).HasQuorum, true, "a frozen route works");
+      await assert.rejects(client.call(managerRoutes.addressesReported), expected); // a retry must not skip the check
       await assert.rejects(
         client.openReverse(() => assert.fail()),
         expected,

@@ -21,6 +21,8 @@ export interface EtcdData {
 export class MemoryEtcd {
   /** If set, local reads use this outdated history, which simulates a learner that is lagging. */
   backlog: EtcdHistory | undefined;
+  /** The backup that the last migration kept. */
+  backup: Uint8Array | undefined;
   readonly #time: Timers;
   readonly #neighbors: () => readonly MemoryEtcd[];
   #data: EtcdData | undefined;
@@ -113,6 +115,10 @@ class MemoryEtcdProcess extends EtcdProcess {
 
   override stop(): Promise<void> {
     return this.#life.ifAlive(async () => this.#etcd.stop());
+  }
+
+  override keepBackup(backup: Uint8Array): void {
+    this.#etcd.backup = backup;
   }
 
   override erase(): Promise<void> {

@@ -54,6 +54,8 @@ export class MemoryHost {
   isDiskFull = false;
   /** How far the host's wall clock is ahead, in ms. Survives daemon restarts. */
   clockOffset = 0;
+  /** The protocol version that the host's requests claim, if not the real one. */
+  protocol: number | undefined;
   readonly #cluster: MemoryCluster;
   readonly facts: FakeHostFacts;
   readonly #base: WorldBase;

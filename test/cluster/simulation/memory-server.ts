@@ -50,7 +50,7 @@ export class MemoryServer {
   accept(
     socket: Duplex,
     source: string,
-    { identity, credentials }: DialOptions,
+    { identity, credentials, protocol }: DialOptions & { readonly protocol?: number },
     observe: (exchange: Omit<RpcExchange, "caller" | "manager">) => void,
   ): void {
     const node = isId(identity) ? identity : undefined;
@@ -59,7 +59,8 @@ export class MemoryServer {
     const handle = session.handle.bind(session);
     session.handle = async (request, bytes) => {
       const { name: operation, body } = request;
-      const reply = await handle(request, bytes);
+      if (protocol !== undefined && operation === "heartbeat") body.Protocol = protocol;
+      const reply = await handle({ ...request, protocol: protocol ?? request.protocol }, bytes);
       if (reply.kind === "result") {
         observe({ operation, body, response: reply.value });
         return reply;

@@ -42,7 +42,7 @@ export async function dialInMemory({ cluster, host, life }: Caller, options: Dia
   const source = isInTunnel(address)
     ? cluster.sourceOf(host, address)
     : cluster.wireguard.outerAddressOf(host);
-  server.accept(accepted, source, options, (exchange) =>
+  server.accept(accepted, source, { ...options, protocol: host.protocol }, (exchange) =>
     cluster.exchanges.emit({ caller: host, manager: target, ...exchange }),
   );
   return { socket, certificate: server.certificate };

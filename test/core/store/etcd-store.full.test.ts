@@ -49,6 +49,7 @@ async function open(
   await once(proxy.listen(path), "listening");
   const client = new EtcdClient(path);
   const store = await EtcdStore.open({
+    format: 1,
     client,
     clock: systemClock,
     random: systemRandom,

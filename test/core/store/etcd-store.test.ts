@@ -44,7 +44,9 @@ test("timeouts adapt to a slow etcd instead of repeating requests or reporting q
   const client = new SlowEtcd(time);
   const { clock } = client;
   const during = async <T>(work: Promise<T>) => (await Promise.all([work, time.run(100_000)]))[0];
-  const store = await during(EtcdStore.open({ client, clock, random: systemRandom, jobs: testJobs(clock) }));
+  const store = await during(
+    EtcdStore.open({ format: 1, client, clock, random: systemRandom, jobs: testJobs(clock) }),
+  );
   for (const latencyMs of [2000, 5000]) {
     client.latencyMs = latencyMs;
     for (let i = 0; i < 3; i++) {
@@ -57,7 +59,13 @@ test("timeouts adapt to a slow etcd instead of repeating requests or reporting q
 
 test("fetches fewer keys per etcd request when the values are large", async () => {
   const client = new LargeEtcd("/not/there");
-  const store = await EtcdStore.open({ client, clock: systemClock, random: systemRandom, jobs: testJobs() });
+  const store = await EtcdStore.open({
+    format: 1,
+    client,
+    clock: systemClock,
+    random: systemRandom,
+    jobs: testJobs(),
+  });
   assert.equal([...store.range("")].length, 3100);
   assert.deepEqual(
     client.limits,

@@ -15,6 +15,7 @@ import { policyRoutes } from "./policy-routes.ts";
 import { secretRoutes } from "./secret-routes.ts";
 import { serviceRoutes } from "./service-routes.ts";
 import { stackRoutes } from "./stack-routes.ts";
+import { withUpgradeCheck } from "./upgrade-check.ts";
 import { volumeRoutes } from "./volume-routes.ts";
 
 const openApiRoute = route({
@@ -43,7 +44,7 @@ export const routes: readonly AnyRoute[] = [
   ...channelRoutes,
   ...engineRoutes,
   openApiRoute,
-].map(withOwnerCheck);
+].map((one) => withUpgradeCheck(withOwnerCheck(one)));
 
 let document: Readonly<Record<string, unknown>> | undefined;
 

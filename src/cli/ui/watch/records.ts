@@ -39,7 +39,10 @@ async function readCluster(
   } catch (error) {
     const none = { nodes: [], services: [], tasks: [] };
     if (isWeftError(error, "NOT_IN_CLUSTER")) return { scope: "host", ...none };
-    if (isWeftError(error) && ["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED"].includes(error.code))
+    if (
+      isWeftError(error) &&
+      ["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED", "UPGRADE_PENDING"].includes(error.code)
+    )
       return { scope: "node", ...none };
     throw error;
   }
