@@ -2,6 +2,7 @@ import { realpathSync } from "node:fs";
 import { type ContainerRecord, parseContainer, stopContainers } from "../containers/index.ts";
 import { Launcher } from "../containers/runtime/index.ts";
 import { hasRecords, readAppRecords } from "../network/cnm/index.ts";
+import { validateRecords } from "./stored-records.ts";
 
 /** Stops containers at host shutdown. Uses a new launcher, so restart policies don't trigger. */
 export async function stopAllContainers(
@@ -19,6 +20,6 @@ export async function stopAllContainers(
  */
 export async function stopWithoutDaemon(root: string): Promise<void> {
   if (!hasRecords(root)) return;
-  const entries = await readAppRecords(root, "containers");
+  const entries = await readAppRecords(root, "containers", validateRecords);
   await stopAllContainers(root, entries.map(parseContainer));
 }

@@ -1,21 +1,13 @@
-import { type ClusterFeature, ClusterNode } from "../cluster/index.ts";
+import { ClusterNode } from "../cluster/index.ts";
 import { ContainerRegistry } from "../containers/index.ts";
-import { clusterHistory, lossText, probeFeature, reportControllerEvent } from "../diagnostics/index.ts";
+import { clusterHistory, lossText, reportControllerEvent } from "../diagnostics/index.ts";
 import { Controller, dockerPlugins, openDeps } from "../network/cnm/index.ts";
-import { policyFeature } from "../policy/index.ts";
-import { serviceFeature, shippingFeature, whereTasksRun } from "../services/index.ts";
-import { secretFeature } from "../services/secrets/index.ts";
+import { shippingFeature, whereTasksRun } from "../services/index.ts";
 import { controllerOptions } from "./config.ts";
+import { features } from "./features.ts";
 import type { HostDeps } from "./host-deps.ts";
 import { loadDrivers } from "./load-drivers.ts";
-
-/** Cluster features beyond node membership and overlay networks. */
-export const features: readonly ClusterFeature[] = [
-  serviceFeature,
-  secretFeature,
-  policyFeature,
-  probeFeature,
-];
+import { validateRecords } from "./stored-records.ts";
 
 export interface Networking {
   readonly controller: Controller;
@@ -35,7 +27,10 @@ export async function openNetworking(
 ): Promise<Networking> {
   const closing = new AbortController();
   const extraDrivers = loadDrivers(driverPaths);
-  const controllerDeps = await openDeps({ root, hostNetns, extraDrivers, ...controllerOptions(config) });
+  const controllerDeps = await openDeps(
+    { root, hostNetns, extraDrivers, ...controllerOptions(config) },
+    validateRecords,
+  );
   const node: ClusterNode = new ClusterNode({
     ...controllerDeps,
     jobs,

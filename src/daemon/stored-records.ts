@@ -10,7 +10,7 @@ import { type RecordKind, readRecord, type StoreReader } from "../core/store/ind
 import { dockerNetworkTable, engineTable, pulledTable } from "../engines/index.ts";
 import { controllerRecords, driverStates, NetworkRecord } from "../network/cnm/index.ts";
 import { savedStorageTable } from "../services/index.ts";
-import { features } from "./open-networking.ts";
+import { features } from "./features.ts";
 
 /** The managers' tables. They have the same keys in etcd and in cluster backups. */
 export const clusterTables = tablesWith(features);

@@ -63,7 +63,7 @@ function restoreCommand(command: Command, context: CliContext): void {
 
 function checkCommand(command: Command, context: CliContext): void {
   addDirOptions(markLocalOnly(command, context))
-    .description("Check the store for corruption")
+    .description("Check that the store is intact and that this version can open it")
     .addOption(new Option("-f, --format <format>", "Output format").choices(["json"]))
     .action(async (options: DirOptions & { readonly format?: string }) => {
       const { checkStore } = await import("../../daemon/index.ts");

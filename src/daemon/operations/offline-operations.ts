@@ -15,6 +15,7 @@ import { diagnose, ruleSets } from "../../diagnostics/index.ts";
 import { LinuxFacts } from "../../linux/facts/index.ts";
 import { isMountPoint, requireRoot } from "../../linux/kernel/index.ts";
 import { checkRecords, restoreRecords } from "../../network/cnm/index.ts";
+import { validateRecords } from "../stored-records.ts";
 
 /** The result of a store integrity check. */
 export interface StoreReport {
@@ -86,7 +87,7 @@ export async function restoreStore({ root, run }: Dirs, backup: Uint8Array): Pro
   using directory = mkdtempDisposableSync(join(run, "backup-"));
   try {
     writeFileSync(join(directory.path, "backup"), backup);
-    await restoreRecords(join(directory.path, "backup"), root);
+    await restoreRecords(join(directory.path, "backup"), root, validateRecords);
   } catch (cause) {
     if (!isWeftError(cause, "STORE")) throw cause;
     throw new WeftError(
@@ -97,8 +98,8 @@ export async function restoreStore({ root, run }: Dirs, backup: Uint8Array): Pro
   }
 }
 
-/** Validates the whole store, even while a daemon runs. Throws STORE with advice if it is corrupt. */
+/** Validates the whole store, even while a daemon runs. Throws whatever would keep this version from opening it. */
 export async function checkStore({ root }: Dirs): Promise<StoreReport> {
-  const { schema, revision, entries } = await checkRecords({ root });
+  const { schema, revision, entries } = await checkRecords({ root }, validateRecords);
   return { schemaVersion: schema, revision, entries };
 }

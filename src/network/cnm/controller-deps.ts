@@ -2,7 +2,7 @@ import { chmodSync, existsSync, mkdirSync, readFileSync, realpathSync, rmdirSync
 import { hostname } from "node:os";
 import { isAbsolute } from "node:path";
 import { parseAddress, runAll, systemClock, systemRandom, WeftError } from "../../core/index.ts";
-import { LmdbStore } from "../../core/store/index.ts";
+import { LmdbStore, type Schema } from "../../core/store/index.ts";
 import { LinuxFacts } from "../../linux/facts/index.ts";
 import {
   closeOnExecBelow,
@@ -37,9 +37,13 @@ const ownNetns = "/proc/self/ns/net";
 
 /**
  * Opens a controller's real dependencies: root directory, store, kernel, host facts, resolver and ports. On
- * failure, closes whatever was opened. Throws ROOT_REQUIRED, INVALID_OPTION, CONTROLLER_RUNNING or SCHEMA_NEWER.
+ * failure, closes whatever was opened. Throws ROOT_REQUIRED, INVALID_OPTION, CONTROLLER_RUNNING or any error
+ * from opening the store. `verify` checks the result of a migration.
  */
-export async function openDeps(options: ControllerOptions): Promise<ControllerDeps> {
+export async function openDeps(
+  options: ControllerOptions,
+  verify?: Schema["verify"],
+): Promise<ControllerDeps> {
   requireRoot();
   if (!isAbsolute(options.root)) {
     throw new WeftError(
@@ -61,7 +65,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
   try {
     opened(lockController(paths, hostNetnsPath));
     const dns = opened(new RestartingResolver()); // its thread is slowest to start, so launch it first without waiting
-    const store = opened(await LmdbStore.open({ path: paths.store, schema: hostSchema }));
+    const store = opened(await LmdbStore.open({ path: paths.store, schema: { ...hostSchema, verify } }));
     closeOnExecBelow(realpathSync(paths.store));
     if (!isMountPoint(paths.run)) onFailure.push(() => unmountPrivateDir(paths.run));
     prepareRunDir(paths);

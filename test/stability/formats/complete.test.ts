@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Table } from "../../../src/core/store/index.ts";
-import { features } from "../../../src/daemon/open-networking.ts";
+import { features } from "../../../src/daemon/features.ts";
 import { storedRecords } from "../../../src/daemon/stored-records.ts";
 import { recordShape } from "./cluster-tables.ts";
 import { filesWith, resultsOf, sourceOf } from "./sources.ts";

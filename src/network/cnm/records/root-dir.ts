@@ -9,6 +9,7 @@ import {
   LmdbStore,
   restoreStore,
   type StoreEntry,
+  type StoreReader,
 } from "../../../core/store/index.ts";
 import {
   closeFd,
@@ -128,15 +129,17 @@ function lockNamespace(netnsPath: string): number {
 
 /**
  * Validates all records in a root directory or backup file. Read-only, so it is safe while a controller is
- * running. Throws SCHEMA_NEWER, or STORE with recovery advice.
+ * running. An older format is migrated in memory, and `verify` can reject the result by throwing. Throws
+ * SCHEMA_NEWER, SCHEMA_TOO_OLD, DISK_FULL if there is no space to migrate, or STORE with recovery advice.
  * @experimental
  */
 export function checkRecords(
   where: { readonly root: string } | { readonly backup: string },
+  verify?: (records: StoreReader) => void,
 ): Promise<CheckedStore> {
   return checkStore({
     path: "root" in where ? new RootPaths(where.root).store : where.backup,
-    schema: hostSchema,
+    schema: { ...hostSchema, verify },
   });
 }
 
@@ -147,22 +150,30 @@ export function hasRecords(root: string): boolean {
 
 /**
  * Restores a root directory's records from a backup. The next controller to open it reconciles the host with
- * them. The old database is kept as `store/data.mdb.previous`. Throws CONTROLLER_RUNNING, STORE, SCHEMA_NEWER
- * or DISK_FULL without changing anything.
+ * them. The old database is kept as `store/data.mdb.previous`. Throws CONTROLLER_RUNNING, or any error from
+ * {@link checkRecords}, without changing anything.
  * @experimental
  */
-export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {
+export async function restoreRecords(
+  backup: string,
+  root: string,
+  verify?: (records: StoreReader) => void,
+): Promise<CheckedStore> {
   const paths = new RootPaths(root);
   using _lock = sys.own(lockRoot(paths));
-  return await restoreStore(backup, { path: paths.store, schema: hostSchema });
+  return await restoreStore(backup, { path: paths.store, schema: { ...hostSchema, verify } });
 }
 
 /** Reads an application's records without opening a controller. Throws CONTROLLER_RUNNING or STORE. */
-export async function readAppRecords(root: string, name: string): Promise<readonly StoreEntry[]> {
+export async function readAppRecords(
+  root: string,
+  name: string,
+  verify?: (records: StoreReader) => void,
+): Promise<readonly StoreEntry[]> {
   const paths = new RootPaths(root);
   const lock = lockRoot(paths);
-  await using store = await LmdbStore.open({ path: paths.store, schema: hostSchema }).finally(() =>
-    closeFd(lock),
+  await using store = await LmdbStore.open({ path: paths.store, schema: { ...hostSchema, verify } }).finally(
+    () => closeFd(lock),
   );
   return [...new DirStore(store, appPrefix(name)).range("")];
 }

@@ -1,0 +1,13 @@
+import type { ClusterFeature } from "../cluster/index.ts";
+import { probeFeature } from "../diagnostics/index.ts";
+import { policyFeature } from "../policy/index.ts";
+import { serviceFeature } from "../services/index.ts";
+import { secretFeature } from "../services/secrets/index.ts";
+
+/** Cluster features beyond node membership and overlay networks. */
+export const features: readonly ClusterFeature[] = [
+  serviceFeature,
+  secretFeature,
+  policyFeature,
+  probeFeature,
+];
