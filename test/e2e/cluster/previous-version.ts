@@ -6,23 +6,29 @@ import { repositoryDir } from "../../support/fixture-file.ts";
 import { npmEnvironment } from "../../support/npm-environment.ts";
 import { cacheDir, cachedDir } from "../../support/vm/cached-dir.ts";
 
-/** The commit that upgrades are tested from. Update it after each release. */
-const commit = "a64a07ce016822a9ed4ea91ec3448a732a05b07e";
+/** The commit of each release that upgrades are tested from. Add each new release, and remove none. */
+const commits = {
+  "1.0.0-rc.1": "266ac190fd6f4339e7e0d7b9cec1bbbebf4da2a2",
+  "1.0.0-rc.2": "2ab026432113f847c7b1659684abb3d43634f343",
+} as const;
+
+export type Release = keyof typeof commits;
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 
 /**
- * Returns the path to the previous version's `weft` binary, which is built once with its own dependencies and
- * cached. Throws if the commit is missing from git history or the build fails.
+ * Returns the path to the `weft` binary of a release, which is built once with its own dependencies and cached.
+ * Throws if the commit is missing from git history or the build fails.
  */
-export function previousVersion(): string {
+export function previousVersion(release: Release): string {
+  const commit = commits[release];
   const dir = cachedDir(join(cacheDir(), `weft-${commit}`), (empty) => {
     const archive = join(empty, "source.tar");
     const args = ["-C", repositoryDir(), "archive", "--output", archive, commit];
     const { status, stderr, error } = spawnSync("git", args, { encoding: "utf8" });
     if (status !== 0)
       throw new Error(
-        `git cannot read commit ${commit}, the previous version: use a full clone (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
+        `git cannot read commit ${commit}, weft ${release}: use a full clone (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
       );
     const options = { cwd: empty, stdio: "pipe", env: npmEnvironment } as const;
     execFileSync("tar", ["-xf", archive], options);
