@@ -9,6 +9,7 @@ export { DirStore, inDir } from "./dir-store.ts";
 export { EtcdClient, etcdFull, grpcStatus, toEtcd } from "./etcd-client.ts";
 export { etcdFormat, migrateEtcd } from "./etcd-migration.ts";
 export { EtcdStore } from "./etcd-store.ts";
+export { pathInKey } from "./key.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore } from "./lmdb-store.ts";

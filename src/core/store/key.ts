@@ -1,3 +1,4 @@
+import { hash } from "node:crypto";
 import { WeftError } from "../index.ts";
 import type { StoreKey } from "./store.ts";
 
@@ -23,6 +24,11 @@ export function checkPrefix(prefix: string): void {
   if (!printable.test(prefix)) {
     throw new WeftError("INTERNAL", `invalid store key ${JSON.stringify(prefix)}: must be printable ASCII`);
   }
+}
+
+/** Returns a path that a user chose as part of a key: the path itself if a key can hold it, or else its digest. */
+export function pathInKey(path: string): string {
+  return path.length <= 400 && printable.test(path) ? path : `#${hash("sha256", path)}`;
 }
 
 /** Returns the exclusive upper bound for a prefix scan, or undefined for the empty prefix. */

@@ -8,6 +8,7 @@ import { type Program, programOf } from "../../containers/index.ts";
 import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { composeDown } from "../model/clashes.ts";
+import { fillForSlot } from "../model/placeholders.ts";
 import { hasEnded, type ServiceRecord, serviceTable } from "../model/records.ts";
 import {
   claimants,
@@ -142,14 +143,14 @@ function dangerOf(
 export function sharingNotices(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Container } = service.spec;
   return Container.Command.Mounts.filter(mayPersistWrites).flatMap((mount) => {
-    const name = sharingKey(service, mount);
-    const twin = serviceTable.list(reader).find((other) => isTwin(service, other, name));
+    const [name, key] = [fillForSlot(mount.Source, service, 1), sharingKey(service, mount)];
+    const twin = serviceTable.list(reader).find((other) => isTwin(service, other, key));
     const stated = [...ownSharing(service.spec, mount), ...(twin ? ["services"] : [])];
     // volumeNotices() covers the replicas of a local volume, even if they have the opt-in.
     const isPerNode = localVolumes(service, 1).some((one) => one.name === name && one.isPerNode);
     // A global service has one task per node, so they only share files on a network volume.
     const isCovered = isPerNode || (isGlobal(service.spec) && volumeKind(mount.Volume) !== "network");
-    return (sharingTable.get(reader, name) ?? [])
+    return (sharingTable.get(reader, key) ?? [])
       .filter((sharing) => stated.includes(sharing) && !(sharing === "replicas" && isCovered))
       .map(
         (sharing) =>

@@ -19,7 +19,14 @@ import {
   settingsKey,
 } from "../../cluster/index.ts";
 import { type Id, isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
-import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
+import {
+  arrayOf,
+  IdText,
+  pathInKey,
+  recordOf,
+  type StoreReader,
+  type Transaction,
+} from "../../core/store/index.ts";
 import { fillForSlot } from "./placeholders.ts";
 import type { ImageConfig, StorageKind } from "./protocol.ts";
 import type { ServiceRecord } from "./records.ts";
@@ -102,7 +109,7 @@ export const dataTable = new ClusterTable({
 });
 
 export function dataKey({ service, slot, target }: Pick<ReplicaData, "service" | "slot" | "target">): string {
-  return volumeBindingKey(service, slot, target);
+  return volumeBindingKey(service, slot, pathInKey(target));
 }
 
 /** Whether a service mounts a replica's data where the replica had it, if only read-only. */
@@ -205,9 +212,9 @@ export const sharingTable = new ClusterTable({
   audience: "managers",
 });
 
-/** Returns a mount's volume name or host path. The first slot stands for all of them. */
+/** Returns the key for a mount's volume name or host path. The first slot stands for all of them. */
 export function sharingKey(service: Pick<ServiceRecord, "id" | "spec">, { Source }: Mount): string {
-  return fillForSlot(Source, service, 1);
+  return pathInKey(fillForSlot(Source, service, 1));
 }
 
 const Claim = recordOf({

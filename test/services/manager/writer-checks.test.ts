@@ -255,6 +255,12 @@ test("warns about stated sharing, and tells the nodes to allow it", async () => 
   for (const [db, others, warning, sharing] of [
     [{}, {}, /^$/, undefined],
     [{ ...onHostPath, ...two }, {}, replicas, "tasks"],
+    [
+      { Mounts: [{ ...hostPath("/srv/données"), Target: "/données" }], ...two },
+      {},
+      /to \/srv\/données/,
+      "tasks",
+    ],
     [{ Mode: "global" }, {}, /^$/, "tasks"],
     [{ Mode: "global", Mounts: [nfs] }, {}, replicas, "tasks"],
     [{ Mode: "global", ...onHostPath }, {}, /^$/, "tasks"],
