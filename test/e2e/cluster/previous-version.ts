@@ -12,7 +12,8 @@ const commits = {
   "1.0.0-rc.2": "2ab026432113f847c7b1659684abb3d43634f343",
 } as const;
 
-export type Release = keyof typeof commits;
+export const Release = z.enum(["1.0.0-rc.1", "1.0.0-rc.2"]);
+export type Release = z.infer<typeof Release>;
 
 const Package = z.object({ bin: z.object({ weft: z.string() }) });
 

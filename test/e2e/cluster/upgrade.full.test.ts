@@ -9,7 +9,7 @@ import { type ClusterFixture, clusterTests, joinWorker, type TestContainer } fro
 
 needsKernel("vxlan", "nftables bridge");
 
-const oldBinary = previousVersion();
+const oldBinary = previousVersion("1.0.0-rc.2");
 const clusterTest = clusterTests({ joined: false });
 const port = 7000;
 
