@@ -1,5 +1,5 @@
 import { inDir, type Schema } from "../core/store/index.ts";
-import { from3 } from "./from-3.ts";
+import { from3 } from "./from-3/index.ts";
 import type { FormatMigration } from "./migration.ts";
 
 /** The version of everything that weft stores: a host's store, etcd and both kinds of backup. */

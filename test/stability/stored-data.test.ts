@@ -1,102 +1,126 @@
-// Restores the backups that main.ts took from a real daemon of each version.
+// Restores the backups that a real daemon of each version wrote. Every field that a migration adds, changes or removes
+// is listed in test/fixtures/stability/migrated. Review those files after `npm test -- --update stored-data`.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { readBackup } from "../../src/cluster/manager/backup.ts";
-import { tablesWith } from "../../src/cluster/manager/tables.ts";
-import { localStores } from "../../src/cluster/node/local-stores.ts";
-import { NodeRecords } from "../../src/cluster/records/node-records.ts";
-import { networkTable } from "../../src/cluster/records/records.ts";
-import { parseContainer } from "../../src/containers/container-registry.ts";
 import { DirStore, LmdbStore, type StoreReader } from "../../src/core/store/index.ts";
 import { restoreStore } from "../../src/daemon/index.ts";
-import { hostSchema } from "../../src/migrations/index.ts";
-import { readAppRecords } from "../../src/network/cnm/index.ts";
-import { Tables } from "../../src/network/cnm/records/tables.ts";
-import { policyTable } from "../../src/policy/cluster-policies.ts";
-import { policyFeature } from "../../src/policy/index.ts";
-import { serviceFeature } from "../../src/services/index.ts";
-import { serviceTable } from "../../src/services/model/records.ts";
-import { volumeBindingTable } from "../../src/services/model/storage.ts";
-import { secretFeature } from "../../src/services/secrets/index.ts";
-import { dataTable, secretTable } from "../../src/services/secrets/records.ts";
+import { features } from "../../src/daemon/open-networking.ts";
+import { storedRecords, validateRecords } from "../../src/daemon/stored-records.ts";
+import { formatVersion, hostSchema } from "../../src/migrations/index.ts";
+import { secretTable } from "../../src/services/secrets/records.ts";
 import { startTime } from "../cluster/simulation/daemon-life.ts";
 import { MemoryCluster, MemoryHost } from "../cluster/simulation/memory-cluster.ts";
 import { repositoryDir } from "../support/fixture-file.ts";
+import { updating } from "../support/scenario-runner.ts";
+import { backupFile, backupNames, originalRecords } from "./backup-fixtures.ts";
+import { assertClusterRecords, hostChecks } from "./expected-records.ts";
 
-const features = [serviceFeature, secretFeature, policyFeature];
-const backups = join(repositoryDir(), "test/fixtures/stability/backups");
+const released = backupNames.filter((name) => !name.startsWith("0."));
+const schema = { ...hostSchema, verify: validateRecords };
+const temporaryRoot = () => mkdtempDisposableSync(join(tmpdir(), "weft-restore-"));
 
-function assertClusterRecords(store: StoreReader): void {
-  const back = networkTable.list(store).find(({ name }) => name === "back");
-  assert.deepEqual(
-    back?.subnets.map(({ subnet }) => subnet),
-    ["10.8.0.0/24"],
-  );
-  assert.deepEqual(serviceTable.find(store, "name", "db")[0]?.spec.Container.Command?.Args, [
-    "sleep",
-    "infinity",
-  ]);
-  assert.deepEqual(
-    secretTable.list(store).map(({ id, name }) => [name, dataTable.get(store, id)]),
-    [["password", btoa("swordfish")]],
-  );
-  assert.deepEqual(policyTable.get(store, "db")?.policy.ingress, [
-    { from: [{ service: "api" }], ports: [5432] },
-  ]);
-  assert.deepEqual(
-    volumeBindingTable
-      .find(store, "volume", "data")
-      .map(({ service, slot, node }) => [service, slot, node.hostname]),
-    [["db", 1, "node1"]],
-  );
+/** Returns a line for each field of a value, such as `.spec.Ports.0.Target = 80`. */
+function fieldsOf(value: unknown, path = ""): readonly string[] {
+  const fields = typeof value === "object" && value !== null ? Object.entries(value) : [];
+  if (fields.length === 0) return [`${path} = ${JSON.stringify(value)}`];
+  return fields.flatMap(([name, field]) => fieldsOf(field, `${path}.${name}`));
 }
 
-function assertHostRecords(store: StoreReader): void {
-  const tables = new Tables();
-  tables.load(store);
-  const front = [...tables.networks.all()].find(({ name }) => name === "front");
-  assert.deepEqual(
-    front?.pools.map(({ pool }) => pool),
-    ["10.9.0.0/24"],
-  );
-  const web = [...tables.endpoints.all()].find(({ network }) => network === front?.id);
-  assert.deepEqual(
-    web?.addresses.map(({ address }) => address),
-    ["10.9.0.7/24"],
-  );
+/** Compares each record of a backup with the restored one, and the differences with those on file. */
+async function assertChanges(name: string, restored: StoreReader): Promise<void> {
+  const original = await originalRecords(name);
+  const keys = new Set([...original.range(""), ...restored.range("")].map(({ key }) => key));
+  const fieldsAt = (store: StoreReader, key: string) =>
+    new Set(store.get(key) === undefined ? [] : fieldsOf(store.get(key)));
+  const changes = [...keys].sort().flatMap((key) => {
+    const [before, after] = [fieldsAt(original, key), fieldsAt(restored, key)];
+    const lines = [
+      ...Array.from(before.difference(after), (field) => `  - ${field}`).sort(),
+      ...Array.from(after.difference(before), (field) => `  + ${field}`).sort(),
+    ];
+    return lines.length === 0 ? [] : [[key, ...lines].join("\n")];
+  });
+  const text = [`${keys.size - changes.length} records are unchanged.`, ...changes].join("\n");
+  const file = join(repositoryDir(), "test/fixtures/stability/migrated", name.replace(/\.\w+\.gz$/, ".txt"));
+  if (updating) {
+    mkdirSync(dirname(file), { recursive: true });
+    writeFileSync(file, `${text}\n`);
+  }
+  assert.equal(`${text}\n`, readFileSync(file, "utf8"));
 }
 
-for (const version of readdirSync(backups)) {
-  test(`restores a node store written by weft ${version}`, async (t) => {
-    const root = mkdtempSync(join(tmpdir(), "weft-restore-"));
-    t.after(() => rmSync(root, { recursive: true }));
-    await restoreStore({ root, run: root }, gunzipSync(readFileSync(join(backups, version, "store.mdb.gz"))));
-    const containers = (await readAppRecords(root, "containers")).map(parseContainer);
-    assert.deepEqual(containers.map(({ name }) => name.split(".")[0]).sort(), ["db", "done", "web"]);
-    await using store = await LmdbStore.open({ path: join(root, "store"), schema: hostSchema });
-    assertHostRecords(store);
-    const { joined } = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
-    assertClusterRecords(localStores(store, joined).used);
+/** Reads tolerate unknown fields, so a field that a migration failed to rename would go unnoticed. */
+function assertNoUnknownFields(store: StoreReader, dirs: typeof storedRecords): void {
+  for (const [dir, kinds] of Object.entries(dirs))
+    for (const kind of kinds)
+      for (const { key, value } of store.range(dir + kind.keyPrefix))
+        assert.deepEqual(kind.schema.safeParse(value).error?.issues, undefined, key);
+}
+
+for (const name of released.filter((one) => one.endsWith(".mdb.gz")))
+  test(`restores every record of the store backup ${name} on a new host`, async () => {
+    using root = temporaryRoot();
+    await restoreStore({ root: root.path, run: root.path }, gunzipSync(backupFile(name)));
+    await using store = await LmdbStore.open({ path: join(root.path, "store"), schema });
+    await assertChanges(name, store);
+    assertNoUnknownFields(store, storedRecords);
+    (hostChecks[basename(name)] ?? assert.fail())(store);
+    if (/store|manager/.test(name)) assertClusterRecords(name, new DirStore(store, "manager/"));
   });
 
-  test(`restores a cluster backup written by weft ${version} on a new host`, async () => {
-    const backup = readFileSync(join(backups, version, "cluster.jsonl.gz"));
+for (const name of released.filter((one) => one.endsWith(".jsonl.gz")))
+  test(`restores every record of the cluster backup ${name} on a new host`, async () => {
+    const backup = backupFile(name);
+    const records = await readBackup(backup, []);
+    await assertChanges(name, records);
+    assertNoUnknownFields(records, { "": storedRecords["manager/"] ?? assert.fail() });
+
     const cluster = new MemoryCluster(1, features);
     // Simulated time starts at a fixed date, which must not precede the backup's certificates.
-    const [{ created } = assert.fail()] = secretTable.list(await readBackup(backup, []));
+    const [{ created } = assert.fail()] = secretTable.list(records);
     cluster.time.leap(Math.max(0, created - startTime));
     const host = new MemoryHost(cluster, 2);
     cluster.hosts.push(host);
     await cluster.during(host.start());
     await cluster.during(host.node.restore(backup, { advertise: host.address }));
-    assertClusterRecords(host.node.manager.store);
+    assertClusterRecords(name, host.node.manager.store);
   });
-}
+
+const developmentBuild = { code: "SCHEMA_TOO_OLD", message: /development build older than 1\.0\.0-rc\.1/ };
+
+test("refuses the store of a development build, and leaves it unchanged", async () => {
+  using root = temporaryRoot();
+  const [path, database] = [join(root.path, "store"), gunzipSync(backupFile("0.1.0/standalone.mdb.gz"))];
+  await assert.rejects(restoreStore({ root: root.path, run: root.path }, database), developmentBuild);
+  assert.ok(!existsSync(join(path, "data.mdb")));
+
+  mkdirSync(path, { recursive: true });
+  writeFileSync(join(path, "data.mdb"), database);
+  await assert.rejects(LmdbStore.open({ path, schema }), developmentBuild);
+  assert.ok(readFileSync(join(path, "data.mdb")).equals(database));
+});
+
+test("refuses the cluster backup of a development build", () =>
+  assert.rejects(readBackup(backupFile("0.1.0/cluster.jsonl.gz"), []), developmentBuild));
+
+test("refuses the store backup of a newer version, and keeps the current store", async () => {
+  using root = temporaryRoot();
+  const dirs = { root: root.path, run: root.path };
+  const [current, newer] = [join(root.path, "store/data.mdb"), join(root.path, "newer")];
+  await restoreStore(dirs, gunzipSync(backupFile("1.0.0-rc.2/store.mdb.gz")));
+  const before = readFileSync(current);
+  await (
+    await LmdbStore.open({ path: newer, schema: { version: formatVersion + 1, migrations: [] } })
+  ).close();
+  await assert.rejects(restoreStore(dirs, readFileSync(join(newer, "data.mdb"))), { code: "SCHEMA_NEWER" });
+  assert.ok(readFileSync(current).equals(before));
+});
 
 for (const [version, code, message] of [
   [99, "SCHEMA_NEWER", /has format 99, .* Upgrade to the weft version that wrote it/],
