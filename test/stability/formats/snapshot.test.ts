@@ -29,6 +29,11 @@ test("reports a renamed object once, without its fields", () => {
   ]);
 });
 
+test("reports only the values of a long enum that differ", () => {
+  const [before, after] = ["abcde", "abcdef"].map((letters) => snapshotOf(z.enum([...letters])));
+  assert.deepEqual(differences(before, after), ['route beat: changed body from … to "f" | …']);
+});
+
 test("lets a frozen format gain optional fields, which still count as differences", () => {
   const extended = Beat.extend({
     Etcd: z.object({ Version: z.string() }).optional(),

@@ -69,8 +69,15 @@ function formatChanges(
     .flatMap((path) => {
       if (!(path in to)) return `${name}: removed ${path} (${from[path]})`;
       if (!(path in from)) return mayAdd(path) ? [] : `${name}: added ${path} (${to[path]})`;
-      return `${name}: changed ${path} from ${from[path]} to ${to[path]}`;
+      return `${name}: changed ${path} from ${abridged(from[path], to[path])} to ${abridged(to[path], from[path])}`;
     });
+}
+
+/** Omits the values that a type shares with `other`, since an enum can have dozens. */
+function abridged(type: string, other: string): string {
+  const values = type.split(" | ");
+  const own = values.filter((value) => !other.split(" | ").includes(value));
+  return values.length > 4 ? [...own, "…"].join(" | ") : type;
 }
 
 function namesIn(...objects: readonly object[]): readonly string[] {
