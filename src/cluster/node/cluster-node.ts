@@ -153,7 +153,7 @@ export class ClusterNode {
   async restore(backup: Uint8Array, addresses: AdvertiseOptions): Promise<MemberRecord> {
     if (this.#hasOtherManagers) {
       const { voters, silent, needed } = await this.quorum();
-      if (voters - silent.length >= needed)
+      if (voters - silent.length >= needed || this.isAwaitingUpgrade)
         throw new WeftError(
           "CLUSTER_IN_USE",
           "the managers still have quorum, so restoring would split the cluster. Stop or demote the other managers first",

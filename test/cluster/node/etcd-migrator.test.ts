@@ -38,6 +38,9 @@ test("upgraded managers write nothing while an older one leads, and then migrate
   assert.equal(history.revision, revision);
   assert.throws(() => node.manager, { code: "UPGRADE_PENDING" });
   assert.equal((await new HostCluster(node).nodes({})).length, 3);
+  await assert.rejects(fixture.cluster.during(node.restore(new Uint8Array(), {})), {
+    code: "CLUSTER_IN_USE",
+  });
 
   stopOlderLeader();
   await fixture.pass(2);
