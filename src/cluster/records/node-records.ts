@@ -176,7 +176,7 @@ export class NodeRecords {
   apply({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
       const all = Object.entries(Records);
-      const changes = all.filter(([key]) => tableOf(this.#tables, key) !== undefined); // a newer manager may have more tables
+      const changes = all.filter(([key]) => tableOf(this.#tables, key) !== undefined);
       const copies = parseResponse(() => this.#withChanges(Complete ? new Map() : this.#copies, changes));
       const assigned = parseResponse(() => assignedIn(all));
       if (Complete) this.addresses.clear();

@@ -79,8 +79,7 @@ export function recordError(schema: z.ZodType, record: unknown): string | undefi
  * Parses a stored value as a record, or throws STORE. The error includes `name` but not the value, which may
  * be a secret.
  *
- * Unknown fields come from a newer version of weft and are preserved, so that updating the record does not
- * drop them.
+ * Unknown fields are ignored, as they are on a write.
  */
 export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown): R {
   const result = schema.safeParse(value);
