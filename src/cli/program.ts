@@ -49,6 +49,7 @@ import { traceCommand } from "./commands/trace.ts";
 import { uiCommand } from "./commands/ui.ts";
 import { upCommand } from "./commands/up.ts";
 import { volumeCommand } from "./commands/volume.ts";
+import { changesManagers, isClusterWide } from "./framework/command-scope.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./framework/context.ts";
 import { WeftCommand } from "./framework/weft-command.ts";
 import { ExitError, UsageError } from "./messages/failures.ts";
@@ -226,10 +227,14 @@ async function perform(
 ): Promise<void> {
   const argv = expandAliases(args);
   const [name] = skipGlobalOptions(argv);
-  const program = weftProgram(context, name === "help" ? undefined : name, argv[0] === name).hook(
-    "preAction",
-    (_program, command) => check(command),
-  );
+  const program = weftProgram(context, name === "help" ? undefined : name, argv[0] === name)
+    .hook("preAction", (_program, command) => {
+      check(command);
+      context.daemon.mayFailOver = isClusterWide(command, argv);
+    })
+    .hook("postAction", async (_program, command) => {
+      if (changesManagers(command)) await context.daemon.refresh();
+    });
   try {
     await program.parseAsync([...argv], { from: "user" });
   } catch (error) {

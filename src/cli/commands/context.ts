@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import { defaultContext, type NamedContext, readContexts, writeContexts } from "../contexts/context-file.ts";
+import { defaultContext, editContexts, type NamedContext, readContexts } from "../contexts/context-file.ts";
 import { parseHost } from "../contexts/selected-daemon.ts";
 import type { CliContext } from "../framework/context.ts";
 import { ExitError, UsageError } from "../messages/failures.ts";
@@ -17,6 +17,7 @@ import { printObjects } from "./inspect.ts";
 /** `weft context` never contacts a daemon, so a context can be created before weft is installed. */
 export function contextCommand(command: Command, context: CliContext): void {
   createCommand(command.command("create"), context);
+  updateCommand(command.command("update"), context);
   useCommand(command.command("use"), context);
   listCommand(command.command("ls").alias("list"), context);
   command
@@ -32,28 +33,52 @@ interface CreateOptions {
   readonly description?: string;
 }
 
+const hostOption = ["--host <address>", "ssh://[USER@]HOST[:PORT], or unix://PATH"] as const;
+
 function createCommand(command: Command, context: CliContext): void {
   command
     .description("Create a context")
     .argument("<name>", "Name of the new context")
-    .option("--host <address>", "ssh://[USER@]HOST[:PORT], or unix://PATH")
+    .option(...hostOption)
     .option("--description <text>", "Description of the context")
     .addHelpText("after", examples)
     .action(async (Name: string, { host, description: Description = "" }: CreateOptions) => {
-      const { env, cwd } = context.environment;
       if (!/^[a-z\d][\w.+-]*$/i.test(Name))
         throw new UsageError(
           `invalid name ${JSON.stringify(Name)}: must start with a letter or digit and contain only letters, digits and _.+-`,
         );
-      if (!host) throw new UsageError("--host is required. Specify an address such as ssh://root@HOST");
-      const address = parseHost(host);
-      const Host = typeof address === "string" ? `unix://${resolve(cwd(), address)}` : host;
-      const { Current, Contexts } = readContexts(env);
-      if (Name === defaultContext || Contexts.some((one) => one.Name === Name))
-        throw new ExitError(1, `context "${Name}" already exists`);
-      writeContexts(env, { Current, Contexts: [...Contexts, { Name, Host, Description }] });
+      const Host = savedHost(host, context);
+      editContexts(context.environment.env, ({ Current, Contexts }) => {
+        if (Name === defaultContext || Contexts.some((one) => one.Name === Name))
+          throw new ExitError(1, `context "${Name}" already exists`);
+        return { Current, Contexts: [...Contexts, { Name, Host, Description }] };
+      });
       await context.print(`${Name}\n`);
     });
+}
+
+function updateCommand(command: Command, context: CliContext): void {
+  command
+    .description("Point a context at another host or cluster")
+    .argument("<context>", "Context name")
+    .option(...hostOption)
+    .action(async (name: string, { host }: { readonly host?: string }) => {
+      const Host = savedHost(host, context);
+      if (context.daemon.find(name).Name === defaultContext)
+        throw new ExitError(1, `the ${defaultContext} context cannot be changed`);
+      editContexts(context.environment.env, ({ Current, Contexts }) => ({
+        Current,
+        Contexts: Contexts.map((one) => (one.Name === name ? { ...one, Host, Cluster: undefined } : one)),
+      }));
+      await context.print(`${name}\n`);
+    });
+}
+
+/** Validates `--host`, and makes a socket path absolute. */
+function savedHost(host: string | undefined, { environment }: CliContext): string {
+  if (!host) throw new UsageError("--host is required. Specify an address such as ssh://root@HOST");
+  const address = parseHost(host);
+  return typeof address === "string" ? `unix://${resolve(environment.cwd(), address)}` : host;
 }
 
 const examples = `
@@ -67,7 +92,7 @@ function useCommand(command: Command, context: CliContext): void {
     .argument("<context>", `Context name, or "${defaultContext}" for this host`)
     .action(async (name: string) => {
       const { env } = context.environment;
-      writeContexts(env, { ...readContexts(env), Current: context.daemon.find(name).Name });
+      editContexts(env, ({ Contexts }) => ({ Current: context.daemon.find(name).Name, Contexts }));
       await context.print(`${name}\n`);
       const variable = ["WEFT_HOST", "WEFT_CONTEXT"].find((one) => env[one]);
       // WEFT_HOST selects the default context and sets its address.
@@ -122,18 +147,17 @@ function removeCommand(command: Command, context: CliContext): void {
     .action((names: readonly string[], { force = false }: { readonly force?: boolean }) =>
       context.changeEach(names, async (name) => {
         const { env } = context.environment;
-        const { Current, Contexts } = readContexts(env);
         if (context.daemon.find(name).Name === defaultContext)
           throw new ExitError(1, `the ${defaultContext} context cannot be removed`);
-        if ((name === Current || name === context.daemon.contextName) && !force)
+        if ((name === readContexts(env).Current || name === context.daemon.contextName) && !force)
           throw new ExitError(
             1,
             `context "${name}" is in use. Switch to another context first, or use --force`,
           );
-        writeContexts(env, {
+        editContexts(env, ({ Current, Contexts }) => ({
           Current: name === Current ? defaultContext : Current,
           Contexts: Contexts.filter(({ Name }) => Name !== name),
-        });
+        }));
       }),
     );
 }

@@ -165,7 +165,7 @@ async function withArchive<T>(
     throw new UsageError("no archive specified. Pass a file name or pipe the archive to stdin");
   if (typeof address !== "string") {
     const content = path === undefined ? environment.stdin : streamUserFile(path);
-    return use(await daemon.connectionTo(address).upload(content));
+    return use(await (await daemon.connection()).upload(content));
   }
   if (path !== undefined) return use(path);
   const copy = new UnnamedFile("");

@@ -1,7 +1,8 @@
 import type { Node } from "../../api/index.ts";
 import type { CliContext } from "../framework/context.ts";
-import { parseSshAddress, type SshAddress, sshAddressText } from "../ssh/ssh-address.ts";
-import { type NamedContext, updateContext } from "./context-file.ts";
+import { type SshAddress, sshAddressText } from "../ssh/ssh-address.ts";
+import { updateContext } from "./context-file.ts";
+import { addressIn, withAddress } from "./known-cluster.ts";
 
 /**
  * Returns the SSH address of a node that `context.client` listed: the one at which it was reached before, or
@@ -19,23 +20,8 @@ export function rememberNodeAddress(
   id: string,
   address: SshAddress,
 ): void {
-  updateContext(environment.env, daemon.selected, (saved) => withAddress(saved, id, sshAddressText(address)));
-}
-
-/** An address belongs to one node, so this takes it from any node that had it before. */
-function withAddress(context: NamedContext, id: string, address: string): NamedContext {
-  const kept = Object.entries(context.Addresses ?? {}).filter(
-    ([node, old]) => node === id || old !== address,
+  updateContext(environment.env, daemon.selected, (saved) =>
+    // The context's own host keeps that address, which is how commands tell that it is a manager.
+    saved.Addresses?.[id] === saved.Host ? saved : withAddress(saved, id, sshAddressText(address)),
   );
-  return { ...context, Addresses: { ...Object.fromEntries(kept), [id]: address } };
-}
-
-function addressIn({ Host, Addresses }: NamedContext, { Id, Address, Wireguard }: Node): SshAddress {
-  const remembered = Addresses?.[Id];
-  if (remembered !== undefined) return parseSshAddress(remembered);
-  // With WireGuard, Address is inside the tunnel. Parsing rejects anything that isn't safe to pass to ssh.
-  const outside = Wireguard?.Endpoint ?? (Address.includes(":") ? `[${Address}]` : Address);
-  const { host } = parseSshAddress(`ssh://${outside}`);
-  if (Host.startsWith("ssh://")) return { ...parseSshAddress(Host), host };
-  return { host, user: undefined, port: undefined, socket: undefined, usesSudo: false };
 }

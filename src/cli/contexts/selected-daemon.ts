@@ -2,10 +2,9 @@ import type { ClientOptions } from "../../api/client/index.ts";
 import { defaultDirs, socketPath } from "../../core/index.ts";
 import { UsageError } from "../messages/failures.ts";
 import { parseSshAddress, type SshAddress, sshAddressText } from "../ssh/ssh-address.ts";
-import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
-import { connectionFailure } from "../ssh/ssh-failure.ts";
-import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
+import type { SshConnection } from "../ssh/ssh-connection.ts";
 import { defaultContext, type NamedContext, readContexts } from "./context-file.ts";
+import { RemoteDaemon, type RemoteEnvironment } from "./remote-daemon.ts";
 
 /** Default address of the local daemon. */
 export const localHost = `unix://${socketPath(defaultDirs.run)}`;
@@ -37,13 +36,14 @@ export class SelectedDaemon {
   context: string | undefined;
   /** Disables interactive SSH prompts. */
   isBatch = false;
-  readonly #environment: SshEnvironment;
+  /** Whether any manager of the context's cluster can serve the command. */
+  mayFailOver = false;
+  readonly #environment: RemoteEnvironment;
   /** Cached so that `weft context use` in another terminal can't redirect a running command. */
   #selected: NamedContext | undefined;
-  #ssh: SshProcess | undefined;
-  #connection: SshConnection | undefined;
+  #remote: RemoteDaemon | undefined;
 
-  constructor(environment: SshEnvironment) {
+  constructor(environment: RemoteEnvironment) {
     this.#environment = environment;
   }
 
@@ -82,33 +82,39 @@ export class SelectedDaemon {
     return this.#selected;
   }
 
-  /** A local socket path or an SSH address. Throws UsageError or INVALID_CONFIG. */
+  /** A socket path or an SSH address, which changes on failover. Throws UsageError or INVALID_CONFIG. */
   get address(): string | SshAddress {
-    return parseHost(this.host ?? this.selected.Host);
+    return this.#remote?.address ?? parseHost(this.host ?? this.selected.Host);
   }
 
   /** Connection options for a client. SSH is not started until the first request. */
   get clientOptions(): ClientOptions {
     const { address } = this;
     if (typeof address === "string") return { socketPath: address };
-    return { name: sshAddressText(address), connect: () => this.connectionTo(address).connect() };
+    const { Name, Cluster } = this.selected;
+    // The manager isn't chosen until the first request.
+    const name = this.mayFailOver && Cluster ? `a manager of context "${Name}"` : sshAddressText(address);
+    return { name, connect: async () => (await this.connection()).connect() };
   }
 
-  /** Returns the shared SSH connection, opening it on first use. `address` must be {@link address}. */
-  connectionTo(address: SshAddress): SshConnection {
-    this.#ssh ??= new SshProcess(address, connectCommand(address), this.#environment, this.isBatch);
-    this.#connection ??= new SshConnection(this.#ssh);
-    return this.#connection;
+  /** Returns the shared SSH connection to a remote daemon, opening it on first use. */
+  connection(): Promise<SshConnection> {
+    this.#remote ??= new RemoteDaemon(this.selected, this.#environment, this);
+    return this.#remote.connection;
+  }
+
+  /** Updates the context after a command that may have changed the cluster's managers. */
+  async refresh(): Promise<void> {
+    await this.#remote?.refresh();
   }
 
   /** Rejects with SSH_FAILED when SSH exits, so idle commands notice a disconnect. Never resolves. */
-  async untilDisconnected(): Promise<never> {
-    if (this.#ssh === undefined) return new Promise(() => {});
-    throw connectionFailure(this.#ssh.address, await this.#ssh.ended);
+  untilDisconnected(): Promise<never> {
+    return this.#remote?.untilDisconnected() ?? new Promise(() => {});
   }
 
   /** Stops the SSH process, if any. */
   close(): void {
-    this.#ssh?.close();
+    this.#remote?.close();
   }
 }

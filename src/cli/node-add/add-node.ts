@@ -2,7 +2,7 @@ import { WeftClient } from "../../api/client/index.ts";
 import type { Node, NodeRole } from "../../api/index.ts";
 import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError, shortId, systemClock, WeftError, waitUntil } from "../../core/index.ts";
-import { switchToHost } from "../contexts/context-file.ts";
+import { switchToHost, updateContext } from "../contexts/context-file.ts";
 import { rememberNodeAddress } from "../contexts/node-addresses.ts";
 import type { CliContext } from "../framework/context.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
@@ -42,20 +42,28 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   if (NodeId === undefined) checkPreviousNode(host.hostname, nodes ?? []);
   await printFindings(context, daemon, address);
   if (NodeId !== undefined) await warnUnusedOptions(context, address, options);
+  const reached = { ...address, usesSudo: host.usesSudo };
   if (role === "first") {
     if (NodeId === undefined)
       await step(context, shell, "creating the cluster", () =>
         createCluster(context, daemon, address, options),
       );
     else if (options.wireguard) await requireWireguard(daemon, address);
-    await switchContext(context, { ...address, usesSudo: host.usesSudo });
+    await switchContext(context, reached);
+    if (NodeId === undefined) forgetPreviousCluster(context, reached);
     return await readyNode(daemon, "self");
   }
   const id =
     NodeId ??
     (await step(context, shell, "joining the cluster", () => join(context, daemon, address, role, options)));
-  rememberNodeAddress(context, id, { ...address, usesSudo: host.usesSudo });
   const node = await readyNode(context.client, id);
+  // Commands fail over to this address, so a worker must not get away with reporting a manager's ID.
+  if (node.Role === "worker" || role === "manager" || (await knowsManagerToken(context, daemon)))
+    rememberNodeAddress(context, id, reached);
+  else
+    await context.printWarnings([
+      `${address.host} could not prove that it is manager ${node.Hostname}, so its SSH address was not saved`,
+    ]);
   if (role !== "manager" || node.Role === role) return node;
   // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
   throw new WeftError(
@@ -73,6 +81,20 @@ async function switchContext(context: CliContext, manager: SshAddress): Promise<
     await context.print(
       `Current context is now "${name}". To switch back, run weft context use ${previous}\n`,
     );
+}
+
+/** The context would otherwise reject the new cluster on its host as a reused address. */
+function forgetPreviousCluster({ daemon, environment }: CliContext, manager: SshAddress): void {
+  const current = { Name: daemon.contextName, Host: sshAddressText(manager) };
+  updateContext(environment.env, current, (saved) => ({ ...saved, Cluster: undefined }));
+}
+
+/** Only managers have this token. Returns false if either daemon can't provide it. */
+function knowsManagerToken({ client }: CliContext, daemon: WeftClient): Promise<boolean> {
+  return Promise.all([client.joinToken({ role: "manager" }), daemon.joinToken({ role: "manager" })]).then(
+    ([ours, theirs]) => ours.Token === theirs.Token,
+    (error: unknown) => (isWeftError(error) ? false : Promise.reject(error)),
+  );
 }
 
 /** Lists the cluster's nodes. Runs before installation, to fail early if there is no cluster to join. */

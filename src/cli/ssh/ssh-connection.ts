@@ -36,6 +36,12 @@ export class SshConnection {
     this.#ssh = ssh;
   }
 
+  /** Waits for the login, which the first request otherwise does. Throws SSH_FAILED. */
+  open(): Promise<ClientHttp2Session> {
+    this.#session ??= this.#open();
+    return this.#session;
+  }
+
   /** Connects to the daemon. Throws SSH_FAILED, DAEMON_UNREACHABLE or DAEMON_FORBIDDEN. */
   async connect(): Promise<Duplex> {
     const stream = await this.#request(socketRoute);
@@ -72,8 +78,7 @@ export class SshConnection {
   }
 
   async #request(route: string): Promise<ClientHttp2Stream> {
-    this.#session ??= this.#open();
-    const session = await this.#session;
+    const session = await this.open();
     if (this.#failure !== undefined) throw this.#failure;
     // The caller may not have an error listener attached. It will see a destroyed stream instead.
     return session.request({ ":method": "POST", ":path": route }).on("error", () => {});

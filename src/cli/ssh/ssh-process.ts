@@ -19,7 +19,6 @@ const sshOptions = [
   "RemoteCommand=none",
   "ClearAllForwardings=yes", // the user's own session may hold these ports
   "ForwardAgent=no", // a compromised host could log in elsewhere with the user's keys
-  "ConnectTimeout=30",
   "ServerAliveInterval=15", // disconnect after three missed keepalives
 ].flatMap((option) => ["-o", option]);
 
@@ -36,6 +35,13 @@ const exitSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
  * command.
  */
 const running = new Set<SshProcess>();
+
+export interface SshOptions {
+  /** Fail instead of prompting. */
+  readonly isBatch?: boolean;
+  /** Seconds to wait for the server's first response. Authentication has no time limit. Default: 30. */
+  readonly connectTimeout?: number | undefined;
+}
 
 /** Settings for one ssh invocation. */
 interface Attempt {
@@ -75,18 +81,25 @@ export class SshProcess {
   readonly address: SshAddress;
   readonly #command: string;
   readonly #environment: SshEnvironment;
+  readonly #connectTimeout: number;
   readonly #secondAttempt: Attempt | undefined;
   #child: ChildProcessWithoutNullStreams;
   #ended: Promise<SshExit>;
   #errors = "";
   #isLoggedIn = false;
 
-  /** `command` is run by the remote shell. With `isBatch`, ssh fails instead of prompting. */
-  constructor(address: SshAddress, command: string, environment: SshEnvironment, isBatch = false) {
+  /** `command` is run by the remote shell. */
+  constructor(
+    address: SshAddress,
+    command: string,
+    environment: SshEnvironment,
+    { isBatch = false, connectTimeout = 30 }: SshOptions = {},
+  ) {
     const [first, second] = attemptsFor(address, environment, isBatch);
     this.address = address;
     this.#command = command;
     this.#environment = environment;
+    this.#connectTimeout = connectTimeout;
     this.#secondAttempt = second;
     // Add the listeners before spawning, so that a signal can't orphan ssh. They must run first, because
     // other listeners may remove themselves.
@@ -101,6 +114,11 @@ export class SshProcess {
    */
   get ended(): Promise<SshExit> {
     return this.#ended;
+  }
+
+  /** Whether {@link close} or a signal has stopped ssh. */
+  get isClosed(): boolean {
+    return !running.has(this);
   }
 
   /** The remote command's standard input. */
@@ -121,7 +139,7 @@ export class SshProcess {
       !read.isFound &&
       this.#secondAttempt !== undefined &&
       needsPrompt(await this.ended) &&
-      running.has(this)
+      !this.isClosed
     ) {
       [this.#child, this.#ended] = this.#start(this.#secondAttempt);
       read = await untilGreeted();
@@ -166,6 +184,7 @@ export class SshProcess {
     const { spawn } = process.getBuiltinModule("node:child_process"); // lazy, to keep plugin startup fast
     const options = [
       ...sshOptions,
+      ...["-o", `ConnectTimeout=${this.#connectTimeout}`],
       ...(isBatch ? ["-o", "BatchMode=yes"] : []),
       ...portOptionOf(this.address),
     ];

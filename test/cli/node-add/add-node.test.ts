@@ -7,8 +7,9 @@ import path from "node:path";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import type { Finding } from "../../../src/api/index.ts";
-import { readContexts } from "../../../src/cli/contexts/context-file.ts";
+import { editContexts, readContexts } from "../../../src/cli/contexts/context-file.ts";
 import { RootShell } from "../../../src/cli/node-add/root-shell.ts";
+import { runCli } from "../../../src/cli/program.ts";
 import { WeftError, weftVersion } from "../../../src/core/index.ts";
 import { type AllOperations, fakeService, sampleNode, sampleToken } from "../../api/fake-service.ts";
 import { withDir, withServer } from "../../api/http-fixture.ts";
@@ -16,6 +17,7 @@ import { weft } from "../cli-fixture.ts";
 import { withFakeSsh } from "../ssh/fake-ssh.ts";
 
 interface Fixture {
+  readonly run?: typeof runCli;
   readonly env?: Readonly<Record<string, string>>;
   /** Overrides for what weft detects on the host. The defaults describe a fresh Debian install. */
   readonly found?: Readonly<Record<string, string>>;
@@ -63,6 +65,7 @@ async function add(t: TestContext, options: string, fixture: Fixture = {}) {
         });
       outcome = await weft(["node", "add", "east", ...args], {
         env: { ...env, ...fixture.env },
+        run: fixture.run,
         service: fixture.manager ?? {},
       });
       t.mock.restoreAll();
@@ -117,6 +120,34 @@ test("node add --init switches to a context for the new cluster, unless the cont
         { Name: "east-2", Host: "ssh://east?sudo", Description: "" },
       ],
     });
+  }));
+
+test("node add --init makes the context forget the cluster that its host managed before", (t) =>
+  withDir(async (HOME) => {
+    const env = { HOME, WEFT_HOST: "" };
+    const east = { Name: "east", Host: "ssh://east", Description: "" };
+    const Cluster = { Id: "old", Managers: { id: east.Host } };
+    editContexts(env, () => ({ Current: "default", Contexts: [{ ...east, Cluster }] }));
+    await add(t, `${deb} --init`, { env });
+    assert.deepEqual(readContexts(env).Contexts, [east]);
+  }));
+
+test("remembers the address of a host that reports a manager's ID only if it has the manager token", (t) =>
+  withDir(async (HOME) => {
+    const env = { HOME };
+    const addWithToken = async (Token: string) => {
+      // The manager's socket doesn't exist yet, so point the context at it when the CLI starts.
+      const run: typeof runCli = (argv, environment) => {
+        const prod = { Name: "prod", Host: String(environment.env.WEFT_HOST), Description: "" };
+        editContexts(env, () => ({ Current: "prod", Contexts: [prod] }));
+        return runCli(["--context", "prod", ...argv], environment);
+      };
+      const daemon = { ...daemonOf(sampleNode.Id), joinToken: async () => ({ Token, Manager: "" }) };
+      const { stderr } = await add(t, deb, { env, run, daemon, found: member(sampleNode.Id) });
+      return [readContexts(env).Contexts[0].Addresses, stderr.includes("its SSH address was not saved")];
+    };
+    assert.deepEqual(await addWithToken(sampleToken), [{ [sampleNode.Id]: "ssh://east" }, false]);
+    assert.deepEqual(await addWithToken("another"), [undefined, true]);
   }));
 
 test("node add --init advertises the host's SSH address only with --wireguard", async (t) => {
