@@ -41,10 +41,10 @@ export const programs = {
   skopeo: { ...skopeo, minimum: "1.4", neededFor: "using images without Docker or Podman" },
   // Older releases can't list the tags in an archive.
   skopeoLoad: { ...skopeo, minimum: "1.7", neededFor: "weft image load" },
-  // Older releases have neither learner members nor the /v3 JSON API.
+  // Older releases fail any response of the JSON API that exceeds 4 MiB, such as the commit of a large stack.
   etcd: {
     binary: "etcd",
-    minimum: "3.4",
+    minimum: "3.4.17",
     neededFor: "running multiple managers",
     advice:
       "Install the etcd-server package. If it is unavailable or too old, as on Ubuntu 22.04, copy etcd from https://github.com/etcd-io/etcd/releases to /usr/local/bin",
@@ -83,7 +83,8 @@ export async function inspectProgram({ binary, minimum }: Program): Promise<Prog
   }
 }
 
-function isOlder(version: string, minimum: string): boolean {
+/** Compares dotted version numbers, such as 3.5.16 and 3.6. */
+export function isOlder(version: string, minimum: string): boolean {
   const parts = version.split(".").map(Number);
   const differences = minimum.split(".").map((part, at) => (parts[at] ?? 0) - Number(part));
   return (differences.find((difference) => difference !== 0) ?? 0) < 0;

@@ -5,11 +5,12 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import {
   type Clock,
-  findBinary,
   type Id,
   inspectProgram,
+  isOlder,
   type Jobs,
   messageOf,
+  programError,
   programs,
   renameDurably,
   WeftError,
@@ -136,12 +137,15 @@ export class EtcdProcess {
   }
 
   async #runOnce(config: EtcdConfig, signal: AbortSignal): Promise<void> {
-    const binary = findBinary("etcd");
-    if (binary === undefined) throw etcdMissing("this host");
+    // An outdated etcd still starts, because the cluster may already depend on this member.
+    const installed = await inspectProgram(programs.etcd);
+    if (installed.state === "missing" || installed.state === "broken")
+      throw programError(programs.etcd, installed);
+    if (signal.aborted) return;
     rmSync(join(this.#dir, socketName), { force: true }); // a killed etcd leaves its socket
-    const child = spawn(binary, {
+    const child = spawn(installed.path, {
       cwd: this.#dir,
-      env: settingsOf(config),
+      env: settingsOf(config, installed.version),
       stdio: ["ignore", "ignore", "pipe"],
     });
     createInterface(child.stderr).on("line", (line) => {
@@ -177,7 +181,9 @@ export function etcdMissing(host: string): WeftError {
  * Configures etcd through environment variables, because unknown flags are fatal but unknown variables are
  * not (etcd.io/docs/v3.4/op-guide/configuration).
  */
-function settingsOf({ node, listen, peers, newCluster }: EtcdConfig): NodeJS.ProcessEnv {
+function settingsOf({ node, listen, peers, newCluster }: EtcdConfig, version: string): NodeJS.ProcessEnv {
+  // etcd 3.6 dropped this setting's prefix and refuses to start with both names. 3.7 ignores the old one.
+  const prefix = isOlder(version, "3.6") ? "ETCD_EXPERIMENTAL" : "ETCD";
   return {
     ETCD_NAME: node,
     ETCD_DATA_DIR: "data",
@@ -193,7 +199,7 @@ function settingsOf({ node, listen, peers, newCluster }: EtcdConfig): NodeJS.Pro
     ETCD_PEER_TRUSTED_CA_FILE: "ca.pem",
     ETCD_PEER_CLIENT_CERT_AUTH: "true",
     ETCD_PEER_CERT_ALLOWED_CN: etcdName, // worker certificates share the same CA
-    ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION: "true", // a multihomed host may use another source address
+    [`${prefix}_PEER_SKIP_CLIENT_SAN_VERIFICATION`]: "true", // a multihomed host may use another source address
     ETCD_PRE_VOTE: "true", // avoids an election when a partitioned member rejoins
     // Deploying a stack, or removing a network with all its addresses, is a single large transaction.
     ETCD_MAX_TXN_OPS: "1000000",
