@@ -37,9 +37,12 @@ const sections = {
   cluster: keep("Nodes Managers DataPathPort WireguardSubnet HeartbeatTimeout RestartGrace", {
     Quorum: keep("Reached Required Unreachable Leader"),
   }),
-  nodes: keep("Id Hostname Version Role Availability Status StatusCode Address DataAddress Joined", {
-    Wireguard: keep("Endpoint Relay Path"),
-  }),
+  nodes: keep(
+    "Id Hostname Version EtcdVersion Role Availability Status StatusCode Address DataAddress Joined",
+    {
+      Wireguard: keep("Endpoint Relay Path"),
+    },
+  ),
   services: keep("Id Updated Version Running Desired Converged FailedTask", {
     VirtualIPs: (byNetwork) => scalars(Object.values(byNetwork ?? {})),
     Spec: keep("Name Mode Replicas EndpointMode Balance", { Ports: port }),

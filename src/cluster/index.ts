@@ -3,6 +3,7 @@
 // May import: migrations, cluster/gossip, api, network/cnm, network/drivers, network/ipam, network/load-balancer,
 // network/policy-rules, linux/facts, linux/kernel, linux/reconciler, core, core/store.
 
+export { etcdConflict, minorOf } from "./etcd/etcd-versions.ts";
 export {
   type ClusterFeature,
   type EndpointClaims,

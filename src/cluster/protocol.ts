@@ -100,6 +100,14 @@ export const NodeInfo = z.object({
   Mtu: z.int().min(minMtu.ipv6).max(65_535),
   /** Whether etcd is available on the node, as required for a multi-manager cluster. */
   HasEtcd: z.boolean().default(false),
+  /** The version of etcd that a member last started, or that any other node has installed. */
+  EtcdVersion: z
+    .string()
+    .max(32)
+    .regex(/^\d+(\.\d+)+$/)
+    .optional(),
+  /** Why this manager's etcd is not running. */
+  EtcdFailure: StatusMessage.optional(),
   /** Resources available to tasks. `memory` is in bytes; `architecture` uses OCI image naming. */
   Machine: z
     .object({ architecture: z.string().regex(/^\w{1,16}$/), memory: z.int().min(0), cpus: z.int().min(0) })

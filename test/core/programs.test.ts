@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { programFindings } from "../../src/api/index.ts";
-import { hasEtcd } from "../../src/cluster/etcd/etcd-process.ts";
+import { installedEtcd } from "../../src/cluster/etcd/etcd-process.ts";
 import { Skopeo } from "../../src/containers/images/skopeo.ts";
 import { chooseBinaries, suitsCrun } from "../../src/containers/runtime/binaries.ts";
 import { inspectProgram, programs, requireProgram, systemClock } from "../../src/core/index.ts";
@@ -30,6 +30,7 @@ for (const [name, output, state] of [
   ["conmon", "conmon version 2.0.25", "ok"],
   ["skopeo", "skopeo version 1.4.1", "ok"],
   ["skopeoLoad", "skopeo version 1.4.1", "outdated"],
+  ["etcd", "etcd Version: 3.4.16", "outdated"],
   ["etcd", "etcd Version: 3.4.23", "ok"],
 ] as const)
   test(`rates ${JSON.stringify(output)} as ${state} for ${programs[name].neededFor}`, async (t) => {
@@ -50,7 +51,7 @@ test("refuses unusable programs up front, and doctor rates them below a problem"
     skopeo: "echo skopeo version 1.2.2",
     etcd: "echo etcd Version: 3.3.25",
   });
-  assert.equal(await hasEtcd(), false);
+  assert.deepEqual(await installedEtcd(), { HasEtcd: false, EtcdVersion: "3.3.25" });
   await assert.rejects(chooseBinaries({}, false), /requires conmon .* missing library/);
   await assert.rejects(
     new Skopeo(dir, dir, systemClock).run({ args: ["copy"], signal: t.signal }),

@@ -230,6 +230,9 @@ export const Node = z
         "Set if the hostname was already taken by another node. Identifies the node in tasks, flows and traces.",
     }),
     Version: z.string().meta({ description: "The version of weft on the node." }),
+    EtcdVersion: z.string().optional().meta({
+      description: "The version of etcd that the node runs or, if it isn't an etcd member, has installed.",
+    }),
     Role: NodeRole,
     Availability,
     Labels: StringMap,

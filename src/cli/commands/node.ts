@@ -56,6 +56,7 @@ const listing: Listing<Node> = {
     { name: "Path", header: "PATH", value: ({ Wireguard }) => Wireguard?.Path ?? "" },
     { name: "Relay", header: "RELAY", value: ({ Wireguard }) => (Wireguard ? String(Wireguard.Relay) : "") },
     { name: "Version", header: "VERSION", value: ({ Version }) => Version },
+    { name: "EtcdVersion", header: "ETCD", value: ({ EtcdVersion = "" }) => EtcdVersion },
     { name: "Self", header: "SELF", value: ({ Self }) => String(Self) },
     { name: "Message", header: "MESSAGE", value: ({ Message }) => Message },
     { name: "Labels", header: "LABELS", value: ({ Labels }) => labelsText(Labels) },
@@ -70,10 +71,11 @@ const listing: Listing<Node> = {
     "Address",
     "Endpoint",
     "Path",
+    "EtcdVersion",
     "Self",
     "Message",
   ],
-  hiddenIfEmpty: ["Endpoint", "Path"],
+  hiddenIfEmpty: ["Endpoint", "Path", "EtcdVersion"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 

@@ -10,6 +10,8 @@ import {
   isOlder,
   type Jobs,
   messageOf,
+  type Program,
+  type ProgramStatus,
   programError,
   programs,
   renameDurably,
@@ -18,6 +20,8 @@ import {
 import { EtcdClient } from "../../core/store/index.ts";
 import { lockHolder } from "../../linux/kernel/index.ts";
 import { etcdName, type NodeCredentials } from "../certificates/index.ts";
+import { maxMessageLength, type NodeInfo, StatusMessage } from "../protocol.ts";
+import { type EtcdHost, etcdConflict } from "./etcd-versions.ts";
 
 export interface EtcdConfig {
   readonly node: Id;
@@ -28,6 +32,8 @@ export interface EtcdConfig {
   /** Cluster token, set only when bootstrapping. It keeps out members of a previous etcd cluster. */
   readonly newCluster?: Id;
   readonly credentials: NodeCredentials;
+  /** etcd is not started if its version conflicts with theirs. */
+  readonly voters: readonly EtcdHost[];
 }
 
 /** etcd requires a port even for a Unix socket, and uses the whole string as a relative file name. */
@@ -37,9 +43,14 @@ const restartMs = 500;
 /** How long etcd must stay up for a start to count as successful. */
 const minUptimeMs = 3000;
 
-/** Whether a supported version of etcd is installed. Clusters with multiple managers require it. */
-export async function hasEtcd(): Promise<boolean> {
-  return (await inspectProgram(programs.etcd)).state === "ok";
+/** Whether a supported etcd is installed, and the version of any that is. Multiple managers require it. */
+export async function installedEtcd(): Promise<Pick<NodeInfo, "HasEtcd" | "EtcdVersion">> {
+  const status = await inspectProgram(programs.etcd);
+  return { HasEtcd: status.state === "ok", EtcdVersion: versionOf(status) };
+}
+
+function versionOf(status: ProgramStatus): string | undefined {
+  return "version" in status && status.version !== "unknown" ? status.version : undefined;
 }
 
 /**
@@ -51,11 +62,15 @@ export class EtcdProcess {
   readonly #dir: string;
   readonly #clock: Clock;
   readonly #jobs: Jobs;
+  readonly #program: Program;
   #config: EtcdConfig | undefined;
   #supervision: { readonly stop: AbortController; readonly ended: Promise<void> } | undefined;
   #lastMessage = "";
+  #version: string | undefined;
+  #failure: string | undefined;
 
-  constructor(dir: string, clock: Clock, jobs: Jobs) {
+  constructor(dir: string, clock: Clock, jobs: Jobs, program: Program = programs.etcd) {
+    this.#program = program;
     this.#dir = dir;
     this.#jobs = jobs;
     this.#clock = clock;
@@ -65,6 +80,16 @@ export class EtcdProcess {
   /** etcd's last log message, or the reason it failed to start. */
   get lastMessage(): string {
     return this.#lastMessage;
+  }
+
+  /** The version that was last started, until {@link stop}. Another one may have been installed since. */
+  get version(): string | undefined {
+    return this.#version;
+  }
+
+  /** Why etcd last exited, until it starts successfully. Outlives {@link erase}, which follows a failed start. */
+  get failure(): string | undefined {
+    return this.#failure;
   }
 
   /**
@@ -92,6 +117,7 @@ export class EtcdProcess {
     await this.#supervision?.ended;
     this.#supervision = undefined;
     this.#config = undefined;
+    this.#version = undefined;
     this.client.close();
     const database = join(this.#dir, "data/member/snap/db");
     const orphan = lockHolder(database);
@@ -123,7 +149,10 @@ export class EtcdProcess {
     return job.repeat({ delayMs: restartMs }, async () => {
       const ended = new AbortController();
       this.#clock.sleep(minUptimeMs, ended.signal).then(
-        () => job.succeed(),
+        () => {
+          this.#failure = undefined;
+          job.succeed();
+        },
         () => {}, // etcd exited first
       );
       try {
@@ -132,15 +161,19 @@ export class EtcdProcess {
         this.#lastMessage = messageOf(error);
       }
       ended.abort();
-      throw new WeftError("STORE", `etcd exited: ${this.#lastMessage}`);
+      if (signal.aborted) return;
+      this.#failure = StatusMessage.parse(`etcd is down: ${this.#lastMessage}`.slice(0, maxMessageLength));
+      throw new WeftError("STORE", this.#failure);
     });
   }
 
   async #runOnce(config: EtcdConfig, signal: AbortSignal): Promise<void> {
     // An outdated etcd still starts, because the cluster may already depend on this member.
-    const installed = await inspectProgram(programs.etcd);
+    const installed = await inspectProgram(this.#program);
     if (installed.state === "missing" || installed.state === "broken")
-      throw programError(programs.etcd, installed);
+      throw programError(this.#program, installed);
+    const conflict = etcdConflict(config.node, versionOf(installed), config.voters);
+    if (conflict !== undefined) throw new WeftError("FEATURE_MISSING", conflict);
     if (signal.aborted) return;
     rmSync(join(this.#dir, socketName), { force: true }); // a killed etcd leaves its socket
     const child = spawn(installed.path, {
@@ -148,12 +181,9 @@ export class EtcdProcess {
       env: settingsOf(config, installed.version),
       stdio: ["ignore", "ignore", "pipe"],
     });
+    this.#version = versionOf(installed);
     createInterface(child.stderr).on("line", (line) => {
-      const message = Array.from(line.matchAll(/"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g), ([, text]) => text);
-      // Skip etcd's startup warning about auth tokens. weft uses none, and users mistook it for the cause of
-      // quorum loss.
-      if (message.length > 0 && !line.includes("simple token"))
-        this.#lastMessage = explainEtcdError(message.join(": "));
+      this.#lastMessage = explainEtcdLog(line) ?? this.#lastMessage;
     });
     const kill = () => child.kill("SIGKILL");
     signal.addEventListener("abort", kill);
@@ -162,18 +192,26 @@ export class EtcdProcess {
   }
 }
 
-/** Explains Raft's error for a member that lost acknowledged entries and needs a full resync. */
-export function explainEtcdError(message: string): string {
-  if (!/tocommit\(\d+\) is out of range/.test(message)) return message;
-  return "this member has lost Raft log entries, possibly after a snapshot restore. On another manager, run weft node demote and then weft node promote for this node";
+/** Turns a line of etcd's log into a message for users. Returns undefined if it has none. */
+export function explainEtcdLog(line: string): string | undefined {
+  // Skip etcd's startup warning about auth tokens. weft uses none, and users mistook it for the cause of
+  // quorum loss.
+  if (line.includes("simple token")) return undefined;
+  if (/tocommit\(\d+\) is out of range/.test(line))
+    return "this member has lost Raft log entries, possibly after a snapshot restore. On another manager, run weft node demote and then weft node promote for this node";
+  if (line.includes("cannot fetch cluster info from peer urls"))
+    return "it cannot reach the other managers. Check that the etcd port (default 2378/tcp) is open between them";
+  const fields = line.matchAll(/^(?:panic|fatal error): (.+)|"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g);
+  return Array.from(fields, ([, crash, text]) => crash ?? text).join(": ") || undefined;
 }
 
 /** Builds the error for a host that can't be in a multi-manager setup because etcd is missing or too old. */
-export function etcdMissing(host: string): WeftError {
+export function etcdMissing(host: string, version: string | undefined): WeftError {
   const { minimum, neededFor, advice } = programs.etcd;
+  const found = version !== undefined && isOlder(version, minimum) ? ` (found ${version})` : "";
   return new WeftError(
     "FEATURE_MISSING",
-    `${host} is missing etcd ${minimum} or later, which is required for ${neededFor}. ${advice}`,
+    `${host} is missing etcd ${minimum} or later${found}, which is required for ${neededFor}. ${advice}`,
   );
 }
 

@@ -266,7 +266,8 @@ export class Manager implements ManagerDeps {
   }
 
   /** Applies a user's changes to a node; see updateNode() for errors. */
-  updateNode(id: Id, change: NodeChange): Promise<void> {
+  async updateNode(id: Id, change: NodeChange): Promise<void> {
+    if (change.role === "manager") await this.#refreshNodeInfo(); // etcd may have just been installed
     return this.store.transact((transaction) => updateNode(transaction, id, change));
   }
 

@@ -11,6 +11,7 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { relayBlocks } from "../../network/drivers/index.ts";
 import type { NodeIdentity, Role } from "../certificates/index.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
+import { etcdConflict } from "../etcd/etcd-versions.ts";
 import type { NodeInfo } from "../protocol.ts";
 import { freeAll } from "../records/addresses.ts";
 import { fabricTable, settingsKey } from "../records/cluster-records.ts";
@@ -130,7 +131,7 @@ function nameFields(
 
 /**
  * Applies a user's changes to a node. Throws NODE_REMOVED; INVALID_REQUEST for an unknown label or address or
- * an invalid relay change; FEATURE_MISSING for a promotion without etcd; or NODE_IN_USE for the last manager
+ * an invalid relay change; FEATURE_MISSING for a promotion without a suitable etcd; or NODE_IN_USE for the last manager
  * or a required relay.
  */
 export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
@@ -181,11 +182,19 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
       );
     removedManagerTable.put(transaction, node.id, true);
   } else {
-    const withoutEtcd = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
-    if (withoutEtcd !== undefined) throw etcdMissing(`node ${withoutEtcd.hostname}`);
+    checkEtcd(node, others);
     removedManagerTable.delete(transaction, node.id);
   }
   return { ...node, role };
+}
+
+/** Throws FEATURE_MISSING unless the node's etcd can join that of the voters, or the one a sole manager starts. */
+function checkEtcd(node: NodeRecord, voters: readonly NodeRecord[]): void {
+  const withoutEtcd = [node, ...voters].find(({ hasEtcd }) => hasEtcd !== true);
+  if (withoutEtcd !== undefined) throw etcdMissing(`node ${withoutEtcd.hostname}`, withoutEtcd.etcdVersion);
+  const conflict = etcdConflict(node.id, node.etcdVersion, voters);
+  if (conflict !== undefined)
+    throw new WeftError("FEATURE_MISSING", `node ${node.hostname} cannot become a manager: its ${conflict}`);
 }
 
 function checkRelayLimit(reader: StoreReader): void {

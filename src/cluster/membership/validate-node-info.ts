@@ -41,13 +41,15 @@ export interface NodeInfoContext {
 }
 
 type NodeAddresses = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
+type NodeEtcd = Pick<NodeRecord, "hasEtcd" | "etcdVersion" | "etcdFailure">;
 
 /** Validates node info and converts it to record fields. Throws INVALID_REQUEST or CLUSTER_FULL. */
 export function validateNodeInfo(
   info: NodeInfo,
   context: NodeInfoContext,
 ): NodeAddresses &
-  Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine" | "verifyingKey"> {
+  NodeEtcd &
+  Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "machine" | "verifyingKey"> {
   const { Version, Subnets, Used, Mtu, HasEtcd, Machine, VerifyingKey } = info;
   const { fabric, others } = context;
   if (unprintable.test(Version)) throw invalidNodeInfo("its version string contains unprintable characters");
@@ -61,6 +63,8 @@ export function validateNodeInfo(
     ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
     mtu: Mtu,
     hasEtcd: HasEtcd,
+    etcdVersion: info.EtcdVersion,
+    etcdFailure: info.EtcdFailure,
     ...(Machine && { machine: Machine }),
     ...(VerifyingKey && { verifyingKey: VerifyingKey }),
   };

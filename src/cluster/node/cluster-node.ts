@@ -273,7 +273,8 @@ export class ClusterNode {
   /** Runs health checks, which can take seconds. Undefined outside a cluster or on a clone. */
   async health(): Promise<NodeHealth | undefined> {
     if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // other findings would mask the root cause
-    return this.#session && healthOf(this.#session, this);
+    const { EtcdVersion } = await this.#network.installedEtcd();
+    return this.#session && healthOf(this.#session, this, EtcdVersion);
   }
 
   /** Reprobes the paths to live nodes and returns the paths to all nodes. Throws NOT_IN_CLUSTER. */

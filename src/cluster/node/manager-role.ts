@@ -10,7 +10,7 @@ import { etcdPort, peerUrl } from "../membership/etcd-members.ts";
 import type { ShutdownNotice } from "../protocol.ts";
 import { type EtcdRecord, etcdOf, type ManagerAddress } from "../records/member-record.ts";
 import { notInCluster } from "../records/node-records.ts";
-import { advertisedAddressOf, etcdMemberOf, type NodeRecord } from "../records/records.ts";
+import { advertisedAddressOf, etcdMemberOf, type NodeRecord, votersAmong } from "../records/records.ts";
 import { managerRoutes } from "../rpc/routes.ts";
 import { anyAddress } from "./first-manager.ts";
 import { ManagerTerm, type ManagerTermInit } from "./manager-term.ts";
@@ -231,12 +231,13 @@ export class ManagerRole {
   #etcdConfig({ certificate, key }: Omit<EtcdRecord, "member">): EtcdConfig {
     const { nodes, joined } = this.#init.records;
     const { port } = joined.manager;
-    const members = [this.#own, ...nodes.filter((node) => etcdMemberOf(node) !== undefined)];
+    const members = nodes.filter((node) => etcdMemberOf(node) !== undefined);
     return {
       node: joined.node,
       listen: peerUrl(this.#listen.host, port),
-      peers: new Map(members.map(({ id, address }) => [id, peerUrl(address, port)])),
+      peers: new Map([this.#own, ...members].map(({ id, address }) => [id, peerUrl(address, port)])),
       credentials: { certificate, key, ca: joined.credentials.ca },
+      voters: votersAmong(members),
     };
   }
 

@@ -4,6 +4,7 @@ import { usedBy } from "../ipam/node-prefixes.ts";
 import type { AbsentNetwork, ClusterNetworks } from "../overlay/cluster-networks.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import type { NodeStatus } from "../records/node-status.ts";
+import { etcdHostsAmong, type NodeRecord } from "../records/records.ts";
 import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import type { NodePath } from "./paths.ts";
 import { nodesToUpgrade } from "./pending-upgrade.ts";
@@ -29,6 +30,12 @@ export interface NodeHealth {
   /** Networks that need manual setup on this host. Other setup errors are reported as failed jobs. */
   readonly needingSetup: readonly AbsentNetwork[];
   readonly quorum: Quorum;
+  /** The managers that run etcd, this node's ID, and the version of etcd that is installed here. */
+  readonly etcd: {
+    readonly members: readonly NodeRecord[];
+    readonly self: Id;
+    readonly installed: string | undefined;
+  };
   /** Network paths to the live nodes. */
   readonly paths: readonly NodePath[];
   readonly isManager: boolean;
@@ -49,6 +56,7 @@ export async function healthOf(
     readonly networks: ClusterNetworks;
     readonly wireguard: WireguardPeers;
   },
+  installedEtcd: string | undefined,
 ): Promise<NodeHealth> {
   const { records } = session;
   await session.tunnels.syncPorts({ again: true });
@@ -61,6 +69,7 @@ export async function healthOf(
     quorum,
     toUpgrade,
     isAwaitingUpgrade: session.role.isAwaitingUpgrade,
+    etcd: { members: etcdHostsAmong(records.nodes), self: records.joined.node, installed: installedEtcd },
     needingSetup: host.networks.absent().filter(({ needsSetup }) => needsSetup),
     usedByOthers: usedByOthers(records),
     nodes: records.nodes.length,

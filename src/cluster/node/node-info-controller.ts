@@ -1,10 +1,11 @@
 import * as z from "zod";
 import { type Clock, deepEqual, isWeftError, WeftError } from "../../core/index.ts";
+import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import { clonedError } from "../membership/clones.ts";
 import type { NodeInfo } from "../protocol.ts";
 import type { MemberRecord } from "../records/member-record.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import { hostAddressOf, type NodeRecord } from "../records/records.ts";
+import { etcdHostsAmong, etcdMemberOf, hostAddressOf, type NodeRecord } from "../records/records.ts";
 import type { Managers } from "../rpc/managers.ts";
 import { nodeMethod } from "../rpc/node-method.ts";
 import type { NodeRpc } from "../rpc/node-rpc.ts";
@@ -16,6 +17,7 @@ export interface NodeInfoControllerInit extends NodeInfoSources {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly nodeRpc: NodeRpc;
+  readonly etcd: Pick<EtcdProcess, "version" | "failure">;
   readonly paths: Pick<Paths, "mtu">;
   readonly clock: Clock;
   /** Called if this host is a clone of the sole manager. */
@@ -46,14 +48,21 @@ export class NodeInfoController {
 
   /** Sends node info to the managers when it changes. Propagates manager errors. */
   async reconcile(): Promise<void> {
-    const { records, managers, paths } = this.#init;
+    const { records, managers, paths, etcd } = this.#init;
     const { own, fabric } = records;
     if (own === undefined || fabric === undefined) return;
     const cached = this.#freshInfo();
     if (cached === undefined && (await this.#isClonedManager(own)))
       return this.#init.onCloned(clonedError(own.hostname, hostAddressOf(own)));
     const found = cached ?? (await this.#collect());
-    const current = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
+    const current = {
+      ...found,
+      Hostname: own.hostname,
+      Mtu: paths.mtu(found.Mtu, own.mtu),
+      // A member's version describes its data, so a binary that it has not started doesn't count.
+      EtcdVersion: etcdMemberOf(own) === undefined ? found.EtcdVersion : (etcd.version ?? own.etcdVersion),
+      EtcdFailure: etcdHostsAmong(records.nodes).some(({ id }) => id === own.id) ? etcd.failure : undefined,
+    };
     if (!deepEqual(current, recordedInfo(own))) await managers.call(managerRoutes.update, current);
     // Reconnect after an address change, because existing connections use the old address.
     if (current.Address !== hostAddressOf(own)) managers.reconnect();
@@ -112,6 +121,8 @@ function recordedInfo(record: NodeRecord) {
     Used: used,
     Mtu: mtu,
     HasEtcd: hasEtcd,
+    EtcdVersion: record.etcdVersion,
+    EtcdFailure: record.etcdFailure,
     Machine: machine,
     VerifyingKey: record.verifyingKey,
   };

@@ -83,7 +83,7 @@ export async function collectNodeInfo(
         Addresses: outerAddresses(facts, Address, natAddress),
       },
     }),
-    HasEtcd: await network.hasEtcd(),
+    ...(await network.installedEtcd()),
     Machine: machine,
     ...verifyingKeyField(member),
   };

@@ -3,7 +3,7 @@ import { createServer, type Server } from "node:net";
 import { hostname } from "node:os";
 import { type Clock, type Jobs, systemClock, systemRandom } from "../../core/index.ts";
 import { findPathMtu, type ProbePath } from "../../linux/kernel/index.ts";
-import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
+import { EtcdProcess, installedEtcd } from "../etcd/etcd-process.ts";
 import {
   openSocketTransport,
   type SocketAddress,
@@ -31,8 +31,7 @@ export interface NodeNetwork extends WireguardNetwork {
   serve(options: ManagerServerOptions): ReturnType<typeof serveManager>;
   /** Returns the hostname reported to the cluster. */
   hostname(): string;
-  /** Whether a supported etcd is installed. Required on managers of a multi-manager cluster. */
-  hasEtcd(): Promise<boolean>;
+  readonly installedEtcd: typeof installedEtcd;
   /** Creates the local etcd process handle without starting it. Data is stored in `dir`. */
   etcd(dir: string, clock: Clock, jobs: Jobs): EtcdProcess;
 }
@@ -47,7 +46,7 @@ export const socketNetwork: NodeNetwork = {
   dial: dialManager,
   serve: serveManager,
   hostname,
-  hasEtcd,
+  installedEtcd,
   etcd: (dir, clock, jobs) => new EtcdProcess(dir, clock, jobs),
 };
 

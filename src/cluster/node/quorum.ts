@@ -5,7 +5,7 @@ import type { Leadership } from "../etcd/election.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { isResponsive } from "../records/node-status.ts";
-import { votersAmong } from "../records/records.ts";
+import { etcdHostsAmong, votersAmong } from "../records/records.ts";
 import type { Session } from "./session.ts";
 
 /** Manager quorum as seen from one node. Writes require a majority of voters. */
@@ -125,12 +125,16 @@ export async function waitForRole(
     return node.membership?.state === "voter" && (await managers.reachable()).includes(id);
   };
   if (await waitUntil(clock, { timeoutMs, intervalMs: pollIntervalMs }, isDone)) return;
+  const timedOut = `the node did not become a ${role} within ${Math.round(timeoutMs / 1000)}s`;
+  const broken = etcdHostsAmong(records.nodes).find(({ etcdFailure }) => etcdFailure !== undefined);
+  if (broken !== undefined)
+    throw new WeftError("NO_QUORUM", `${timedOut}. On node ${broken.hostname}, ${broken.etcdFailure}`);
   const { port } = records.joined.manager;
   const failing = jobs.failing().filter(({ component }) => component === "cluster");
   const reasons = failing.map(({ error }) => `: ${messageOf(error)}`).join("");
   throw new WeftError(
     "NO_QUORUM",
-    `the node did not become a ${role} within ${Math.round(timeoutMs / 1000)}s${reasons}. Check that all managers are up and can reach each other on TCP ports ${port} and ${port + 1}`,
+    `${timedOut}${reasons}. Check that all managers are up and can reach each other on TCP ports ${port} and ${port + 1}`,
   );
 }
 

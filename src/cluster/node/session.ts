@@ -187,6 +187,7 @@ export class Session {
       controller,
       managers,
       nodeRpc,
+      etcd,
       paths: this.paths,
       facts,
       network,

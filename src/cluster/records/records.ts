@@ -58,6 +58,10 @@ export const NodeRecord = recordOf({
   hasNameCollision: z.literal(true).optional(),
   /** Whether etcd is available on the node, as required for a multi-manager cluster. */
   hasEtcd: z.boolean().optional(),
+  /** The version of etcd that a member last started, or that any other node has installed. */
+  etcdVersion: z.string().optional(),
+  /** Why this manager's etcd is not running. */
+  etcdFailure: z.string().optional(),
   /** Self-reported resources available to tasks. `memory` is in bytes. */
   machine: recordOf({ architecture: z.string(), memory: z.number(), cpus: z.number() }).optional(),
   /** The Ed25519 public key that verifies the node's gossip, in base64url. */
@@ -130,6 +134,12 @@ export function etcdMemberOf({ membership }: Pick<NodeRecord, "membership">): st
 export function votersAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
   const managers = nodes.filter(({ role }) => role === "manager");
   return managers.filter(({ membership }) => membership?.state === "sole" || membership?.state === "voter");
+}
+
+/** Returns the managers that run etcd or are about to, which a sole manager does only once another is added. */
+export function etcdHostsAmong(nodes: readonly NodeRecord[]): readonly NodeRecord[] {
+  const managers = nodes.filter(({ role }) => role === "manager");
+  return managers.some(({ membership }) => membership?.state !== "sole") ? managers : [];
 }
 
 /** Returns the load balancing weight of a node's tasks, from label `weft.weight`. Default: 1. */

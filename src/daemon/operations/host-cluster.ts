@@ -301,7 +301,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   /** Returns the most urgent status message for a node, or "" if there is none. */
-  #statusMessage({ id, hasNameCollision }: NodeRecord, losses: readonly Loss[]): string {
+  #statusMessage({ id, hasNameCollision, etcdFailure }: NodeRecord, losses: readonly Loss[]): string {
     if (this.#node.isAwaitingUpgrade)
       return "status is unknown until all managers are upgraded. Run weft status";
     const { manager } = this.#node;
@@ -318,8 +318,8 @@ export class HostCluster implements ClusterOperations {
     );
     const lost =
       loss && `${lossText(this.#node.records, loss)}${more.length > 0 ? ` (and ${more.length} more)` : ""}`;
-    if (reason !== "" || lost !== undefined || !hasNameCollision)
-      return [reason, lost].filter(Boolean).join("; ");
+    const problems = [reason, etcdFailure, lost].filter(Boolean);
+    if (problems.length > 0 || !hasNameCollision) return problems.join("; ");
     return "another node had this hostname first, so node.hostname== constraints skip this one. Use weft node update --hostname to rename it, or to claim the name once that node is removed";
   }
 
@@ -330,6 +330,7 @@ export class HostCluster implements ClusterOperations {
       Hostname: hostname,
       ...(node.hasNameCollision && { UniqueName: uniqueNameOf(node) }),
       Version: version,
+      ...compact({ EtcdVersion: node.etcdVersion }),
       Role: role,
       Availability: availability,
       Labels: { ...labels },

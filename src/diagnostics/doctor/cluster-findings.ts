@@ -1,6 +1,7 @@
 import { defineFindings, type Finding, nodeFinding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { caFindings } from "./ca-findings.ts";
+import { etcdFindings } from "./etcd-findings.ts";
 import { pathFindings } from "./path-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
 import { hiddenSubnetFinding, wireguardFindings } from "./wireguard-findings.ts";
@@ -40,6 +41,7 @@ export function clusterFindings({
   quorum,
   toUpgrade,
   isAwaitingUpgrade,
+  etcd,
   unready,
   needingSetup,
   awaitedByCa,
@@ -50,6 +52,7 @@ export function clusterFindings({
 }: NodeHealth): readonly Finding[] {
   const others = [
     ...(toUpgrade.length === 0 ? [] : [finding("cluster-upgrade/pending", "", { nodes: toUpgrade })]),
+    ...etcdFindings(etcd),
     ...(isAwaitingUpgrade ? [] : [quorumFinding(quorum)]),
     ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
     ...needingSetup.map(({ network, reason }) =>

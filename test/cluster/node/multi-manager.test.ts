@@ -175,7 +175,14 @@ test("a single manager deletes the data left by an interrupted migration to etcd
   const { node, credentials } = host.node.records.joined;
   await host.kill();
   const url = "https://192.0.2.1:2378";
-  host.etcd.run({ node, credentials, listen: url, peers: new Map([[node, url]]), newCluster: node });
+  host.etcd.run({
+    node,
+    credentials,
+    listen: url,
+    peers: new Map([[node, url]]),
+    newCluster: node,
+    voters: [],
+  });
   assert.notEqual(host.etcd.running, undefined);
   await cluster.during(host.start());
   await cluster.time.run(1000);

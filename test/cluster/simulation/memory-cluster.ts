@@ -74,8 +74,9 @@ export class MemoryCluster {
   }
 
   /** Starts a host. The first creates the cluster, and later hosts join through it with `role`. */
-  async add(role: Role = "worker"): Promise<MemoryHost> {
+  async add(role: Role = "worker", prepare = (_host: MemoryHost) => {}): Promise<MemoryHost> {
     const host = new MemoryHost(this, this.hosts.length + 1);
+    prepare(host);
     this.hosts.push(host);
     await this.during(host.start());
     const { node } = host;

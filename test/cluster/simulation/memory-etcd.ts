@@ -23,6 +23,14 @@ export class MemoryEtcd {
   backlog: EtcdHistory | undefined;
   /** The backup that the last migration kept. */
   backup: Uint8Array | undefined;
+  /** The version that the next start uses. */
+  installed = "3.5.30";
+  /** The version that is running. */
+  version: string | undefined;
+  /** If set, etcd fails to start for this reason. */
+  fault: string | undefined;
+  /** Why the last start failed. */
+  failure: string | undefined;
   readonly #time: Timers;
   readonly #neighbors: () => readonly MemoryEtcd[];
   #data: EtcdData | undefined;
@@ -61,6 +69,9 @@ export class MemoryEtcd {
 
   /** Starts etcd if needed. A member without data bootstraps a cluster or joins its peers. */
   run(config: EtcdConfig): void {
+    this.failure = this.fault;
+    if (this.fault !== undefined) return;
+    this.version ??= this.installed;
     this.#config = config;
     if (this.#data === undefined && config.newCluster !== undefined)
       this.#enter({ members: new EtcdMembers(this.#url), history: new EtcdHistory(this.#time) });
@@ -78,6 +89,7 @@ export class MemoryEtcd {
 
   stop(): void {
     this.#config = undefined;
+    this.version = undefined;
   }
 
   /** Stops etcd and deletes its data. */
@@ -107,6 +119,14 @@ class MemoryEtcdProcess extends EtcdProcess {
     this.client = new MemoryEtcdClient(etcd, life.clock);
     this.#etcd = etcd;
     this.#life = life;
+  }
+
+  override get version(): string | undefined {
+    return this.#etcd.version;
+  }
+
+  override get failure(): string | undefined {
+    return this.#etcd.failure;
   }
 
   override run(config: EtcdConfig): Promise<void> {

@@ -304,7 +304,7 @@ export class MemoryHost {
       timers: life.timers,
       hostname: () => this.name,
       ...this.#cluster.wireguard.networkOf(this, life),
-      hasEtcd: async () => true,
+      installedEtcd: async () => ({ HasEtcd: true, EtcdVersion: this.etcd.installed }),
       etcd: () => this.etcd.processOf(life),
       openTransport: (address) => life.ifAlive(async () => this.#openTransport(address, life)),
       pathMtu: async (path) => {
