@@ -59,6 +59,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/cluster/traffic.full.test.ts",
     "test/e2e/cluster/tunnel-guard.full.test.ts",
     "test/e2e/cluster/zero-downtime.full.test.ts",
+    "test/cluster/etcd/etcd-process.full.test.ts",
     "test/core/store/etcd-store.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",
   ],
