@@ -143,7 +143,10 @@ step("hosts on the same LAN connect directly, and the CLI shows which peers are 
   });
   assert.match(await node(3).exec("wg", "show", "weft-wg", "endpoints"), /\t192\.168\.1\.5:51820$/m);
   const list = await node(1).ok("node", "ls");
-  assert.match(list, /node4 +ready +active +worker +198\.19\.0\.4 +198\.18\.0\.102:\d+ +direct +false$/m);
+  assert.match(
+    list,
+    /node4 +ready +active +worker +198\.19\.0\.4 +198\.18\.0\.102:\d+ +direct +([\d.]+ +)?false$/m,
+  );
   const trace = await node(1).ok("trace", "-v", "on-node3", "on-node4");
   assert.match(trace, /sent to node4, 198\.19\.0\.4:4789, over WireGuard via relay node1/);
   const findings = await node(4).client.doctor();
