@@ -57,7 +57,7 @@ test("a promotion fails with etcd's reason if its port is taken", async () => {
   assert.match(error, /On node node2, etcd is down: .*address already in use$/);
 });
 
-test("upgrades the managers one at a time, and accepts changes throughout", async () => {
+test("upgrades the managers one at a time, and each accepts changes afterward", async () => {
   await node(1).ok("node", "promote", "node2", "node3");
   for (const release of releases.slice(1))
     for (const manager of managers()) {
