@@ -1,9 +1,9 @@
 #!/bin/sh
-# Installs, upgrades or uninstalls weft. `weft node add` runs this same script over SSH.
+# Installs, upgrades or uninstalls weft. `weft node add` and `weft node upgrade` run this same script over SSH.
 #
-# The host is not changed until the package has been verified and its `weft doctor` has run from a temporary
-# directory, except to install libatomic if doctor can't start without it. Every step inspects the host first, so
-# running the script again resumes after a failure.
+# The host is not changed until the package has been verified and its `weft doctor` and `weft store check` have run
+# from a temporary directory, except to install libatomic if they can't start without it. Every step inspects the
+# host first, so running the script again resumes after a failure.
 #
 # With --client, it installs only the CLI in the user's home directory. That path also runs on macOS, so it and
 # the helpers that it calls must not use GNU options.
@@ -389,7 +389,12 @@ try_package() {
   fi
   version=$(version_of staged_weft)
   [ -n "$version" ] || fail "$name does not run on this $architecture host. Nothing was changed"
-  if should_install "$version"; then check_host; else package=''; fi
+  if should_install "$version"; then
+    check_host
+    check_store
+  else
+    package=''
+  fi
 }
 
 unpack() {
@@ -411,6 +416,23 @@ check_host() {
   problems=$(grep -E "$blocking" "$work/findings" | cut -d ';' -f 2- | paste -s -d ' ')
   [ -z "$problems" ] ||
     fail "Installation aborted because weft doctor found problems: $problems. Fix them or use --ignore-problems"
+}
+
+# Has the new weft try its migration of the store, which is read-only and safe beside a running daemon.
+check_store() {
+  # A downgrade is followed by a restore, which needs the older weft to be installed first.
+  if is_older "$version" "$installed"; then return; fi
+  root=$(root_directory)
+  if [ ! -e "$root/store/data.mdb" ]; then return; fi
+  echo "Checking the data in $root"
+  quietly staged_weft store check --root "$root" || fail "weft $version cannot use the data in $root. Nothing was changed"
+}
+
+# Prints the data directory of the running daemon, or else the one that the systemd unit would give it.
+root_directory() {
+  local_weft info --format '{{.RootDir}}' 2> /dev/null ||
+    sed -n "s/^WEFT_OPTIONS=.*--root[ =]*\([^ \"']*\).*/\1/p" /etc/default/weft 2> /dev/null | tail -n 1 | grep . ||
+    echo /var/lib/weft
 }
 
 # --- Change the host

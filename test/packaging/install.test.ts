@@ -125,6 +125,29 @@ for (const [before, options, after, message] of [
     assert.ok(output.endsWith(`exit 0\n/usr/lib/weft\n/usr/lib/weft-${after}\n`), output);
   });
 
+for (const [where, root, setup] of [
+  ["the running daemon's directory", "/var/lib/other", "preinstall 1.0.0; ROOT=/var/lib/other"],
+  ["the default directory", "/var/lib/weft", ""],
+  [
+    "the directory in a stopped daemon's options",
+    "/var/lib/other",
+    `echo 'WEFT_OPTIONS="--root /var/lib/other"' > /etc/default/weft`,
+  ],
+] as const)
+  test(`install.sh changes nothing if the new weft cannot use the data in ${where}`, () => {
+    const output = onHost(`${setup}
+      add_store ${root}; FAILING='weft store check --root ${root}'; run --from 2.0.0 --ignore-problems`);
+    assert.ok(output.endsWith(`cannot use the data in ${root}. Nothing was changed\nexit 1\n`), output);
+    assert.doesNotMatch(output, /^\+ /m);
+  });
+
+test("install.sh --reinstall checks the data, except in a downgrade", () => {
+  const over = (version: string) =>
+    onHost(`preinstall ${version}; add_store $ROOT; FAILING='weft store*'; run --from 2.0.0 --reinstall`);
+  assert.match(over("2.0.0"), /cannot use the data.*\nexit 1\n$/);
+  assert.match(over("3.0.0"), /exit 0\n$/);
+});
+
 test("install.sh installs a release candidate, but prefers the final release", () => {
   const output = onHost(`release 2.0.0-rc.1; run --from 2.0.0-rc.1
     cat 2.0.0-rc.1/SHA256SUMS >> 2.0.0/SHA256SUMS; run --from 2.0.0`);
