@@ -66,6 +66,12 @@ main() {
     # These two are for `weft node add`, which selects the package and reports doctor's findings itself.
     inspect) describe_host ;;
     provision) set_up_host > /dev/null ;;
+    # `weft node upgrade` runs the first half of an installation on every host before the second half on any.
+    stage)
+      stage_package > /dev/null
+      echo "staged=$version"
+      ;;
+    switch) switch_to_staged > /dev/null ;;
   esac
 }
 
@@ -87,6 +93,10 @@ parse_options() {
       --reinstall) reinstall=true ;;
       --ignore-problems) ignore_problems=true ;;
       --uninstall | --inspect | --provision) action=${1#--} ;;
+      --stage | --switch)
+        action=${1#--} work=${2:?requires a directory}/work
+        shift
+        ;;
       --help | -h) usage && exit ;;
       *) fail "unknown option $1. See install.sh --help" ;;
     esac
@@ -103,6 +113,30 @@ set_up_host() {
   start_daemon
 }
 
+# Does what can fail without touching the installed weft, and leaves the result in the work directory.
+stage_package() {
+  package=''
+  get_package
+  if [ -n "$package" ]; then try_package; fi
+  if [ -z "$package" ]; then return; fi
+  install_dependencies
+  if [ "$format" = deb ]; then
+    add_packages --download-only --reinstall --allow-downgrades "$package" || fail "Cannot install $name"
+  fi
+  printf '%s\n' "$version" "$format" "$package" > "$work/staged"
+}
+
+switch_to_staged() {
+  [ -f "$work/staged" ] || fail "Another installation removed the staged package"
+  { read -r version && read -r format && read -r package; } < "$work/staged"
+  name=${package##*/}
+  if is_older "$version" "$installed"; then fail "Another installation has installed weft $installed"; fi
+  install_package
+  # Debian's policy-rc.d can keep a package from restarting the daemon.
+  if is_running && [ "$(running_version)" != "$version" ]; then systemctl stop weft.service; fi
+  start_daemon
+}
+
 # --- Helpers
 
 has() { command -v "$1" > /dev/null; }
@@ -112,6 +146,7 @@ local_weft() { "$program" --host unix:///run/weft/weft.sock "$@"; }
 staged_weft() { "$work/root$home/node/bin/node" -- "$work/root$program" --host "$work/no-daemon" "$@"; }
 is_running() { local_weft info > /dev/null 2>&1; }
 version_of() { "$1" --version | sed -n 's/^weft version //p'; }
+running_version() { local_weft version --format '{{.Server.Version}}' 2> /dev/null; }
 free_mb() { df -Pm /usr/lib | { read -r _ && read -r _ _ _ free _ && echo "$free"; }; }
 # Node's official builds need libatomic, which minimal systems don't include.
 lacks_libatomic() { ldd "$work/root$home/node/bin/node" 2> /dev/null | grep -q 'libatomic.*not found'; }
@@ -212,6 +247,7 @@ describe_host() {
   echo "architecture=$architecture"
   echo "formats=$formats"
   echo "version=$installed"
+  echo "running=$(running_version)"
   echo "spare_mb=$(($(free_mb) - min_free_mb))"
   echo "info=$(local_weft info --format json 2> /dev/null)"
 }
@@ -230,8 +266,9 @@ take_lock() {
   (umask 077 && : >> /run/weft-install.lock) # anyone who can open the file can hold the lock
   exec 9> /run/weft-install.lock
   flock --wait 600 9 || fail "Another installation has held /run/weft-install.lock for ten minutes"
-  trap 'rm -rf "$work"' EXIT
+  if [ "$action" != stage ]; then trap 'rm -rf "$work"' EXIT; fi
   trap 'exit 1' HUP INT TERM
+  if [ "$action" = switch ]; then return; fi
   rm -rf "$work"
   mkdir "$work"
 }

@@ -235,8 +235,37 @@ test("install.sh builds a clone as the user, then reruns itself with sudo", () =
 test("install.sh describes the host for node add", () =>
   assert.equal(
     onHost("preinstall 1.0.0; run --inspect"),
-    "hostname=east\narchitecture=amd64\nformats=tar.gz deb\nversion=1.0.0\nspare_mb=600\ninfo={}\nexit 0\n",
+    "hostname=east\narchitecture=amd64\nformats=tar.gz deb\nversion=1.0.0\nrunning=1.0.0\nspare_mb=600\ninfo={}\nexit 0\n",
   ));
+
+const stage = "preinstall 1.0.0; mkdir /usr/lib/staging; run --stage /usr/lib/staging --from 2.0.0";
+
+test("install.sh --stage leaves the installed weft alone, and --switch needs no download", () => {
+  const [staging = "", switching = ""] = onHost(
+    `DEB=installed; ${stage}; installed; echo switching
+    rm -r 2.0.0; run --switch /usr/lib/staging; installed; ls /usr/lib/staging`,
+  ).split("switching\n");
+  assert.match(
+    staging,
+    /apt-get update.*--download-only.*\nstaged=2\.0\.0\nexit 0\n\S+weft\n\S+weft-1\.0\.0\n$/s,
+  );
+  assert.doesNotMatch(staging, /systemctl/);
+  assert.match(switching, /^\+ apt-get install .*weft_2\.0\.0_amd64\.deb\n.*exit 0\n.*weft-2\.0\.0\n$/s);
+});
+
+test("install.sh --switch restarts a daemon that the package left running", () => {
+  assert.match(
+    onHost(`${stage}; RUNNING=1.0.0 run --switch /usr/lib/staging`),
+    /stop weft.service\n.*start weft/s,
+  );
+  assert.doesNotMatch(onHost(`${stage}; run --switch /usr/lib/staging`), /stop weft/);
+});
+
+test("install.sh --switch refuses after another installation has interfered", () => {
+  const after = (commands: string) => onHost(`${stage}; ${commands}; run --switch /usr/lib/staging`);
+  assert.match(after("rm -r /usr/lib/staging"), /removed the staged package\nexit 1\n$/);
+  assert.match(after("preinstall 3.0.0"), /has installed weft 3\.0\.0\nexit 1\n$/);
+});
 
 test("install.sh --uninstall disconnects engines and stops containers before removing files", () => {
   const uninstall = (setup: string, options = "--yes") =>

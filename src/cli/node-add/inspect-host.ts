@@ -10,7 +10,7 @@ export interface HostMembership {
   readonly NodeRole?: string | undefined;
 }
 
-/** The state of a host before `weft node add` changes it. */
+/** The state of a host before `weft node add` or `weft node upgrade` changes it. */
 export interface InspectedHost {
   readonly hostname: string;
   /** Debian architecture name, such as amd64. */
@@ -21,6 +21,8 @@ export interface InspectedHost {
   readonly spareBytes: number;
   /** Undefined unless weft is fully installed. */
   readonly version: string | undefined;
+  /** The daemon's version. Undefined unless it is running. */
+  readonly runningVersion: string | undefined;
   /** Whether the SSH user needed sudo to become root. */
   readonly usesSudo: boolean;
   /** Empty unless the daemon is running and in a cluster. */
@@ -44,6 +46,7 @@ export async function inspectHost(shell: RootShell): Promise<InspectedHost> {
     formats: found("formats").split(" "),
     spareBytes: Number(found("spare_mb")) * 1024 * 1024,
     version: found("version") || undefined,
+    runningVersion: found("running") || undefined,
     usesSudo: found("sudo_user") !== "",
     membership: { NodeId: inInfo("NodeId"), NodeRole: inInfo("NodeRole") },
   };
