@@ -97,7 +97,7 @@ export class Progress {
     let text = "";
     for (const row of [...rows, ["", summary] as const]) {
       const line = printable(row.filter((cell) => cell !== "").join(" "));
-      if (this.#printed.get(row[0]) !== line) text += `${line}\n`;
+      if (line !== "" && this.#printed.get(row[0]) !== line) text += `${line}\n`;
       this.#printed.set(row[0], line);
     }
     return text;
