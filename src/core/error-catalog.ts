@@ -360,7 +360,7 @@ export const errorCatalog = {
   ),
   HOST_SETUP: entry(
     "Unavailable",
-    "The `weft node add` command could not install or start weft on a host. Fix the problem and run the command again.",
+    "`weft node add` or `weft node upgrade` could not install or start weft on a host. Fix the problem and run the command again.",
   ),
   RESPONSE_LOST: entry(
     "Unavailable",

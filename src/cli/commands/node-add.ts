@@ -3,21 +3,25 @@ import type { CliContext } from "../framework/context.ts";
 import { count } from "../framework/weft-command.ts";
 import { UsageError } from "../messages/failures.ts";
 import { addNode } from "../node-add/add-node.ts";
-import { localInstallation, packageSource } from "../node-add/weft-package.ts";
-import { parseSshAddress } from "../ssh/ssh-address.ts";
+import { localInstallation, type PackageSource, packageSource } from "../node-add/weft-package.ts";
+import { parseSshAddress, type SshAddress } from "../ssh/ssh-address.ts";
 import { idText } from "../text/listing.ts";
 import { warnAboutQuorum } from "./cluster.ts";
 
-interface NodeAddOptions {
+/** Parsed options from {@link addPackageOptions}. */
+export interface PackageOptions {
+  readonly package?: string;
+  readonly allowHttp?: boolean;
+  readonly ignoreProblems?: boolean;
+}
+
+interface NodeAddOptions extends PackageOptions {
   readonly init?: boolean;
   readonly wireguard?: boolean;
   readonly wireguardPort?: number;
   readonly manager?: boolean;
   readonly advertiseAddr?: string;
-  readonly package?: string;
-  readonly allowHttp?: boolean;
   readonly reinstall?: boolean;
-  readonly ignoreProblems?: boolean;
 }
 
 export function nodeAddCommand(command: Command, context: CliContext): void {
@@ -28,14 +32,9 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
     .option("--wireguard", "Connect nodes over WireGuard (requires --init)")
     .option("--wireguard-port <port>", "WireGuard UDP port on this host (default: 51820)", count)
     .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
-    .option("--advertise-addr <address>", "Address or interface to advertise to other nodes")
-    .option(
-      "--package <source>",
-      "Package file, release directory or release URL (default: the local weft installation)",
-    )
-    .option("--allow-http", "Allow the host to download the release over plain HTTP")
+    .option("--advertise-addr <address>", "Address or interface to advertise to other nodes");
+  addPackageOptions(command)
     .option("--reinstall", "Install even if the host has the same or a newer version")
-    .option("--ignore-problems", "Install even if weft doctor finds problems on the host")
     .addHelpText("after", examples)
     .action(async (host: string, options: NodeAddOptions) => {
       const { init, manager, wireguard = false, reinstall = false, ignoreProblems = false } = options;
@@ -43,15 +42,8 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         throw new UsageError(
           "--wireguard requires --init. Joining nodes inherit this setting from the cluster",
         );
-      const address = parseSshAddress(host.startsWith("ssh://") ? host : `ssh://${host}`);
-      if (address.socket !== undefined)
-        throw new UsageError(
-          `invalid host ${host}: the installed daemon uses the default socket. Omit the socket path`,
-        );
-      const source =
-        options.package === undefined
-          ? localInstallation(process.argv[1] ?? "")
-          : packageSource(options.package, context.environment.cwd(), options);
+      const address = parseHostArgument(host);
+      const source = sourceOf(context, options);
       const { Id, Hostname, Role, Address, Wireguard, Status, Message } = await addNode(context, address, {
         role: init ? "first" : manager ? "manager" : "worker",
         advertiseAddr: options.advertiseAddr,
@@ -69,9 +61,36 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
     });
 }
 
+/** Adds the options of commands that install weft over SSH. */
+export function addPackageOptions(command: Command): Command {
+  return command
+    .option(
+      "--package <source>",
+      "Package file, release directory or release URL (default: the local weft installation)",
+    )
+    .option("--allow-http", "Allow the host to download the release over plain HTTP")
+    .option("--ignore-problems", "Install even if weft doctor finds problems on the host");
+}
+
+/** Returns the packages that the options select. Throws UsageError. */
+export function sourceOf({ environment }: CliContext, options: PackageOptions): PackageSource {
+  return options.package === undefined
+    ? localInstallation(process.argv[1] ?? "")
+    : packageSource(options.package, environment.cwd(), options);
+}
+
+/** Parses `[USER@]HOST[:PORT]`. Throws UsageError. */
+export function parseHostArgument(host: string): SshAddress {
+  const address = parseSshAddress(host.startsWith("ssh://") ? host : `ssh://${host}`);
+  if (address.socket === undefined) return address;
+  throw new UsageError(
+    `invalid host ${host}: the installed daemon uses the default socket. Omit the socket path`,
+  );
+}
+
 const examples = `
-Without --init, the host joins the cluster of the current context. Run the command again to
-upgrade a host, or after a failure.
+Without --init, the host joins the cluster of the current context. After a failure, run the
+command again.
 
 Examples:
   weft node add root@a.example.org --init --wireguard

@@ -26,10 +26,12 @@ import { defineInspect } from "./inspect.ts";
 import { nodeAddCommand } from "./node-add.ts";
 import { nodeActivateCommand, nodeDrainCommand } from "./node-maintenance.ts";
 import { nodePingCommand } from "./node-ping.ts";
+import { nodeUpgradeCommand } from "./node-upgrade.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 
 export function nodeCommand(command: Command, context: CliContext): void {
   nodeAddCommand(command.command("add"), context);
+  nodeUpgradeCommand(command.command("upgrade"), context);
   listCommand(command.command("ls").alias("list"), context);
   tasksCommand(command.command("ps"), context);
   nodePingCommand(command.command("ping"), context);

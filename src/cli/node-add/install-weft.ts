@@ -54,38 +54,58 @@ export async function installWeft(
   };
   if (source.kind === "url") return runInstaller("downloading and installing weft", source.url);
 
-  const selected = selectPackage(source.packages, host);
-  const { version } = selected ?? source.packages[0] ?? { version: weftVersion };
-  const isUpToDate = host.version !== undefined && version !== undefined && !isOlder(host.version, version);
-  if (isUpToDate && !options.reinstall)
+  if (supersededVersion(source.packages, host) !== undefined && !options.reinstall)
     return runInstaller(`weft ${host.version} is already installed, starting the daemon`);
-  if (selected === undefined) throw noPackageError(shell.host, host, source.packages);
 
-  const dir = await step(context, shell, `copying ${selected.name}`, () => upload(shell, host, selected));
+  const selected = requirePackage(shell.host, host, source.packages);
+  const dir = await stagingDir(shell);
+  await step(context, shell, `copying ${selected.name}`, () => upload(shell, host, selected, dir));
   const replacing = host.version === undefined ? "" : ` (replacing ${host.version})`;
   await runInstaller(`installing weft${replacing}`, `${dir}/${selected.name}`);
   await shell.run("remove temporary files", `rm -rf ${shellQuote(dir)}`);
 }
 
-function noPackageError(name: string, host: InspectedHost, packages: readonly WeftPackage[]): WeftError {
+/** Returns the version of the local packages if the host already has that version or a newer one. */
+export function supersededVersion(packages: readonly WeftPackage[], host: InspectedHost): string | undefined {
+  const { version } = selectPackage(packages, host) ?? packages[0] ?? { version: weftVersion };
+  if (host.version === undefined || version === undefined) return undefined;
+  return isOlder(host.version, version) ? undefined : version;
+}
+
+/** Selects the package for the host called `name`. Throws HOST_SETUP if none fits. */
+export function requirePackage(
+  name: string,
+  host: InspectedHost,
+  packages: readonly WeftPackage[],
+): WeftPackage {
+  const selected = selectPackage(packages, host);
+  if (selected !== undefined) return selected;
   const reason =
     packages.length === 0
       ? `cannot copy weft to ${name} because the local copy was not installed from a package`
       : `cannot install ${packages.map((one) => one.name).join(" or ")} on ${name}`;
   const wanted = `a .${host.formats.join(" or .")} package for ${host.architecture}`;
-  return new WeftError("HOST_SETUP", `${reason}. Use --package with ${wanted}, or a release that has one`);
+  throw new WeftError("HOST_SETUP", `${reason}. Use --package with ${wanted}, or a release that has one`);
 }
 
-/** Uploads a package and its checksum, and returns the remote directory. */
-async function upload(shell: RootShell, host: InspectedHost, file: WeftPackage): Promise<string> {
+/** Creates a remote directory for a package. It is removed when the shell exits. */
+export function stagingDir(shell: RootShell): Promise<string> {
+  return shell.temporaryDir(`${stagingPrefix}XXXXXX`);
+}
+
+/** Uploads a package and its checksum to `dir`. Throws HOST_SETUP or SSH_FAILED. */
+export async function upload(
+  shell: RootShell,
+  host: InspectedHost,
+  file: WeftPackage,
+  dir: string,
+): Promise<void> {
   if (file.bytes > host.spareBytes)
     throw new WeftError(
       "HOST_SETUP",
       `not enough disk space on ${shell.host}. Free up ${byteSizeText(file.bytes - host.spareBytes)} in /usr`,
     );
-  const dir = await shell.temporaryDir(`${stagingPrefix}XXXXXX`);
   await shell.upload(file.read(), `${dir}/${file.name}`);
   if (file.sha256 !== undefined)
     await shell.upload(Readable.from(Buffer.from(`${file.sha256}  ${file.name}\n`)), `${dir}/SHA256SUMS`);
-  return dir;
 }

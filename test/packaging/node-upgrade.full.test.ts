@@ -1,0 +1,107 @@
+// Upgrades clusters from the packages of earlier releases, with real ssh, sshd, apt, systemd and etcd.
+
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { weftVersion } from "../../src/core/index.ts";
+import type { Release } from "../e2e/cluster/previous-version.ts";
+import { until } from "../e2e/until.ts";
+import { busyboxImage } from "../support/peers/busybox-image.ts";
+import { type Laptop, withLaptop } from "./laptop.ts";
+import { previousPackages } from "./make-package.ts";
+
+const upgrade = "weft node upgrade --all --package .";
+const backup = `/var/lib/weft/backup-before-${weftVersion}`;
+
+/** Uses the release's own CLI to create a cluster that runs a web server on every node. Host c gets the tarball. */
+async function createCluster(
+  { run, dir, hosts }: Laptop,
+  release: Release,
+  joinOptions: string,
+): Promise<void> {
+  const packages = previousPackages(release);
+  await run(`ln -s ${packages} old`);
+  const weft = "old/*/usr/lib/weft/node/bin/node old/*/usr/bin/weft";
+  await run(`${weft} node add root@a --init --package old`);
+  await run(`${weft} node add admin@b ${joinOptions} --package old`);
+  await run(`${weft} node add root@c ${joinOptions} --package old/*.tar.gz`);
+  await busyboxImage(dir);
+  for (const name of Object.keys(hosts)) await run(`ssh root@${name} weft image import - box < rootfs.tar`);
+  await run(`${weft} service create --name web --mode global -p 8080:80 box httpd -f -h /etc`);
+}
+
+const onEach = ({ hosts }: Laptop, command: string) =>
+  Object.values(hosts).map((host) => host.run(command).trim());
+const webServers = (laptop: Laptop) => onEach(laptop, "busybox pidof httpd");
+const daemons = (laptop: Laptop) => onEach(laptop, "systemctl show --property MainPID weft");
+
+function untilCleanedUp(laptop: Laptop): Promise<void> {
+  return until(
+    "staged files are removed",
+    () => onEach(laptop, "find /usr/lib -maxdepth 1 -name 'weft-*'").join("") === "",
+  );
+}
+
+/** Runs the upgrade to its end, and checks that the cluster works without having restarted a container. */
+async function finishUpgrade(t: TestContext, laptop: Laptop, servers: readonly string[]): Promise<string> {
+  const startedAt = performance.now();
+  const printed = await laptop.run(upgrade);
+  t.diagnostic(`the upgrade took ${Math.round((performance.now() - startedAt) / 1000)} s:\n${printed}`);
+  assert.equal(
+    await laptop.run("weft node ls --format '{{.Status}} {{.Version}}'"),
+    `ready ${weftVersion}\n`.repeat(3),
+  );
+  assert.deepEqual(webServers(laptop), servers);
+  await untilCleanedUp(laptop);
+  await laptop.run("busybox wget -qO- http://192.0.2.3:8080/hostname");
+  await laptop.run("weft service create --name after box sleep 1000");
+  return printed;
+}
+
+test("node upgrade resumes an interrupted upgrade of three managers from 1.0.0-rc.2", (t) =>
+  withLaptop(async (laptop) => {
+    const { run, start } = laptop;
+    await createCluster(laptop, "1.0.0-rc.2", "--manager");
+    const servers = webServers(laptop);
+
+    const interrupted = start(`exec ${upgrade}`);
+    const upgrading = () => interrupted.printed().match(/: upgrading/g)?.length;
+    await until("the backup is taken", () => interrupted.printed().includes(backup), interrupted.printed);
+    await until("the second manager is switching", () => upgrading() === 2, interrupted.printed);
+    const backups = onEach(laptop, `stat --format '%a %i %y' ${backup}`);
+    interrupted.child.kill("SIGINT");
+    await interrupted.status;
+    assert.ok(onEach(laptop, "weft --version || true").includes("weft version 1.0.0-rc.2"));
+
+    const printed = await finishUpgrade(t, laptop, servers);
+    assert.ok(printed.includes(backup), printed);
+    assert.deepEqual(onEach(laptop, `stat --format '%a %i %y' ${backup}`), backups);
+    assert.match(backups.join(), /^600 /);
+
+    const before = daemons(laptop);
+    assert.match(await run(upgrade), /^All nodes are ready/m);
+    assert.deepEqual(daemons(laptop), before);
+  }));
+
+test("node upgrade checks every host before it upgrades a manager and two workers from 1.0.0-rc.1", (t) =>
+  withLaptop(async (laptop) => {
+    const { run, hosts } = laptop;
+    await createCluster(laptop, "1.0.0-rc.1", "");
+    const [servers, before] = [webServers(laptop), daemons(laptop)];
+
+    assert.match(await run(`${upgrade} --ssh b=root@c`, 1), /^weft: node b: c is another host, named c\./m);
+    assert.match(await run("weft node upgrade b --package .", 1), /managers must be upgraded before workers/);
+    hosts.c.run(
+      "fallocate --length $(($(df --output=avail -m /usr/lib | tail -n 1) - 200))M /var/lib/filler",
+    );
+    assert.match(
+      await run(upgrade, 1),
+      /^weft: node c: not enough disk space on .*\nweft: no node was changed/m,
+    );
+    hosts.c.run("rm /var/lib/filler");
+    await untilCleanedUp(laptop);
+    assert.deepEqual(daemons(laptop), before);
+
+    // This keeps Debian packages from restarting their daemons.
+    hosts.b.run("printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d && chmod +x /usr/sbin/policy-rc.d");
+    assert.match(await finishUpgrade(t, laptop, servers), /^a: up to date\n(.*\n)*b: upgrading/m);
+  }));
