@@ -27,6 +27,7 @@ export const layers = {
     "compose",
     "ui",
     "lab",
+    "node-upgrade",
     "node-add",
     "foreground",
     "backup",
