@@ -26,6 +26,11 @@ export function checkPrefix(prefix: string): void {
   }
 }
 
+/** Whether `text` is short enough for a key, and has only the characters that a key may have. */
+export function fitsInKey(text: string): boolean {
+  return text.length <= maxKeyLength && printable.test(text);
+}
+
 /** Returns a path that a user chose as part of a key: the path itself if a key can hold it, or else its digest. */
 export function pathInKey(path: string): string {
   return path.length <= 400 && printable.test(path) ? path : `#${hash("sha256", path)}`;

@@ -1,5 +1,6 @@
 import type { z } from "zod";
 import { deepEqual, type Unsubscribe, WeftError } from "../index.ts";
+import { fitsInKey } from "./key.ts";
 import { readRecord, recordError } from "./record-schema.ts";
 import type { Store, StoreReader, StoreValue, Transaction } from "./store.ts";
 
@@ -17,7 +18,7 @@ export interface RecordKind {
 /**
  * Typed access to the records under one key prefix. A table holds no data itself, so each method takes a
  * store or transaction. Keys are relative to the prefix. Reads throw STORE if a record does not match the
- * schema.
+ * schema. A lookup by a name that no key can hold finds nothing.
  */
 export class Table<R, Index extends string = never> {
   /** The table name followed by a slash. */
@@ -37,11 +38,11 @@ export class Table<R, Index extends string = never> {
   }
 
   has(reader: StoreReader, key: string): boolean {
-    return reader.get(this.keyPrefix + key) !== undefined;
+    return this.#valueOf(reader, key) !== undefined;
   }
 
   get(reader: StoreReader, key: string): R | undefined {
-    const value = reader.get(this.keyPrefix + key);
+    const value = this.#valueOf(reader, key);
     return value === undefined ? undefined : this.read(key, value);
   }
 
@@ -77,6 +78,7 @@ export class Table<R, Index extends string = never> {
   /** Looks up records by secondary index, in key order, without scanning the table. */
   find(reader: StoreReader, index: Index, value: string): readonly R[] {
     const prefix = this.#indexKey(index, value, "");
+    if (!fitsInKey(prefix)) return [];
     return Array.from(reader.range(prefix)).flatMap(
       ({ key }) => this.get(reader, key.slice(prefix.length)) ?? [],
     );
@@ -123,6 +125,11 @@ export class Table<R, Index extends string = never> {
         writes.map(({ value }) => value),
       ),
     );
+  }
+
+  #valueOf(reader: StoreReader, key: string): StoreValue | undefined {
+    const storeKey = this.keyPrefix + key;
+    return fitsInKey(storeKey) ? reader.get(storeKey) : undefined;
   }
 
   /** Updates only the index entries that changed, because every write on a manager goes through etcd. */
