@@ -354,6 +354,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
       MemoryBytes: 1,
       StoreRevision: 1,
     }),
+    requireUpgraded: async () => {},
     createNetwork: async () => ({ Id: id, Warnings: [] }),
     networks: () => [sampleNetwork],
     network: async () => sampleNetwork,
@@ -602,6 +603,7 @@ function recorded(service: AllOperations, calls: Call[]): AllOperations {
   return new Proxy(service, {
     get(target, name: keyof AllOperations) {
       const method = target[name];
+      if (name === "requireUpgraded") return method; // precedes most changes, and isn't one
       return (...args: unknown[]) => {
         calls.push([name, ...args.filter((value) => !(value instanceof AbortSignal)).map(withoutSignal)]);
         return Reflect.apply(method, target, args);

@@ -3,6 +3,7 @@ import type { Duplex } from "node:stream";
 import { test } from "node:test";
 import type { EndpointGossip } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
 import { type NodeNetwork, socketNetwork } from "../../../src/cluster/node/node-network.ts";
+import { protocolVersion } from "../../../src/cluster/protocol.ts";
 import { removedManagerTable } from "../../../src/cluster/records/records.ts";
 import { RpcConnection } from "../../../src/cluster/rpc/connection.ts";
 import { Managers } from "../../../src/cluster/rpc/managers.ts";
@@ -62,7 +63,8 @@ async function callsWith({
     const [socket, accepted] = MemorySocket.pair(life, life);
     new RpcConnection(accepted, "manager", async ({ name }) => {
       if (name === managerRoutes.leave.name) calls.add(`request at ${host}`);
-      if (name !== "records") return { kind: "result", value: { HasQuorum: true, Restored: 0 } };
+      if (name !== "records")
+        return { kind: "result", value: { Protocol: protocolVersion, HasQuorum: true, Restored: 0 } };
       if (host === at) await beforeRecords?.();
       return { kind: "stream", serve: (stream) => void streamRecords(host, stream) };
     });
