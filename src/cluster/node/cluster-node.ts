@@ -26,7 +26,7 @@ import { managerRoutes } from "../rpc/routes.ts";
 import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { firstManager, managerPort, prepareRestore } from "./first-manager.ts";
-import { eraseLocalStores, localStores } from "./local-stores.ts";
+import { eraseLocalStores, eraseUpgradeCopies, localStores } from "./local-stores.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
@@ -391,7 +391,7 @@ export class ClusterNode {
     notifyPlugins(this.#controller, this.records, this.isLastManager, this.#init.log);
     this.overlay.peers.clear();
     await this.#eraseState();
-    this.#init.store.eraseMigrationCopy?.();
+    eraseUpgradeCopies(this.#init);
     for (const part of hostParts) await this.#controller?.planHost(part);
     await this.#controller?.idle(); // a new cluster needs the ports
     this.#session = undefined;

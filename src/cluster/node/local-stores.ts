@@ -1,3 +1,6 @@
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { listDir } from "../../core/index.ts";
 import { DirStore, deleteBatched, type Store } from "../../core/store/index.ts";
 import type { MemberRecord } from "../records/member-record.ts";
 
@@ -21,4 +24,10 @@ export function localStores(
 /** Erases both manager stores. Propagates store errors. */
 export async function eraseLocalStores(store: Store): Promise<void> {
   for (const dir of Object.values(localStores(store, undefined))) await deleteBatched(dir);
+}
+
+/** Deletes the copies of the cluster's records that a migration or `weft node upgrade` has left on this host. */
+export function eraseUpgradeCopies({ store, root }: { readonly store: Store; readonly root: string }): void {
+  store.eraseMigrationCopy?.();
+  for (const name of listDir(root)) if (name.startsWith("backup-before-")) rmSync(join(root, name));
 }

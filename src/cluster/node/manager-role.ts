@@ -205,7 +205,7 @@ export class ManagerRole {
     await this.#endTerm();
     await etcd.erase();
     await deleteBatched(localStores.used);
-    this.#init.store.eraseMigrationCopy?.();
+    this.#init.eraseCopies();
     const { node, manager } = records.joined;
     const other = records.nodes.find(({ id, role }) => role === "manager" && id !== node);
     const host = other === undefined ? manager.host : advertisedAddressOf(other);

@@ -22,8 +22,8 @@ import type { NodeNetwork } from "./node-network.ts";
 export interface ManagerTermInit extends LeaderDeps {
   /** `used` holds the cluster records until a second manager is added. */
   readonly localStores: ReturnType<typeof localStores>;
-  /** The host's whole store. */
-  readonly store: Pick<Store, "eraseMigrationCopy">;
+  /** Deletes the copies of the records from before an upgrade. */
+  readonly eraseCopies: () => void;
   readonly etcd: EtcdProcess;
   readonly managers: Managers;
   readonly network: NodeNetwork;

@@ -32,7 +32,7 @@ import { type NodeStatus, nodeStatus } from "../records/node-status.ts";
 import { Managers } from "../rpc/managers.ts";
 import { ReverseConnections } from "../rpc/reverse-connections.ts";
 import { WireguardController } from "../wireguard/wireguard-controller.ts";
-import { localStores } from "./local-stores.ts";
+import { eraseUpgradeCopies, localStores } from "./local-stores.ts";
 import { ManagerRole } from "./manager-role.ts";
 import type { ManagerTermInit } from "./manager-term.ts";
 import { NodeInfoController } from "./node-info-controller.ts";
@@ -142,7 +142,7 @@ export class Session {
       nodeRpc,
       features,
       localStores: localStores(host.store, records.member),
-      store: host.store,
+      eraseCopies: () => eraseUpgradeCopies(host),
       etcd,
       managers,
       probes,

@@ -56,6 +56,8 @@ export class MemoryHost {
   clockOffset = 0;
   /** The protocol version that the host's requests claim, if not the real one. */
   protocol: number | undefined;
+  /** The data directory of daemons that start later. */
+  root = "/not/there";
   readonly #cluster: MemoryCluster;
   readonly facts: FakeHostFacts;
   readonly #base: WorldBase;
@@ -151,8 +153,8 @@ export class MemoryHost {
     const log = { debug: () => {}, info: write, warn: write, error: write };
     const jobs = new Jobs({ clock: life.clock, random, log });
     const node = new ClusterNode({
-      root: "/not/there",
       ...deps,
+      root: this.root,
       clock: life.clock,
       random,
       log,
