@@ -21,6 +21,7 @@ import {
   handshakeTimeoutMs,
   idleTimeoutMs,
   JoinResponse,
+  ManagerStatus,
   type NodeInfo,
   protocolVersion,
   RecordChanges,
@@ -61,6 +62,10 @@ interface Link {
   readonly manager: Id;
   isUsed: boolean;
 }
+
+type Sender<T> = (connection: RpcConnection, request: RpcRequest, signal: AbortSignal) => Promise<T>;
+
+const sendCall: Sender<unknown> = (connection, request, signal) => connection.call(request, signal);
 
 /**
  * Joins a cluster. The token's secret is sent only after the server has authenticated as one of that
@@ -106,6 +111,8 @@ export class ManagerClient implements ManagerCaller {
   #pendingCalls = 0;
   /** Whether the manager's host has stopped acknowledging data on the shared connection. */
   #isSilent = () => false;
+  /** The manager's rejection of this node's protocol version, until it reports the same one. */
+  #incompatibility: WeftError | undefined;
 
   constructor(init: ManagerClientInit) {
     this.#init = init;
@@ -119,10 +126,7 @@ export class ManagerClient implements ManagerCaller {
     node?: Id,
   ): Promise<Result> {
     const protocol = isFrozen ? undefined : protocolVersion;
-    const result = await this.#send(
-      { name, body, reference, node, protocol },
-      (connection, request, signal) => connection.call(request, signal),
-    );
+    const result = await this.#send({ name, body, reference, node, protocol }, sendCall);
     return response === undefined ? (undefined as Result) : parseResponse(response, () => result); // routes without a schema return void
   }
 
@@ -183,10 +187,26 @@ export class ManagerClient implements ManagerCaller {
     if (this.#pendingCalls === 0) this.#link?.connection.drain();
   }
 
-  async #send<T>(
-    request: RpcRequest,
-    send: (connection: RpcConnection, request: RpcRequest, signal: AbortSignal) => Promise<T>,
-  ): Promise<T> {
+  /**
+   * A manager may close the connection when it rejects a protocol version, and the heartbeats on it would fail too. So
+   * after a rejection, only frozen requests are sent until the manager has been upgraded.
+   */
+  async #send<T>(request: RpcRequest, send: Sender<T>): Promise<T> {
+    const rejection = this.#incompatibility;
+    if (rejection !== undefined && request.protocol !== undefined) {
+      const status = await this.#transmit({ name: "status" }, sendCall);
+      if (parseResponse(ManagerStatus, () => status).Protocol !== protocolVersion) throw rejection;
+      this.#incompatibility = undefined;
+    }
+    try {
+      return await this.#transmit(request, send);
+    } catch (error) {
+      if (isWeftError(error, "INCOMPATIBLE_PEER")) this.#incompatibility = error;
+      throw error;
+    }
+  }
+
+  async #transmit<T>(request: RpcRequest, send: Sender<T>): Promise<T> {
     const { clock, daemon, isRemoved } = this.#init;
     const attempt = async (link: Link, signal: AbortSignal) => {
       signal.throwIfAborted();

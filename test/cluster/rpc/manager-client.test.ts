@@ -4,6 +4,7 @@ import { RpcConnection, type RpcRequest } from "../../../src/cluster/rpc/connect
 import { type DialOptions, dialManager } from "../../../src/cluster/rpc/dial.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { WeftError } from "../../../src/core/index.ts";
 import { TestClock } from "../../network/cnm/deterministic.ts";
 import { withNetns } from "../../support/netns-fixture.ts";
 import {
@@ -128,3 +129,19 @@ for (const [offset, advice] of [
       );
       assert.equal(server.manager.nodes().length, nodes);
     }));
+
+test("sends only frozen requests to a manager that rejected its protocol, until that manager is upgraded", (t) =>
+  withManager(async (server) => {
+    const client = clientFor(server.address, await join(server, 1));
+    const sent: string[] = [];
+    const older = t.mock.method(RpcConnection.prototype, "call", async ({ name, protocol }: RpcRequest) => {
+      sent.push(name);
+      if (protocol === undefined) return { HasQuorum: true, Restored: 0 };
+      throw new WeftError("INCOMPATIBLE_PEER", "upgrade the managers");
+    });
+    const report = () => client.call(managerRoutes.addressesReported);
+    for (let attempt = 0; attempt < 3; attempt++) await assert.rejects(report(), { code: "INCOMPATIBLE_PEER" });
+    assert.deepEqual(sent, [managerRoutes.addressesReported.name, "status", "status"]);
+    older.mock.restore();
+    await report();
+  }));
