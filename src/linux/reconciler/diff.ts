@@ -81,8 +81,26 @@ export function diff(
       (object) => -ranks.deletion(object),
     ),
     implied,
-    creations: byRank([...creations.values()], creationOrder(creations, ranks)),
+    creations: inCreationOrder(creations, ranks),
   };
+}
+
+/**
+ * Orders creations by rank. A table that is rebuilt, as after an upgrade, must get its elements back in the same
+ * transaction, and a transaction covers consecutive steps in one namespace. So those steps are grouped by namespace.
+ */
+function inCreationOrder(
+  creations: ReadonlyMap<Identity, ReconcileStep>,
+  ranks: Ranks,
+): readonly ReconcileStep[] {
+  const rankOf = creationOrder(creations, ranks);
+  const steps = byRank([...creations.values()], rankOf);
+  if (!steps.some(({ step, object }) => step === "change" && object.kind === "nft-table")) return steps;
+  const before = steps.filter(({ object }) => rankOf(object) < rankOfKind["nft-table"]);
+  const after = steps.filter(({ object }) => rankOf(object) > rankOfKind["nft-element"]);
+  const rules = steps.slice(before.length, steps.length - after.length);
+  const byNetns = groupBy(rules, ({ object }) => ("netns" in object ? object.netns : hostNetns));
+  return [...before, ...[...byNetns.values()].flat(), ...after];
 }
 
 /** Stable sort by rank. There are few ranks, so bucketing is faster than sorting all the steps. */

@@ -203,6 +203,23 @@ test("rebuilding an nftables table also recreates its set elements", () => {
   );
 });
 
+test("rebuilds each namespace's table and elements in consecutive steps, which form one transaction", () => {
+  const objects = (version: string) => [
+    netns(),
+    table("host", version),
+    table(sandbox, version),
+    element("a"),
+    element("a", sandbox),
+  ];
+  const { creations } = compareAll(objects("first"), objects("second"));
+  assert.deepEqual(linesOf(creations), [
+    line("change", table()),
+    line("create", element("a")),
+    line("change", table(sandbox)),
+    line("create", element("a", sandbox)),
+  ]);
+});
+
 test("closes a socket before its link is recreated, and reopens it afterward", () => {
   const socket = resource("socket", { within: [identityOf(bridge())] });
   const { deletions, creations } = compareAll(
@@ -327,15 +344,20 @@ test("sorts deletions and creations into dependency order", async () => {
     fc.property(world, world, (found, wanted) => {
       const { deletions, creations } = compareAll(found, wanted);
       const deleteRanks = deletions.map(({ object }) => ranks.deletion(object));
-      const createRanks = creations.map(({ object }) => ranks.creation(object));
       assert.deepEqual(
         deleteRanks,
         deleteRanks.toSorted((a, b) => b - a),
       );
-      assert.deepEqual(
-        createRanks,
-        createRanks.toSorted((a, b) => a - b),
-      );
+      // The rules of one namespace don't depend on those of another.
+      for (const other of ["host", sandbox]) {
+        const createRanks = creations
+          .filter(({ object }) => !(object.kind.startsWith("nft-") && object.netns === other))
+          .map(({ object }) => ranks.creation(object));
+        assert.deepEqual(
+          createRanks,
+          createRanks.toSorted((a, b) => a - b),
+        );
+      }
     }),
   );
 });
