@@ -28,6 +28,8 @@ jobs:
       options: --privileged --init --volume /lib/modules:/lib/modules:ro
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the upgrade test builds an earlier release
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

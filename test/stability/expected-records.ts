@@ -1,4 +1,4 @@
-// What each version's backups must contain, read through the current tables. record-backups.ts fills the `-lab`
+// What each version's backups must contain, read through the current tables. fill-lab.ts fills the `-lab`
 // backups. The others are from one manager with the networks `front` and `back` and the service `db`.
 
 import assert from "node:assert/strict";

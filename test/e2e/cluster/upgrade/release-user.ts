@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { WeftProcess } from "../../cli/weft-program.ts";
-import { registryCreds, TestRegistry } from "../../support/peers/registry.ts";
-import { type ClusterFixture, outsideAddresses, type TestNode } from "./test-cluster.ts";
+import { WeftProcess } from "../../../cli/weft-program.ts";
+import { registryCreds, TestRegistry } from "../../../support/peers/registry.ts";
+import { type ClusterFixture, outsideAddresses, type TestNode } from "../test-cluster.ts";
 
 /** Operates a lab's nodes with a given build of weft, from a directory of files and with a registry. */
 export class ReleaseUser implements AsyncDisposable {
@@ -42,6 +42,13 @@ export class ReleaseUser implements AsyncDisposable {
     for (const worker of workers) await this.ok(worker, `cluster join --token ${token} ${manager.ipv4}`);
   }
 
+  /** Restarts a node's daemon with this repository's build, as a package upgrade does. Returns the time taken, in ms. */
+  async upgrade({ name }: TestNode): Promise<number> {
+    const restart = `'${process.execPath}' '${this.program}' down && weft up`;
+    const timed = `start=$(date +%s%3N); { ${restart}; } >&2 && echo $(($(date +%s%3N) - start))`;
+    return Number(await this.#fixture.lab.ok("exec", name, "sh", "-c", timed));
+  }
+
   /** Returns the path of a file in the working directory. */
   path(name: string): string {
     return join(this.registry.dir, name);
@@ -53,9 +60,9 @@ export class ReleaseUser implements AsyncDisposable {
   }
 
   /** Runs a command, whose arguments are separated by spaces. */
-  weft({ socketPath }: TestNode, command: string) {
+  weft({ socketPath }: TestNode, command: string, program = this.program) {
     const { dir } = this.registry;
-    const options = { cwd: dir, env: { HOME: dir }, program: this.program };
+    const options = { cwd: dir, env: { HOME: dir }, program };
     return new WeftProcess(socketPath, command.split(" "), options).end();
   }
 
