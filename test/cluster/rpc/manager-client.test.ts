@@ -140,7 +140,8 @@ test("sends only frozen requests to a manager that rejected its protocol, until 
       throw new WeftError("INCOMPATIBLE_PEER", "upgrade the managers");
     });
     const report = () => client.call(managerRoutes.addressesReported);
-    for (let attempt = 0; attempt < 3; attempt++) await assert.rejects(report(), { code: "INCOMPATIBLE_PEER" });
+    for (let attempt = 0; attempt < 3; attempt++)
+      await assert.rejects(report(), { code: "INCOMPATIBLE_PEER" });
     assert.deepEqual(sent, [managerRoutes.addressesReported.name, "status", "status"]);
     older.mock.restore();
     await report();
