@@ -12,7 +12,7 @@ import { previousPackages } from "./make-package.ts";
 const upgrade = "weft node upgrade --all --package .";
 const backup = `/var/lib/weft/backup-before-${weftVersion}`;
 
-/** Uses the release's own CLI to create a cluster that runs a web server on every node. Host c gets the tarball. */
+/** Creates a cluster of `release` that runs a web server on every node. Host c gets the tarball. */
 async function createCluster(
   { run, dir, hosts }: Laptop,
   release: Release,
@@ -20,13 +20,12 @@ async function createCluster(
 ): Promise<void> {
   const packages = previousPackages(release);
   await run(`ln -s ${packages} old`);
-  const weft = "old/*/usr/lib/weft/node/bin/node old/*/usr/bin/weft";
-  await run(`${weft} node add root@a --init --package old`);
-  await run(`${weft} node add admin@b ${joinOptions} --package old`);
-  await run(`${weft} node add root@c ${joinOptions} --package old/*.tar.gz`);
+  await run("weft node add root@a --init --package old");
+  await run(`weft node add admin@b ${joinOptions} --package old`);
+  await run(`weft node add root@c ${joinOptions} --package old/*.tar.gz`);
   await busyboxImage(dir);
   for (const name of Object.keys(hosts)) await run(`ssh root@${name} weft image import - box < rootfs.tar`);
-  await run(`${weft} service create --name web --mode global -p 8080:80 box httpd -f -h /etc`);
+  await run("ssh root@a weft service create --name web --mode global -p 8080:80 box httpd -f -h /etc");
 }
 
 const onEach = ({ hosts }: Laptop, command: string) =>
@@ -42,9 +41,14 @@ function untilCleanedUp(laptop: Laptop): Promise<void> {
 }
 
 /** Runs the upgrade to its end, and checks that the cluster works without having restarted a container. */
-async function finishUpgrade(t: TestContext, laptop: Laptop, servers: readonly string[]): Promise<string> {
+async function finishUpgrade(
+  t: TestContext,
+  laptop: Laptop,
+  servers: readonly string[],
+  command = upgrade,
+): Promise<string> {
   const startedAt = performance.now();
-  const printed = await laptop.run(upgrade);
+  const printed = await laptop.run(command);
   t.diagnostic(`the upgrade took ${Math.round((performance.now() - startedAt) / 1000)} s:\n${printed}`);
   assert.equal(
     await laptop.run("weft node ls --format '{{.Status}} {{.Version}}'"),
@@ -72,7 +76,9 @@ test("node upgrade resumes an interrupted upgrade of three managers from 1.0.0-r
     await interrupted.status;
     assert.ok(onEach(laptop, "weft --version || true").includes("weft version 1.0.0-rc.2"));
 
-    const printed = await finishUpgrade(t, laptop, servers);
+    // The first manager is waiting for the last. WEFT_HOST also makes weft derive the other hosts' addresses.
+    const [, waiting] = /^(\w): upgrading/m.exec(interrupted.printed()) ?? [];
+    const printed = await finishUpgrade(t, laptop, servers, `WEFT_HOST=ssh://root@${waiting} ${upgrade}`);
     assert.ok(printed.includes(backup), printed);
     assert.deepEqual(onEach(laptop, `stat --format '%a %i %y' ${backup}`), backups);
     assert.match(backups.join(), /^600 /);
@@ -98,10 +104,28 @@ test("node upgrade checks every host before it upgrades a manager and two worker
       /^weft: node c: not enough disk space on .*\nweft: no node was changed/m,
     );
     hosts.c.run("rm /var/lib/filler");
+    hosts.c.run("mv /var/lib/weft/store /var/lib/weft/intact && mkdir /var/lib/weft/store");
+    hosts.c.run("echo damaged > /var/lib/weft/store/data.mdb");
+    assert.match(await run(upgrade, 1), /^weft: node c: .*cannot use the data in \/var\/lib\/weft/m);
+    hosts.c.run("rm -r /var/lib/weft/store && mv /var/lib/weft/intact /var/lib/weft/store");
     await untilCleanedUp(laptop);
     assert.deepEqual(daemons(laptop), before);
 
     // This keeps Debian packages from restarting their daemons.
     hosts.b.run("printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d && chmod +x /usr/sbin/policy-rc.d");
     assert.match(await finishUpgrade(t, laptop, servers), /^a: up to date\n(.*\n)*b: upgrading/m);
+
+    await asksForEachPasswordOnce(laptop);
   }));
+
+/** Hosts connect concurrently, so their prompts must take turns. */
+async function asksForEachPasswordOnce({ start, hosts: { b, c } }: Laptop): Promise<void> {
+  for (const host of [b, c]) host.run("echo admin:secret | chpasswd && rm /home/admin/.ssh/authorized_keys");
+  const { child, printed, status } = start(`script -qec '${upgrade} --ssh c=admin@c' /dev/null`);
+  const prompts = () => printed().match(/password:/g)?.length;
+  for (const count of [1, 2]) {
+    await until(`ssh has prompted ${count} times`, () => prompts() === count, printed);
+    child.stdin?.write("secret\n");
+  }
+  assert.deepEqual([await status, prompts()], [0, 2], printed());
+}
