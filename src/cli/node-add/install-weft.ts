@@ -58,8 +58,7 @@ export async function installWeft(
     return runInstaller(`weft ${host.version} is already installed, starting the daemon`);
 
   const selected = requirePackage(shell.host, host, source.packages);
-  const dir = await stagingDir(shell);
-  await step(context, shell, `copying ${selected.name}`, () => upload(shell, host, selected, dir));
+  const dir = await step(context, shell, `copying ${selected.name}`, () => upload(shell, host, selected));
   const replacing = host.version === undefined ? "" : ` (replacing ${host.version})`;
   await runInstaller(`installing weft${replacing}`, `${dir}/${selected.name}`);
   await shell.run("remove temporary files", `rm -rf ${shellQuote(dir)}`);
@@ -93,19 +92,16 @@ export function stagingDir(shell: RootShell): Promise<string> {
   return shell.temporaryDir(`${stagingPrefix}XXXXXX`);
 }
 
-/** Uploads a package and its checksum to `dir`. Throws HOST_SETUP or SSH_FAILED. */
-export async function upload(
-  shell: RootShell,
-  host: InspectedHost,
-  file: WeftPackage,
-  dir: string,
-): Promise<void> {
+/** Uploads a package and its checksum to a new {@link stagingDir}, and returns it. Throws HOST_SETUP or SSH_FAILED. */
+export async function upload(shell: RootShell, host: InspectedHost, file: WeftPackage): Promise<string> {
   if (file.bytes > host.spareBytes)
     throw new WeftError(
       "HOST_SETUP",
       `not enough disk space on ${shell.host}. Free up ${byteSizeText(file.bytes - host.spareBytes)} in /usr`,
     );
+  const dir = await stagingDir(shell);
   await shell.upload(file.read(), `${dir}/${file.name}`);
   if (file.sha256 !== undefined)
     await shell.upload(Readable.from(Buffer.from(`${file.sha256}  ${file.name}\n`)), `${dir}/SHA256SUMS`);
+  return dir;
 }

@@ -15,6 +15,7 @@ import {
 } from "../node-add/install-weft.ts";
 import { installerCommand } from "../node-add/installer.ts";
 import type { RootShell } from "../node-add/root-shell.ts";
+import type { PackageSource } from "../node-add/weft-package.ts";
 import type { CheckedNode } from "./upgrade-rules.ts";
 
 /** Root's current context may point to another host. */
@@ -55,22 +56,30 @@ export async function stage(target: NodeHost, { source, ignoreProblems }: StageO
   if (superseded !== undefined && !isHalfInstalled)
     return { ...target, to: superseded, isPending: false, dir: undefined, warnings: [] };
 
-  const dir = await stagingDir(shell);
+  const { dir, location } = await deliver(target, source);
   const options = [
     ...(isHalfInstalled ? ["--reinstall"] : []),
     ...(ignoreProblems ? ["--ignore-problems"] : []),
+    ...(source.kind === "url" && source.allowHttp ? ["--allow-http"] : []),
   ];
-  if (source.kind === "url")
-    options.push("--from", source.url, ...(source.allowHttp ? ["--allow-http"] : []));
-  else {
-    const file = requirePackage(shell.host, host, source.packages);
-    await upload(shell, host, file, dir);
-    options.push("--from", `${dir}/${file.name}`);
-  }
-  const output = await shell.run("stage weft", installerCommand(["--stage", dir, ...options]));
+  const output = await shell.run(
+    "stage weft",
+    installerCommand(["--stage", dir, "--from", location, ...options]),
+  );
   const warnings = output.split("\n");
   const to = (warnings.pop() ?? "").replace(/^staged=/, "");
   return { ...target, to, isPending: isHalfInstalled || to !== from, dir, warnings };
+}
+
+/** Returns a staging directory and where the host finds the package: uploaded there, or at a release's URL. */
+async function deliver(
+  { shell, host }: NodeHost,
+  source: PackageSource,
+): Promise<{ dir: string; location: string }> {
+  if (source.kind === "url") return { dir: await stagingDir(shell), location: source.url };
+  const file = requirePackage(shell.host, host, source.packages);
+  const dir = await upload(shell, host, file);
+  return { dir, location: `${dir}/${file.name}` };
 }
 
 /** Asks a manager that has not been upgraded for its part in the quorum. */

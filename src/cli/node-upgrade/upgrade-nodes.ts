@@ -28,7 +28,6 @@ import {
   activityProblems,
   findNode,
   hasBegun,
-  isManager,
   managersLeftBehind,
   nameOf,
   namesOf,
@@ -77,21 +76,14 @@ export async function upgradeNodes(context: CliContext, options: UpgradeOptions)
   // A half-upgraded cluster pauses its deploys, so they can't finish first.
   const isPaused = isResumed && nodes.some(({ Status }) => Status === "unready");
   if (hosts.some(({ isPending }) => isPending)) await requireIdle(context, isPaused);
-  const managers = await restartOrder(
-    context,
-    hosts.filter(({ node }) => isManager(node)),
-    isResumed,
-  );
+  const byRole = Object.groupBy(hosts, ({ node }) => node.Role);
+  const managers = await restartOrder(context, byRole.manager ?? [], isResumed);
   await backUpAll(context, managers, isResumed);
 
   await switchAll(context, managers, 1);
   // Upgraded managers may not become ready before the others follow.
   if (leftBehind.length === 0) await waitUntilReady(context, managers, version);
-  await switchAll(
-    context,
-    hosts.filter(({ node }) => !isManager(node)),
-    maxParallel,
-  );
+  await switchAll(context, byRole.worker ?? [], maxParallel);
   if (leftBehind.length === 0) await waitUntilReady(context, hosts, version);
   await context.print(
     selected.length === nodes.length

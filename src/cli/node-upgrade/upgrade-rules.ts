@@ -15,7 +15,7 @@ export interface CheckedNode {
 
 export const nameOf = ({ UniqueName, Hostname }: Node): string => UniqueName ?? Hostname;
 export const namesOf = (nodes: readonly Node[]): string => nodes.map(nameOf).join(", ");
-export const isManager = ({ Role }: Node): boolean => Role === "manager";
+const isManager = ({ Role }: Node): boolean => Role === "manager";
 
 /**
  * Finds a node by name or ID without asking the manager, which serves only the list while it waits for other

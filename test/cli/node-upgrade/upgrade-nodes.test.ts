@@ -285,7 +285,7 @@ test("lets each host download a release URL", async (t) => {
   );
   assert.equal(
     scripts.get("w1 stage weft"),
-    "--stage /staging --ignore-problems --from http://example.org/v2 --allow-http",
+    "--stage /staging --from http://example.org/v2 --ignore-problems --allow-http",
   );
 });
 
