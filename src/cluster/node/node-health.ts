@@ -21,7 +21,7 @@ export interface NodeHealth {
   readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
   /** The nodes whose upgrade deploys are waiting for. */
   readonly toUpgrade: readonly string[];
-  /** Whether this manager serves nothing until the others are upgraded. Its `quorum` then means nothing. */
+  /** Whether this manager serves nothing until the others are upgraded. `quorum` and `unready` then mean nothing. */
   readonly isAwaitingUpgrade: boolean;
   /** Hostnames of the nodes blocking CA rotation. Undefined on a worker or if no rotation is in progress. */
   readonly awaitedByCa: readonly string[] | undefined;

@@ -23,7 +23,7 @@ const finding = defineFindings({
   ],
   "cluster-upgrade/pending": (a: { nodes: readonly string[] }) => [
     "problem",
-    `deploys are paused until weft is upgraded on ${a.nodes.join(", ")}. Running tasks are not affected`,
+    `deploys are paused until weft is upgraded on ${a.nodes.join(", ") || "the other managers"}. Running tasks are not affected`,
     "run `weft node upgrade --all`, or upgrade those nodes by hand, managers first",
   ],
   "cluster-gossip/entries-rejected": (a: { count: number }) => [
@@ -50,11 +50,16 @@ export function clusterFindings({
   hiddenSubnets,
   isManager,
 }: NodeHealth): readonly Finding[] {
-  const others = [
-    ...(toUpgrade.length === 0 ? [] : [finding("cluster-upgrade/pending", "", { nodes: toUpgrade })]),
-    ...etcdFindings(etcd),
-    ...(isAwaitingUpgrade ? [] : [quorumFinding(quorum)]),
+  const readiness = [
+    quorumFinding(quorum),
     ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
+  ];
+  const others = [
+    ...(isAwaitingUpgrade || toUpgrade.length > 0
+      ? [finding("cluster-upgrade/pending", "", { nodes: toUpgrade })]
+      : []),
+    ...etcdFindings(etcd),
+    ...(isAwaitingUpgrade ? [] : readiness),
     ...needingSetup.map(({ network, reason }) =>
       finding("cluster-network/unavailable", network.name, { message: reason }),
     ),

@@ -19,6 +19,7 @@ import {
 import {
   type FailingJob,
   inspectProgram,
+  isWeftError,
   messageOf,
   ociRuntime,
   programs,
@@ -189,7 +190,8 @@ function daemonChecks(
     engines: () =>
       engines.then((all) => [...all.flatMap(engineFindings), ...unaddedEngineFindings(all, links())]),
     containers: () => containers,
-    jobs: () => jobs.map(jobFinding),
+    // Every job that calls a manager fails during an upgrade, which the cluster's findings report once.
+    jobs: () => jobs.filter(({ error }) => !isWeftError(error, "INCOMPATIBLE_PEER")).map(jobFinding),
     addresses: () => addressFindings(facts, controller),
     subnets: async () => overlapFindings(facts, subnets, dns, (await cluster)?.usedByOthers ?? []),
     routes: () => bridgeRouteFindings(facts, subnets),

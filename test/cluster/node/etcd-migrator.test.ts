@@ -4,6 +4,7 @@ import { gunzipSync } from "node:zlib";
 import { WeftError } from "../../../src/core/index.ts";
 import { toEtcd } from "../../../src/core/store/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
+import { clusterFindings } from "../../../src/diagnostics/doctor/cluster-findings.ts";
 import { clusterSchema, formatVersion } from "../../../src/migrations/index.ts";
 import { front, ServiceFixture } from "../simulation/service-fixture.ts";
 
@@ -37,6 +38,13 @@ test("upgraded managers write nothing while an older one leads, and then migrate
   const tasks = fixture.tasks();
   assert.equal(history.revision, revision);
   assert.throws(() => node.manager, { code: "UPGRADE_PENDING" });
+  const problems = clusterFindings(await fixture.cluster.during(node.health())).filter(
+    ({ Level }) => Level === "problem",
+  );
+  assert.deepEqual(
+    problems.map(({ Reason }) => Reason),
+    ["cluster-upgrade/pending"],
+  );
   assert.equal((await new HostCluster(node).nodes({})).length, 3);
   await assert.rejects(fixture.cluster.during(node.restore(new Uint8Array(), {})), {
     code: "CLUSTER_IN_USE",
