@@ -37,6 +37,11 @@ export interface StagedHost extends NodeHost, CheckedNode {
   readonly warnings: readonly string[];
 }
 
+export interface ManagerHost extends StagedHost {
+  /** Whether the manager still serves the records of the previous version. */
+  readonly canBackUp: boolean;
+}
+
 /** Inspects a host. Throws SSH_FAILED, or HOST_SETUP unless the host's daemon confirms that it is `node`. */
 export async function identify(node: Node, shell: RootShell): Promise<NodeHost> {
   const host = await inspectHost(shell);
@@ -82,29 +87,32 @@ async function deliver(
   return { dir, location: `${dir}/${file.name}` };
 }
 
-/** Asks a manager that has not been upgraded for its part in the quorum. */
+/**
+ * Asks a manager that has not been upgraded for its part in the quorum. It isn't serving if it has had no quorum
+ * since it started, or if it was down while the others migrated the cluster's records.
+ */
 export async function quorumOf({
   shell,
-}: StagedHost): Promise<{ readonly isReached: boolean; readonly isLeader: boolean }> {
-  const format = "{{.Quorum.Reached}} {{.Quorum.Leader}}";
-  const output = await shell.run("inspect the cluster", `${weft} cluster inspect --format '${format}'`);
+}: StagedHost): Promise<Readonly<Record<"isServing" | "isReached" | "isLeader", boolean>>> {
+  const inspect = `${weft} cluster inspect --format '{{.Quorum.Reached}} {{.Quorum.Leader}}'`;
+  const output = await shell.run("inspect the cluster", `${inspect} 2> /dev/null || true`);
   const [reached, leader] = output.split(" ");
-  return { isReached: reached === "true", isLeader: leader === "true" };
+  return { isServing: output !== "", isReached: reached === "true", isLeader: leader === "true" };
 }
 
 /**
  * Saves a cluster backup in a manager's data directory, which already holds the same secrets, and deletes the
  * backups of earlier upgrades. Once the upgrade `hasBegun`, an existing backup is kept. Returns the backup's
- * path, or an empty string for a manager that was upgraded without one.
+ * path, or an empty string for a manager that has none and can't take one.
  */
-export function backUp({ shell, to, isPending }: StagedHost, hasBegun: boolean): Promise<string> {
+export function backUp({ shell, to, canBackUp }: ManagerHost, hasBegun: boolean): Promise<string> {
   const save = `${weft} cluster backup --plaintext "$file"
     for other in "$root"/backup-before-*; do [ "$other" = "$file" ] || rm "$other"; done`;
   return shell.run(
     "back up the cluster",
     `root=$(${weft} info --format '{{.RootDir}}')
     file=$root/backup-before-${shellQuote(to)}
-    ${isPending ? `if ${hasBegun ? '[ ! -e "$file" ]' : "true"}; then ${save}; fi` : ""}
+    ${canBackUp ? `if ${hasBegun ? '[ ! -e "$file" ]' : "true"}; then ${save}; fi` : ""}
     if [ -e "$file" ]; then echo "$file"; fi`,
   );
 }

@@ -14,6 +14,7 @@ import { Progress } from "../text/progress.ts";
 import {
   backUp,
   identify,
+  type ManagerHost,
   type NodeHost,
   quorumOf,
   quorumUnlessWaiting,
@@ -174,7 +175,7 @@ async function restartOrder(
   context: CliContext,
   managers: readonly StagedHost[],
   isResumed: boolean,
-): Promise<StagedHost[]> {
+): Promise<ManagerHost[]> {
   const pending = await Promise.all(
     managers.filter(({ isPending }) => isPending).map(async (host) => ({ host, ...(await quorumOf(host)) })),
   );
@@ -185,12 +186,15 @@ async function restartOrder(
     refusal,
   );
   pending.sort((a, b) => Number(a.isLeader) - Number(b.isLeader));
-  return [...managers.filter(({ isPending }) => !isPending), ...pending.map(({ host }) => host)];
+  return [
+    ...managers.filter(({ isPending }) => !isPending).map((host) => ({ ...host, canBackUp: false })),
+    ...pending.map(({ host, isServing }) => ({ ...host, canBackUp: isServing })),
+  ];
 }
 
 async function backUpAll(
   context: CliContext,
-  managers: readonly StagedHost[],
+  managers: readonly ManagerHost[],
   isResumed: boolean,
 ): Promise<void> {
   const paths = await Promise.all(managers.map((host) => backUp(host, isResumed)));

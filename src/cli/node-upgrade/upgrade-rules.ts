@@ -64,11 +64,11 @@ export function versionProblems(
   return problems;
 }
 
-/** Whether a manager has moved to `version`. One that waits for the others is listed as unready instead. */
+/** Whether a manager has moved to `version`. */
 export function hasBegun(nodes: readonly Node[], checked: readonly CheckedNode[], version: string): boolean {
   return (
     checked.some(({ node, from }) => isManager(node) && from === version) ||
-    nodes.some((node) => isManager(node) && (node.Version === version || node.Status === "unready"))
+    nodes.some((node) => isManager(node) && node.Version === version)
   );
 }
 

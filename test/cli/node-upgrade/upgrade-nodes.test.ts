@@ -20,6 +20,8 @@ interface FakeHost {
   readonly running?: string;
   readonly packageVersion?: string;
   readonly hasQuorum?: boolean;
+  /** Makes `weft cluster inspect` fail, as on an old manager after the others have migrated etcd. */
+  readonly isLockedOut?: boolean;
   /** Overrides for the manager's record of the node. */
   readonly listed?: Partial<Node>;
   /** The step that fails, such as `login` or `stage weft`. */
@@ -73,7 +75,7 @@ async function upgrade(t: TestContext, options: string, fixture: Fixture = {}) {
     const responses: Readonly<Record<string, string>> = {
       "set up weft": `${found}\nrunning=${host.running}\ninfo={"NodeId":"${idOf(name)}"}`,
       "stage weft": `staged=${packageVersion}`,
-      "inspect the cluster": `${hasQuorum} ${name === "m1"}`,
+      "inspect the cluster": host.isLockedOut ? "" : `${hasQuorum} ${name === "m1"}`,
       "back up the cluster": "/data/backup",
     };
     return responses[step] ?? "";
@@ -268,6 +270,19 @@ test("upgrades the last manager by name, although it can't count the waiting one
   const fixture = { hosts: { m3: { hasQuorum: false } }, manager: { inspect: failing("UPGRADE_PENDING") } };
   const { status, hostsThat } = await upgrade(t, "m3", fixture);
   assert.deepEqual([status, hostsThat("switch")], [0, ["m3"]]);
+});
+
+test("upgrades a manager that was down while the others migrated the records", async (t) => {
+  const hosts = { m1: { version: "2.0.0" }, m2: { version: "2.0.0" }, m3: { isLockedOut: true } };
+  const { status, scripts, hostsThat } = await upgrade(t, "--all", { hosts });
+  assert.deepEqual([status, hostsThat("switch")], [0, ["m3", "w1", "w2"]]);
+  assert.doesNotMatch(scripts.get("m3 back up the cluster"), /cluster backup/);
+});
+
+test("an unready manager doesn't make a first run skip its checks", async (t) => {
+  const hosts = { m2: { listed: { Status: "unready" } } };
+  const { status, hostsThat } = await upgrade(t, "--all", { hosts, manager: { services: updating } });
+  assert.deepEqual([status, hostsThat("switch")], [1, []]);
 });
 
 test("skips hosts that run the version, even during a deploy", async (t) => {
