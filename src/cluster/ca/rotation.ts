@@ -12,7 +12,7 @@ import {
   settingsKey,
 } from "../records/cluster-records.ts";
 import { isSettled, type Keyring, rotated } from "../records/keyring.ts";
-import { reportedBy } from "../records/node-status.ts";
+import { pausesDeploys, reportedBy } from "../records/node-status.ts";
 import { type NodeRecord, nodeTable } from "../records/records.ts";
 
 /** Interval between automatic key rotations, in ms. */
@@ -50,7 +50,8 @@ export class Rotation {
   /**
    * Advances key rotation once all live nodes have applied the previous step. Starts a rotation if the keys
    * are old, a removed node knows them, or `isManual` is set. Throws KEY_ROTATION_IN_PROGRESS if `isManual`
-   * is set while a rotation is in progress.
+   * is set while a rotation is in progress. Waits for an upgrade to finish, because a node with another protocol
+   * can't receive the new keys, and would be cut off.
    */
   async advanceKeys(isAlive: (node: Id) => boolean, isManual = false): Promise<void> {
     const { keyring, lagging } = this.keys();
@@ -67,7 +68,7 @@ export class Rotation {
     const isDue = settled
       ? isManual || areKeysKnown || age >= keyLifetime
       : age >= (lagging.some(({ id }) => isAlive(id)) ? timeout : minStepDelay);
-    if (!isDue) return;
+    if (!isDue || nodeTable.list(this.#store).some(({ id }) => pausesDeploys(this.#store, id))) return;
     await this.#store.transact((transaction) => {
       const fabric = fabricIn(transaction);
       if (fabric.keyring.revision !== keyring.revision) return; // another manager won

@@ -117,8 +117,8 @@ export function statusOf(reader: StoreReader, node: Id): NodeStatus {
   if (liveness !== undefined) return liveness;
   const { Protocol, NotReadyReason, Warning = "" } = reportedBy(reader, node);
   if (Protocol !== protocolVersion) {
-    const age = Protocol < protocolVersion ? "an older" : "a newer";
-    return nodeStatus("incompatible", `uses ${age} cluster protocol than this manager`);
+    const [age, side] = Protocol < protocolVersion ? ["an older", "on it"] : ["a newer", "on the managers"];
+    return nodeStatus("incompatible", `uses ${age} cluster protocol, so weft must be upgraded ${side}`);
   }
   return NotReadyReason === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", NotReadyReason);
 }

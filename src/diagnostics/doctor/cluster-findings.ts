@@ -23,7 +23,7 @@ const finding = defineFindings({
   ],
   "cluster-upgrade/pending": (a: { nodes: readonly string[] }) => [
     "problem",
-    `deploys are paused until weft is upgraded on ${a.nodes.join(", ") || "the other managers"}. Running tasks are not affected`,
+    `deploys are paused until weft is upgraded on ${a.nodes.join(", ") || "the other managers"}. Tasks keep running, but one that fails may stay down until then`,
     "run `weft node upgrade --all`, or upgrade those nodes by hand, managers first",
   ],
   "cluster-gossip/entries-rejected": (a: { count: number }) => [

@@ -126,7 +126,8 @@ export class Services {
   listedState(task: TaskRecord): ListedTaskState {
     if (hasEnded(task)) return task.status.state;
     const node = task.node && this.index.nodes.all.get(task.node);
-    const isReported = task.node === undefined || (node !== undefined && isResponsive(node.status));
+    const canReport = node !== undefined && isResponsive(node.status) && node.status.code !== "incompatible";
+    const isReported = task.node === undefined || canReport;
     return isReported && this.#manager.hasQuorum() ? task.status.state : "unknown";
   }
 

@@ -38,7 +38,12 @@ test("a node with an older protocol keeps its tasks past the restart grace perio
 
   assert.deepEqual([fixture.tasks(), fixture.backends(1)], [tasks, backends]);
   assert.equal(fixture.backends(3).length, 2);
-  assert.equal(fixture.statusOf(3), "unready: uses an older cluster protocol than this manager");
+  assert.equal(
+    fixture.statusOf(3),
+    "unready: uses an older cluster protocol, so weft must be upgraded on it",
+  );
+  const [{ running, unknown }] = Services.of(fixture.manager).status();
+  assert.deepEqual({ running, unknown }, { running: 2, unknown: 1 }, "the node can't report a crash");
   const pending = { code: "UPGRADE_PENDING", message: /upgraded on host3\./ };
   await assert.rejects(requireUpgraded(fixture), pending);
   for (const change of [{ Availability: "drain" }, { Role: "manager" }])
@@ -90,4 +95,18 @@ test("a dead host's tasks still move during an upgrade, and a dead old node paus
   await fixture.host(3).powerOff();
   await fixture.pass(20);
   await requireUpgraded(fixture);
+});
+
+test("the keys that a removed node knows are replaced only once every node can receive new ones", async () => {
+  const fixture = await ServiceFixture.create();
+  await restart(fixture, 3, protocolVersion - 1);
+  const keys = () => fixture.manager.rotation.keys().keyring.keys;
+  const [known] = keys();
+  await fixture.cluster.during(fixture.manager.removeNode(fixture.idOf(2), { force: true }));
+  await fixture.pass(70);
+  assert.deepEqual(keys(), [known]);
+
+  await restart(fixture, 3);
+  await fixture.pass(20);
+  assert.ok(!keys().includes(known));
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { routes } from "../../../../src/api/http/routes/index.ts";
 
-test("a partly upgraded cluster refuses every change to services, stacks, policies and their volumes", async () => {
+test("a partly upgraded cluster refuses every change to services, stacks, policies, volumes and keys", async () => {
   const pending = new Error("upgrade pending");
   const service = { cluster: { requireUpgraded: () => Promise.reject(pending) } };
   const refused = [];
@@ -25,6 +25,8 @@ test("a partly upgraded cluster refuses every change to services, stacks, polici
     "restartService",
     "rollbackService",
     "rollbackStack",
+    "rotateClusterCa",
+    "rotateClusterKeys",
     "runService",
     "triggerService",
     "updateService",
