@@ -88,6 +88,38 @@ test("node upgrade resumes an interrupted upgrade of three managers from 1.0.0-r
     assert.deepEqual(daemons(laptop), before);
   }));
 
+test("node upgrade finishes a manager that missed the migration, and the guide's steps go back", (t) =>
+  withLaptop(async (laptop) => {
+    const { run, hosts } = laptop;
+    await createCluster(laptop, "1.0.0-rc.2", "--manager");
+    const servers = webServers(laptop);
+    hosts.c.run("systemctl stop weft");
+    await run("weft node upgrade a b --package .");
+    await until("the records are migrated", () => hosts.a.run("weft service ls || true").includes("web"));
+    hosts.c.run("systemctl start weft");
+    assert.match(await run("weft status", 1), /until weft is upgraded on c\./);
+    await finishUpgrade(t, laptop, servers);
+
+    onEach(laptop, "systemctl stop weft");
+    for (const [name, file] of Object.entries({ a: "*.deb", b: "*.deb", c: "*.tar.gz" })) {
+      await run(`tar -ch old/install.sh old/${file} | ssh root@${name} tar -x`);
+      await run(`ssh root@${name} sh old/install.sh --reinstall --from old/${file}`, 1);
+    }
+    onEach(laptop, "systemctl stop weft && weft store restore /var/lib/weft/store/data.mdb.before-migration");
+    const copy = "/var/lib/weft/etcd/before-migration.backup";
+    const [first] = Object.entries(hosts).find(([, host]) => host.run(`ls ${copy} || true`).trim() === copy);
+    hosts[first].run(`systemctl start weft && weft cluster restore ${copy}`);
+    onEach(laptop, "systemctl start weft");
+    const listed = (format: string) => hosts[first].run(`weft node ls --format '${format}'`);
+    await until(
+      "all nodes are ready",
+      () => listed("{{.Status}} {{.Version}}") === "ready 1.0.0-rc.2\n".repeat(3),
+    );
+    for (const name of Object.keys(hosts)) hosts[first].run(`weft node promote ${name}`);
+    assert.equal(listed("{{.Role}}"), "manager\n".repeat(3));
+    assert.deepEqual(webServers(laptop), servers);
+  }));
+
 test("node upgrade checks every host before it upgrades a manager and two workers from 1.0.0-rc.1", (t) =>
   withLaptop(async (laptop) => {
     const { run, hosts } = laptop;
