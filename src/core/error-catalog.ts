@@ -360,7 +360,7 @@ export const errorCatalog = {
   ),
   HOST_SETUP: entry(
     "Unavailable",
-    "`weft node add` or `weft node upgrade` could not install or start weft on a host. Fix the problem and run the command again.",
+    "Installing or starting weft on a host failed during `weft node add` or `weft node upgrade`. Fix the problem and run the command again.",
   ),
   RESPONSE_LOST: entry(
     "Unavailable",
