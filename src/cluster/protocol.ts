@@ -9,7 +9,7 @@ import { IdText, plainSchemas } from "../core/store/index.ts";
 // All lengths are bounded so that a malicious node cannot exhaust other nodes' memory.
 
 /** Must be raised whenever a message or a cluster table changes. */
-export const protocolVersion = 2;
+export const protocolVersion = 3;
 
 /** The sender's protocol version, in a frozen message. The first version did not send it. */
 const Protocol = z.int().min(1).default(1);

@@ -1,0 +1,3 @@
+import type { FormatMigration } from "../migration.ts";
+
+export const from4: FormatMigration = { from: 4, host() {}, cluster() {}, replica() {} };
