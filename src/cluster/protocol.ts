@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { minMtu, unprintable } from "../core/index.ts";
-import { IdText, plainSchemas } from "../core/store/index.ts";
+import { IdText, maxKeyLength, plainSchemas } from "../core/store/index.ts";
 
 // Nodes exchange requests and records only if they have the same protocol version. The exceptions are gossip and
 // the routes marked `isFrozen`, which keep a node and its tasks alive during an upgrade. Those only ever gain
@@ -209,7 +209,7 @@ export const RecordsRequest = z.object({ Known: z.string().max(maxKnown * digest
  */
 export const RecordChanges = z.object({
   Complete: z.boolean(),
-  Records: z.record(z.string().max(500), z.unknown()),
+  Records: z.record(z.string().max(maxKeyLength), z.unknown()),
   Gone: listOf(z.int(), maxKnown).optional(),
 });
 export type RecordChanges = z.infer<typeof RecordChanges>;

@@ -10,6 +10,7 @@ import {
   type Jobs,
   macFromIpv4,
 } from "../../core/index.ts";
+import { encodeKey } from "../../core/store/index.ts";
 import type { Controller, RemoteRecord, RemoteUpdate } from "../../network/cnm/index.ts";
 import type { ClusterFeature, EndpointClaims } from "../feature.ts";
 import type { HostProbes } from "../liveness/host-probes.ts";
@@ -369,7 +370,7 @@ export class RemoteEndpoints {
     const records: EndpointClaims["records"] = {
       shutdownNotices: all.shutdownNotices,
       get: (table, key) => {
-        onRead(table.keyPrefix + key);
+        onRead(table.keyPrefix + encodeKey(key));
         return all.get(table, key);
       },
     };

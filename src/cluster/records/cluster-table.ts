@@ -1,6 +1,12 @@
 import type { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
-import { type StoreKey, type StoreValue, Table, type Transaction } from "../../core/store/index.ts";
+import {
+  decodeKey,
+  type StoreKey,
+  type StoreValue,
+  Table,
+  type Transaction,
+} from "../../core/store/index.ts";
 
 /**
  * Which nodes receive a table's records, in addition to the managers.
@@ -56,11 +62,11 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     super.put(transaction, key, record);
   }
 
-  /** Parses a node's replicated records. Cached, so `copies` must be immutable. Throws STORE. */
+  /** Parses a node's replicated records and their stored keys. Cached, so `copies` must be immutable. Throws STORE. */
   readCopies(copies: ReadonlyMap<string, unknown>): ReadonlyMap<string, R> {
     const records =
       this.#readCopies.get(copies) ??
-      new Map(Array.from(copies, ([key, value]) => [key, this.read(key, value)]));
+      new Map(Array.from(copies, ([key, value]) => [decodeKey(key), this.read(key, value)]));
     this.#readCopies.set(copies, records);
     return records;
   }

@@ -1,6 +1,8 @@
 import { Events, type Id, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import {
   DirStore,
+  decodeKey,
+  encodeKey,
   readRecord,
   type Store,
   type StoreEntry,
@@ -28,7 +30,7 @@ export const memberTable = new Table("member", MemberRecord);
 const memberKey = "own";
 const copiesDir = "copies/";
 
-/** Replicated records by table and key. The maps are immutable, so each is parsed only once. */
+/** Replicated records by table and stored key. The maps are immutable, so each is parsed only once. */
 type Copies = ReadonlyMap<AnyTable, ReadonlyMap<string, unknown>>;
 /** Changes by manager store key. A null value is a deletion. */
 type Changes = readonly (readonly [StoreKey, unknown])[];
@@ -79,13 +81,13 @@ export class NodeRecords {
     this.changes.emit();
   }
 
-  /** Returns a table's replicated records, sorted by key. */
+  /** Returns a table's replicated records, like `Table.entries`. */
   all<R, Index extends string>(table: ClusterTable<R, Index>): ReadonlyMap<string, R> {
     return table.readCopies(this.#copies.get(table) ?? noCopies);
   }
 
   get<R, Index extends string>(table: ClusterTable<R, Index>, key: string): R | undefined {
-    return this.all(table).get(key);
+    return this.all(table).get(decodeKey(encodeKey(key))); // a long key is listed under its alias
   }
 
   /** Returns all replicated records with their manager store keys. */

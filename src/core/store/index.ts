@@ -9,7 +9,7 @@ export { DirStore, inDir } from "./dir-store.ts";
 export { EtcdClient, etcdFull, grpcStatus, toEtcd } from "./etcd-client.ts";
 export { etcdFormat, migrateEtcd } from "./etcd-migration.ts";
 export { EtcdStore } from "./etcd-store.ts";
-export { pathInKey } from "./key.ts";
+export { maxKeyLength } from "./key.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore } from "./lmdb-store.ts";
@@ -30,3 +30,4 @@ export type {
   Transaction,
 } from "./store.ts";
 export { type RecordKind, Table } from "./table.ts";
+export { decodeKey, encodeKey } from "./table-key.ts";

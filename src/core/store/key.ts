@@ -1,13 +1,13 @@
-import { hash } from "node:crypto";
 import { WeftError } from "../index.ts";
 import type { StoreKey } from "./store.ts";
 
-/** Maximum key length. Keys are ASCII, so bytes and characters are equivalent. */
-const maxKeyLength = 500;
+/** Maximum key length in bytes. It fits an index entry with the longest value and key, and LMDB allows 1,978. */
+export const maxKeyLength = 1500;
 
-const printable = /^[ -~]*$/;
+/** DEL is the escape character of table-key.ts. */
+const printable = /^[ -\x7f]*$/;
 
-/** Throws INTERNAL unless `key` is 1 to 500 printable ASCII characters. Keys are never user input. */
+/** Throws INTERNAL unless `key` is 1 to 1,500 printable ASCII characters. A `Table` accepts any string. */
 export function checkKey(key: StoreKey): void {
   if (key === "") throw new WeftError("INTERNAL", "invalid store key: must not be empty");
   checkPrefix(key);
@@ -26,20 +26,10 @@ export function checkPrefix(prefix: string): void {
   }
 }
 
-/** Whether `text` is short enough for a key, and has only the characters that a key may have. */
-export function fitsInKey(text: string): boolean {
-  return text.length <= maxKeyLength && printable.test(text);
-}
-
-/** Returns a path that a user chose as part of a key: the path itself if a key can hold it, or else its digest. */
-export function pathInKey(path: string): string {
-  return path.length <= 400 && printable.test(path) ? path : `#${hash("sha256", path)}`;
-}
-
 /** Returns the exclusive upper bound for a prefix scan, or undefined for the empty prefix. */
 export function endOfPrefix(prefix: string): string | undefined {
   if (prefix === "") return undefined;
-  // Incrementing cannot overflow: the highest key character is "~", and the next one is still ASCII.
+  // Incrementing cannot overflow: the character after DEL sorts after all of ASCII in UTF-8 too.
   const last = prefix.charCodeAt(prefix.length - 1);
   return prefix.slice(0, -1) + String.fromCharCode(last + 1);
 }

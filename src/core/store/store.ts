@@ -1,6 +1,6 @@
 import type { Unsubscribe } from "../index.ts";
 
-/** A slash-separated path such as `networks/<id>`: up to 500 printable ASCII bytes, sorted bytewise. */
+/** A slash-separated path such as `networks/<id>`: up to 1,500 printable ASCII bytes, sorted bytewise. */
 export type StoreKey = string;
 
 /** Any JSON-serializable value. Values read from the store may be shared, so do not mutate them. */

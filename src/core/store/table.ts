@@ -1,10 +1,10 @@
 import type { z } from "zod";
 import { deepEqual, type Unsubscribe, WeftError } from "../index.ts";
-import { fitsInKey } from "./key.ts";
 import { readRecord, recordError } from "./record-schema.ts";
-import type { Store, StoreReader, StoreValue, Transaction } from "./store.ts";
+import type { Store, StoreEntry, StoreKey, StoreReader, StoreValue, Transaction } from "./store.ts";
+import { decodeKey, encodeKey, encodePrefix, encodeSegment } from "./table-key.ts";
 
-/** Returns a record's index value, which must contain only valid key characters and no slash. */
+/** Returns a record's index value, which can be any string. */
 type Indexer<R> = (record: R) => string;
 
 /** Describes the records under one key prefix. Every {@link Table} is one. */
@@ -18,7 +18,12 @@ export interface RecordKind {
 /**
  * Typed access to the records under one key prefix. A table holds no data itself, so each method takes a
  * store or transaction. Keys are relative to the prefix. Reads throw STORE if a record does not match the
- * schema. A lookup by a name that no key can hold finds nothing.
+ * schema.
+ *
+ * Any string is a valid key. Length is counted with 5 for each UTF-16 code unit that isn't printable ASCII:
+ * - A key longer than 565 is hashed. {@link entries} and {@link watch} then return an alias, which begins like
+ *   the key and which every method accepts in its place. If you need the key itself, keep it in the record.
+ * - A prefix longer than 500 throws INTERNAL. To group records by unbounded text such as a path, use an index.
  */
 export class Table<R, Index extends string = never> {
   /** The table name followed by a slash. */
@@ -38,11 +43,11 @@ export class Table<R, Index extends string = never> {
   }
 
   has(reader: StoreReader, key: string): boolean {
-    return this.#valueOf(reader, key) !== undefined;
+    return reader.get(this.#storeKey(key)) !== undefined;
   }
 
   get(reader: StoreReader, key: string): R | undefined {
-    const value = this.#valueOf(reader, key);
+    const value = reader.get(this.#storeKey(key));
     return value === undefined ? undefined : this.read(key, value);
   }
 
@@ -60,16 +65,14 @@ export class Table<R, Index extends string = never> {
 
   /** Returns the records whose keys begin with `prefix`, in key order. */
   list(reader: StoreReader, prefix = ""): readonly R[] {
-    return Array.from(reader.range(this.keyPrefix + prefix), ({ key, value }) =>
-      this.read(key.slice(this.keyPrefix.length), value),
-    );
+    return Array.from(this.#range(reader, prefix), ({ key, value }) => this.read(this.#keyOf(key), value));
   }
 
   /** Like {@link list}, but returns a map from key to record. */
   entries(reader: StoreReader, prefix = ""): ReadonlyMap<string, R> {
     const entries = new Map<string, R>();
-    for (const entry of reader.range(this.keyPrefix + prefix)) {
-      const key = entry.key.slice(this.keyPrefix.length);
+    for (const entry of this.#range(reader, prefix)) {
+      const key = this.#keyOf(entry.key);
       entries.set(key, this.read(key, entry.value));
     }
     return entries;
@@ -78,9 +81,8 @@ export class Table<R, Index extends string = never> {
   /** Looks up records by secondary index, in key order, without scanning the table. */
   find(reader: StoreReader, index: Index, value: string): readonly R[] {
     const prefix = this.#indexKey(index, value, "");
-    if (!fitsInKey(prefix)) return [];
     return Array.from(reader.range(prefix)).flatMap(
-      ({ key }) => this.get(reader, key.slice(prefix.length)) ?? [],
+      ({ key }) => this.get(reader, decodeKey(key.slice(prefix.length))) ?? [],
     );
   }
 
@@ -93,7 +95,7 @@ export class Table<R, Index extends string = never> {
     const error = recordError(this.schema, record);
     if (error !== undefined) throw new WeftError("INVALID_OPTION", error);
     this.#index(transaction, key, record);
-    const storeKey = this.keyPrefix + key;
+    const storeKey = this.#storeKey(key);
     transaction.put(storeKey, record);
     const stored = transaction.get(storeKey);
     if (typeof stored === "object" && stored !== null) this.#records.set(stored, stored as R); // it is a copy of `record`
@@ -102,13 +104,12 @@ export class Table<R, Index extends string = never> {
   /** Returns false if the record did not exist. */
   delete(transaction: Transaction, key: string): boolean {
     this.#index(transaction, key, undefined);
-    return transaction.delete(this.keyPrefix + key);
+    return transaction.delete(this.#storeKey(key));
   }
 
   /** Deletes the records whose keys begin with `prefix`. */
   deleteAll(transaction: Transaction, prefix = ""): void {
-    for (const { key } of [...transaction.range(this.keyPrefix + prefix)])
-      this.delete(transaction, key.slice(this.keyPrefix.length));
+    for (const { key } of [...this.#range(transaction, prefix)]) this.delete(transaction, this.#keyOf(key));
   }
 
   /**
@@ -121,15 +122,22 @@ export class Table<R, Index extends string = never> {
   ): Unsubscribe {
     return store.watch(this.keyPrefix, ({ writes }) =>
       listener(
-        writes.map(({ key }) => key.slice(this.keyPrefix.length)),
+        writes.map(({ key }) => this.#keyOf(key)),
         writes.map(({ value }) => value),
       ),
     );
   }
 
-  #valueOf(reader: StoreReader, key: string): StoreValue | undefined {
-    const storeKey = this.keyPrefix + key;
-    return fitsInKey(storeKey) ? reader.get(storeKey) : undefined;
+  #storeKey(key: string): StoreKey {
+    return this.keyPrefix + encodeKey(key);
+  }
+
+  #keyOf(storeKey: StoreKey): string {
+    return decodeKey(storeKey.slice(this.keyPrefix.length));
+  }
+
+  #range(reader: StoreReader, prefix: string): Iterable<StoreEntry> {
+    return reader.range(this.keyPrefix + encodePrefix(prefix));
   }
 
   /** Updates only the index entries that changed, because every write on a manager goes through etcd. */
@@ -145,7 +153,7 @@ export class Table<R, Index extends string = never> {
   }
 
   #indexKey(index: string, value: string, key: string): string {
-    return `${this.#indexPrefix(index)}${value}/${key}`;
+    return `${this.#indexPrefix(index)}${encodeSegment(value)}/${encodeKey(key)}`;
   }
 
   #indexPrefix(index: string): string {

@@ -1,5 +1,6 @@
 // Helpers for reading and rewriting stored JSON. Each schema names only the fields that a step needs.
 
+import { hash } from "node:crypto";
 import { z } from "zod";
 import { deepEqual, WeftError } from "../../core/index.ts";
 import { readRecord, type StoreReader, type Transaction } from "../../core/store/index.ts";
@@ -41,4 +42,9 @@ export function developmentBuild(): WeftError {
     "SCHEMA_TOO_OLD",
     "the data was written by a development build older than 1.0.0-rc.1, and is too old to migrate. Nothing was changed. Use the build that wrote it",
   );
+}
+
+/** Returns a path as format 4 has it in a key: the path itself if it is short and printable, or else its digest. */
+export function pathInKey(path: string): string {
+  return path.length <= 400 && /^[ -~]*$/.test(path) ? path : `#${hash("sha256", path)}`;
 }

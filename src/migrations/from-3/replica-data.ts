@@ -3,8 +3,8 @@
 
 import { z } from "zod";
 import { compact } from "../../core/index.ts";
-import { pathInKey, type Transaction } from "../../core/store/index.ts";
-import { recordsIn } from "./records.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import { pathInKey, recordsIn } from "./records.ts";
 import {
   type Holder,
   type Mount,

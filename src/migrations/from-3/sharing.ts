@@ -3,8 +3,8 @@
 
 import { z } from "zod";
 import { deepEqual } from "../../core/index.ts";
-import { pathInKey, type Transaction } from "../../core/store/index.ts";
-import { AnyRecord, rewrite } from "./records.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import { AnyRecord, pathInKey, rewrite } from "./records.ts";
 import {
   hasReplicas,
   type Mount,

@@ -109,7 +109,7 @@ export async function releaseNetwork(driver: IpamDriver, pools: readonly Allocat
 }
 
 /**
- * Maximum length of a store key segment. Longer segments are hashed, because keys are limited to 500 bytes
+ * Maximum length of a store key segment. Longer segments are hashed, because keys have a length limit
  * and plugin pool IDs can be arbitrarily long.
  */
 const maxPartLength = 200;

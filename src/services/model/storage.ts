@@ -19,14 +19,7 @@ import {
   settingsKey,
 } from "../../cluster/index.ts";
 import { type Id, isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
-import {
-  arrayOf,
-  IdText,
-  pathInKey,
-  recordOf,
-  type StoreReader,
-  type Transaction,
-} from "../../core/store/index.ts";
+import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
 import { fillForSlot } from "./placeholders.ts";
 import type { ImageConfig, StorageKind } from "./protocol.ts";
 import type { ServiceRecord } from "./records.ts";
@@ -109,7 +102,7 @@ export const dataTable = new ClusterTable({
 });
 
 export function dataKey({ service, slot, target }: Pick<ReplicaData, "service" | "slot" | "target">): string {
-  return volumeBindingKey(service, slot, pathInKey(target));
+  return volumeBindingKey(service, slot, target);
 }
 
 /** Whether a service mounts a replica's data where the replica had it, if only read-only. */
@@ -214,7 +207,7 @@ export const sharingTable = new ClusterTable({
 
 /** Returns the key for a mount's volume name or host path. The first slot stands for all of them. */
 export function sharingKey(service: Pick<ServiceRecord, "id" | "spec">, { Source }: Mount): string {
-  return pathInKey(fillForSlot(Source, service, 1));
+  return fillForSlot(Source, service, 1);
 }
 
 const Claim = recordOf({

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
+import { RecordChanges } from "../../../src/cluster/protocol.ts";
 import { NodeRecords } from "../../../src/cluster/records/node-records.ts";
 import { removedManagerTable } from "../../../src/cluster/records/records.ts";
 import { type Id, parseAddress } from "../../../src/core/index.ts";
@@ -14,6 +15,20 @@ test("can still check whether a manager was removed after the database is closed
   await records.apply({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
   await store.close();
   assert.deepEqual([records.isRemoved(one), records.isRemoved(two)], [true, false]);
+});
+
+test("finds replicated records under any key, even after a restart", async () => {
+  const [manager, store, keys] = [new MemoryStore(), new MemoryStore(), ["/données", "é".repeat(5000)]];
+  await manager.transact((transaction) => {
+    for (const key of keys) removedManagerTable.put(transaction, key, true);
+  });
+  const Records = Object.fromEntries(Array.from(manager.range(""), ({ key, value }) => [key, value]));
+  const first = new NodeRecords(store, tablesWith([]));
+  await first.apply(RecordChanges.parse({ Complete: true, Records }));
+  for (const records of [first, new NodeRecords(store, tablesWith([]))]) {
+    for (const key of keys) assert.equal(records.get(removedManagerTable, key), true);
+    assert.deepEqual(records.all(removedManagerTable), removedManagerTable.entries(manager));
+  }
 });
 
 test("tracks which node has each IP address, even when updates arrive out of order", async () => {

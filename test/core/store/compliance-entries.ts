@@ -131,7 +131,7 @@ export function testEntries(name: string, make: MakeStore): void {
       const store = await make(t);
       const bad = {
         "": /empty/,
-        ["x".repeat(501)]: /length 501 exceeds/,
+        ["x".repeat(1501)]: /length 1501 exceeds/,
         "a\n": /printable/,
         é: /printable/,
       };
@@ -158,7 +158,7 @@ export function testEntries(name: string, make: MakeStore): void {
           error,
         );
       }
-      const longest = "x".repeat(500);
+      const longest = "\x7f".repeat(1500);
       await store.transact((tx) => tx.put(longest, 1));
       assert.equal(store.get(longest), 1);
     });

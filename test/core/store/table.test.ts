@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as fc from "fast-check";
 import { z } from "zod";
 import {
   AddressText,
@@ -51,6 +52,43 @@ test("keeps indexes in sync with writes and leaves no stale index entries", asyn
   const deleted = await store.transact((transaction) => [1, 2].map(() => pets.delete(transaction, "b/1")));
   assert.deepEqual(deleted, [true, false]);
   assert.deepEqual([...store.range("")], [{ key: "pets-of-others/x", value: 1 }]);
+});
+
+const oddKeys = [
+  ...["/données", "/donn\x7f00e9es", "/donn%C3%A9es", "a\n\0", "\ud800", "\ud801", "\ufffd", "😀", "/", ""],
+  ...["x", "é", "é/"].flatMap((unit) => ["1", "2"].map((end) => unit.repeat(5000) + end)),
+];
+
+test("keeps any two strings apart, as keys and as index values", async () => {
+  const store = await storeWith(Object.fromEntries(oddKeys.map((key) => [key, pet(key)])));
+  for (const key of oddKeys)
+    assert.deepEqual([pets.get(store, key), pets.find(store, "kind", key)], [pet(key), [pet(key)]]);
+  await store.transact((transaction) => pets.deleteAll(transaction));
+  assert.deepEqual([...store.range("")], [{ key: "pets-of-others/x", value: 1 }]);
+});
+
+test("stores printable keys and index values as they are", async () => {
+  const key = "a/%41 #~\\".padEnd(500, "x");
+  const stored = Array.from((await storeWith({ [key]: pet("%2F#") })).range(""), (entry) => entry.key);
+  assert.deepEqual(stored, [`indexes/pets/kind/%2F#/${key}`, "pets-of-others/x", `pets/${key}`]);
+});
+
+test("lists and watches any key, or an alias for it if it is long", async () => {
+  const unit = fc.constantFrom("a", "0", "/", "é", "\x7f", "\ud800");
+  const [short, long] = [100, 400].map((maxLength) => fc.string({ unit, maxLength, size: "max" }));
+  const property = fc.asyncProperty(short, long, async (prefix, rest) => {
+    const [store, key, watched] = [new MemoryStore(), prefix + rest, []];
+    pets.watch(store, (keys) => watched.push(...keys));
+    await store.transact((transaction) => pets.put(transaction, key, pet("cat")));
+    const [listed] = pets.entries(store, prefix).keys();
+    assert.deepEqual([watched, pets.get(store, listed)], [[listed], pet("cat")]);
+    assert.ok(key.length <= 113 ? listed === key : listed.startsWith(prefix));
+  });
+  await fc.assert(property, { seed: 1, numRuns: 300 });
+});
+
+test("refuses a prefix that could match the wrong long keys", () => {
+  assert.throws(() => pets.list(new MemoryStore(), "x".repeat(501)), { code: "INTERNAL" });
 });
 
 test("updating a non-indexed field does not rewrite the index", async () => {

@@ -12,7 +12,7 @@ test("a failed deferred write is rolled back without affecting other writes", as
   store.transactLater((transaction) => transaction.put("before", 1));
   store.transactLater((transaction) => {
     transaction.put("half", 1);
-    transaction.put("x".repeat(600), 1);
+    transaction.put("x".repeat(1600), 1);
   });
   store.transactLater((transaction) => transaction.put("later", 1));
   await store.transact((transaction) => transaction.put("own", 1));
