@@ -19,6 +19,7 @@ import { boundVolumes } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
 import type { StackProblems } from "./manager/stack-problems.ts";
 import { assertNodesChecked, checkVolumePlacement } from "./manager/volume-checks.ts";
+import { matches } from "./model/constraints.ts";
 import { type NodeVolume, surveyRpc, volumesRpc } from "./model/protocol.ts";
 import {
   hasEnded,
@@ -44,7 +45,6 @@ import {
 } from "./model/storage.ts";
 import { type Survey, writtenStorage } from "./model/survey.ts";
 import { assertNotMoving } from "./model/volume-move.ts";
-import { matches } from "./scheduler/constraints.ts";
 import { engineOf, replicasUsing } from "./volumes/plan-move.ts";
 import { announceMove } from "./volumes/protocol.ts";
 

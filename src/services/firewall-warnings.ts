@@ -8,10 +8,10 @@ import { bypassWarning, FirewallBypass } from "../network/cnm/index.ts";
 import { MeshPort } from "../network/load-balancer/index.ts";
 import { admitsAnyone, digestsOf } from "../network/policy-rules/index.ts";
 import { clusterPolicies } from "../policy/index.ts";
+import { isEligible } from "./model/constraints.ts";
 import { gatewayNetworkOf } from "./model/gateway-network.ts";
 import { serviceTable } from "./model/records.ts";
 import { meshPortOf, publishedText } from "./scheduler/allocate-ports.ts";
-import { isEligible } from "./scheduler/constraints.ts";
 
 /** RPC that returns which of the ports would bypass a node's firewalls. */
 export const bypassRpc = nodeMethod({ name: "bypass", body: z.array(MeshPort), item: FirewallBypass });

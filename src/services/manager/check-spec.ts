@@ -3,11 +3,11 @@ import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, familyOf, parseAddress, parseDuration, WeftError } from "../../core/index.ts";
 import { checkHostname, checkName } from "../../network/cnm/index.ts";
 import { parseExposedRange } from "../../network/ports/index.ts";
+import { parseConstraint, parsePreference } from "../model/constraints.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
 import { maxMounts } from "../model/protocol.ts";
 import { drainTimeLabel } from "../model/proxy-drain.ts";
 import { portsOverlap, publishedText, withCanonicalAddress } from "../scheduler/allocate-ports.ts";
-import { parseConstraint, parsePreference } from "../scheduler/constraints.ts";
 
 /** Service names must be usable as DNS labels (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;

@@ -6,6 +6,7 @@ import { type NodeRecord, nodeTable, statusOf } from "../../cluster/index.ts";
 import { programOf } from "../../containers/index.ts";
 import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { acceptsTasks, matches } from "../model/constraints.ts";
 import { serviceTable } from "../model/records.ts";
 import {
   claimants,
@@ -21,7 +22,6 @@ import {
   volumeBindingTable,
 } from "../model/storage.ts";
 import { copiesOf, hasResponded, mayHaveData } from "../model/survey.ts";
-import { acceptsTasks, matches } from "../scheduler/constraints.ts";
 import { describeData, whyStale } from "../scheduler/replica-data.ts";
 import { locateVolumes } from "../scheduler/volume-placement.ts";
 import type { StorageChange } from "./storage-change.ts";

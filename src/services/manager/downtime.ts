@@ -1,6 +1,6 @@
 import { isJob } from "../../api/index.ts";
+import { acceptsTasks } from "../model/constraints.ts";
 import type { ServiceRecord, TaskRecord } from "../model/records.ts";
-import { acceptsTasks } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";
 import { templateOf } from "../scheduler/task-template.ts";

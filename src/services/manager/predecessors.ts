@@ -8,11 +8,11 @@ import { isGlobal, type Mount, type RelativeMount, type ServiceSpec } from "../.
 import { type NodeResponse, nodeTable } from "../../cluster/index.ts";
 import { shellQuote, type TreeEntry, treeDigest } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { matches } from "../model/constraints.ts";
 import type { MountedData } from "../model/protocol.ts";
 import { serviceTable } from "../model/records.ts";
 import { dataTable, volumeBindingTable } from "../model/storage.ts";
 import { copiesOf, type Survey } from "../model/survey.ts";
-import { matches } from "../scheduler/constraints.ts";
 
 /** The records, and what the nodes reported about a stack's new mounts. */
 export interface MountFacts extends Pick<Survey, "responses"> {

@@ -10,9 +10,9 @@ import {
   stackLabel,
 } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { mayRunOn } from "../model/constraints.ts";
 import { type ServiceRecord, serviceTable, type TaskRecord } from "../model/records.ts";
 import { firstTcpPorts, proxyPortsOf } from "../model/served-ports.ts";
-import { mayRunOn } from "../scheduler/constraints.ts";
 
 /** A Traefik service that uses weft's Docker API socket. */
 interface Proxy {

@@ -13,6 +13,7 @@ import { type Clock, compact, deepEqual, type IpAddress, stackLabel, WeftError }
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { overlayOption } from "../../network/drivers/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { isEligible } from "../model/constraints.ts";
 import { gatewayNetworkOf, hasDefaultRoute } from "../model/gateway-network.ts";
 import { jobProgress } from "../model/jobs.ts";
 import { checkTaskHostname } from "../model/placeholders.ts";
@@ -31,7 +32,6 @@ import {
 import { endRun, withTimetable } from "../model/schedule.ts";
 import { proxyPortsOf } from "../model/served-ports.ts";
 import { allocatePorts } from "../scheduler/allocate-ports.ts";
-import { isEligible } from "../scheduler/constraints.ts";
 import { withNewRun } from "../scheduler/scheduled-jobs.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import type { TaskIndex } from "../scheduler/task-index.ts";

@@ -3,6 +3,7 @@ import { type NodeRecord, uniqueNameOf } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { acceptsTasks, mayRunOn } from "../model/constraints.ts";
 import { isReleased, isRunOpen, type JobProgress } from "../model/jobs.ts";
 import type { ClosedPort } from "../model/protocol.ts";
 import {
@@ -21,7 +22,6 @@ import {
   virtualTable,
 } from "../model/records.ts";
 import { statefulSlots } from "../model/storage.ts";
-import { acceptsTasks, mayRunOn } from "../scheduler/constraints.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
 import { isMovable } from "../scheduler/rebalance.ts";
 import { jobFailure, runProgress } from "../scheduler/scheduled-jobs.ts";

@@ -4,10 +4,10 @@ import { isGlobal } from "../../api/index.ts";
 import { type NodeRecord, nodeTable } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { matches, mayRunOn } from "../model/constraints.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import { claimants, localVolumes, projectOf, statefulSlots, volumeBindingTable } from "../model/storage.ts";
-import { matches, mayRunOn } from "../scheduler/constraints.ts";
 import {
   isOn,
   isRequired,

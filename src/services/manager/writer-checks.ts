@@ -8,6 +8,7 @@ import { type Program, programOf } from "../../containers/index.ts";
 import { deepEqual, stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { composeDown } from "../model/clashes.ts";
+import { matches } from "../model/constraints.ts";
 import { fillForSlot } from "../model/placeholders.ts";
 import { hasEnded, type ServiceRecord, serviceTable } from "../model/records.ts";
 import {
@@ -24,7 +25,6 @@ import {
   volumeKind,
 } from "../model/storage.ts";
 import { copiesOf, imageIn, type WrittenStorage, writtenStorage } from "../model/survey.ts";
-import { matches } from "../scheduler/constraints.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { isOn, isRequired, locateVolumes } from "../scheduler/volume-placement.ts";
 import type { Report } from "./stack-problems.ts";

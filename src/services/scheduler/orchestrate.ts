@@ -1,8 +1,8 @@
 import { isGlobal, isJob } from "../../api/index.ts";
+import { acceptsTasks, isEligible, matches, mayRunOn } from "../model/constraints.ts";
 import { isReleased, isRunOpen, jobProgress } from "../model/jobs.ts";
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
 import { failuresAfter, restartDelayMs } from "../model/restart-policy.ts";
-import { acceptsTasks, isEligible, matches, mayRunOn } from "./constraints.ts";
 import { cutOver, isExclusive } from "./cutover.ts";
 import { stopFenced } from "./move-fence.ts";
 import { place } from "./placement.ts";

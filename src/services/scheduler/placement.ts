@@ -1,9 +1,9 @@
 import { isJob } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { Heap, type Id } from "../../core/index.ts";
+import { acceptsTasks } from "../model/constraints.ts";
 import { hasEnded, type TaskRecord, type TaskSpec } from "../model/records.ts";
 import { mayPersistWrites, sharingKey, sharingTable } from "../model/storage.ts";
-import { acceptsTasks } from "./constraints.ts";
 import { awaitsOrphan, predecessorsOf } from "./cutover.ts";
 import { isFenced } from "./move-fence.ts";
 import { type Demand, describeRequirement, unmetRequirement } from "./node-filters.ts";

@@ -7,6 +7,7 @@
 import { isGlobal, type ReplicaMove } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { groupBy, type Id } from "../../core/index.ts";
+import { acceptsTasks } from "../model/constraints.ts";
 import { isInProgress, type Move } from "../model/rebalance.ts";
 import {
   hasEnded,
@@ -17,7 +18,6 @@ import {
   type TaskRecord,
 } from "../model/records.ts";
 import { mayPersistWrites, statefulSlots } from "../model/storage.ts";
-import { acceptsTasks } from "./constraints.ts";
 import { unmetRequirement } from "./node-filters.ts";
 import { compareRanks } from "./placement.ts";
 import { ServiceSpread } from "./service-spread.ts";

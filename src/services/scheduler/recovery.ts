@@ -1,5 +1,5 @@
+import { acceptsTasks } from "../model/constraints.ts";
 import { hasEnded, type ServiceRecord, type TaskRecord } from "../model/records.ts";
-import { acceptsTasks } from "./constraints.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUpdating } from "./update.ts";
 

@@ -7,6 +7,7 @@ import { nodeTable, statusOf } from "../../cluster/index.ts";
 import { programOf } from "../../containers/index.ts";
 import { compact, deepEqual, stackLabel } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { matches, mayRunOn } from "../model/constraints.ts";
 import { fillTask } from "../model/placeholders.ts";
 import type { ServiceRecord, TaskRecord } from "../model/records.ts";
 import {
@@ -23,7 +24,6 @@ import {
   volumeBindingKey,
   volumeBindingTable,
 } from "../model/storage.ts";
-import { matches, mayRunOn } from "./constraints.ts";
 import type { Obstacle, ServiceSlot } from "./slot.ts";
 
 /** Returns the records of where a prepared task will write, except those that are up to date. */

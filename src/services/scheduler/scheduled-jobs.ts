@@ -3,6 +3,7 @@
 
 import { isGlobal, parseSchedule } from "../../api/index.ts";
 import { deepEqual, WeftError } from "../../core/index.ts";
+import { acceptsTasks } from "../model/constraints.ts";
 import { isReleased, type JobProgress, jobProgress } from "../model/jobs.ts";
 import {
   hasEnded,
@@ -21,7 +22,6 @@ import {
   takeDueTime,
   withResult,
 } from "../model/schedule.ts";
-import { acceptsTasks } from "./constraints.ts";
 import { failoverOf } from "./cutover.ts";
 import type { TaskBoard } from "./task-board.ts";
 import type { TaskIndex } from "./task-index.ts";

@@ -1,7 +1,7 @@
 import type { Id } from "../../core/index.ts";
+import { parsePreference } from "../model/constraints.ts";
 import { hasEnded, type TaskRecord } from "../model/records.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import { parsePreference } from "./constraints.ts";
 import { isUnacked } from "./unresponsive-nodes.ts";
 
 /** How long a node is deprioritized for a service after rejecting one of its tasks. */

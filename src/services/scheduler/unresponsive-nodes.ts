@@ -2,6 +2,7 @@
 
 import { isJob } from "../../api/index.ts";
 import { resolveCheck } from "../../containers/index.ts";
+import { mayRunOn } from "../model/constraints.ts";
 import { isReleased } from "../model/jobs.ts";
 import { defaultDrainMs, drainTimeOf } from "../model/proxy-drain.ts";
 import {
@@ -12,7 +13,6 @@ import {
   type TaskTemplate,
 } from "../model/records.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import { mayRunOn } from "./constraints.ts";
 import type { ServiceSlot, Slot } from "./slot.ts";
 
 /** Task start timeout, excluding the health check. Pulling a large image can take minutes. */

@@ -4,6 +4,7 @@ import { isGlobal } from "../../api/index.ts";
 import { findNode, type NodeRecord, nodeTable, uniqueNameOf } from "../../cluster/index.ts";
 import { type Id, shellQuote, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { matches } from "../model/constraints.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { hasEnded, type ServiceRecord, serviceTable, type TaskRecord } from "../model/records.ts";
 import {
@@ -20,7 +21,6 @@ import {
   volumeBindingKey,
   volumeBindingTable,
 } from "../model/storage.ts";
-import { matches } from "./constraints.ts";
 import { whyWithoutData } from "./replica-data.ts";
 import { isWanted, type Obstacle, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";

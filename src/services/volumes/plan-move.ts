@@ -5,10 +5,10 @@ import { type ClusterNode, type ManagerDeps, type NodeRecord, nodeTable } from "
 import { type Id, newId, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { Services } from "../manager/services.ts";
+import { matches } from "../model/constraints.ts";
 import { mayBeRunning, type ServiceRecord, serviceTable } from "../model/records.ts";
 import { localVolumes, pinningDirectories, statefulSlots, volumeBindingTable } from "../model/storage.ts";
 import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
-import { matches } from "../scheduler/constraints.ts";
 import { describeRequirement, unmetRequirement } from "../scheduler/node-filters.ts";
 import { NodeLoad } from "../scheduler/node-load.ts";
 import { templateOf } from "../scheduler/task-template.ts";

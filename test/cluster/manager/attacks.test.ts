@@ -9,8 +9,8 @@ import { joinCluster } from "../../../src/cluster/rpc/manager-client.ts";
 import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { systemClock, WeftError } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
+import { parseConstraint } from "../../../src/services/model/constraints.ts";
 import { TaskReports } from "../../../src/services/model/protocol.ts";
-import { parseConstraint } from "../../../src/services/scheduler/constraints.ts";
 import { TestClock } from "../../network/cnm/deterministic.ts";
 import {
   clientDeps,

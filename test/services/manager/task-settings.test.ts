@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { serviceWarnings } from "../../../src/services/manager/service-warnings.ts";
-import { isEligible } from "../../../src/services/scheduler/constraints.ts";
+import { isEligible } from "../../../src/services/model/constraints.ts";
 import { ServiceWorld } from "./service-world.ts";
 
 const gigabyte = 1e9;

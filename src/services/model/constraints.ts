@@ -1,6 +1,6 @@
 import type { NodeRecord } from "../../cluster/index.ts";
 import { architectureOf, isId, memoize, shortId, WeftError } from "../../core/index.ts";
-import type { ServiceRecord } from "../model/records.ts";
+import type { ServiceRecord } from "./records.ts";
 
 /** A placement constraint, such as `node.labels.zone==a`. */
 interface Constraint {
