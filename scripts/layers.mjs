@@ -51,6 +51,7 @@ export const layers = {
     "shipping",
     "manager",
     "scheduler",
+    "storage",
     "model",
     "secrets",
   ],

@@ -55,7 +55,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     isUnreachable: State === "starting" ? (report.IsUnreachable ?? known.isUnreachable) : undefined,
     isInterrupted: report.IsInterrupted,
     storage: known.storage ?? report.Storage,
-    hasImageVolume: known.hasImageVolume ?? report.HasImageVolume,
+    anonymous: report.Anonymous ?? known.anonymous,
     warnings: report.Warnings,
     restarts: report.Restarts ?? known.restarts,
     presumedEnd: report.IsUnconfirmed && { cause: "timeout" },

@@ -27,6 +27,9 @@ export const maxMounts = 256;
 /** How often a node has restarted a task's container without a manager, and why it last did. */
 export const LocalRestarts = z.object({ count: z.number().int().min(1), reason: StatusMessage });
 
+/** The anonymous volumes that belong to a task's slot, by the path at which each is mounted. */
+const AnonymousVolumes = listOf(z.object({ Target: z.string().max(4096), HasFiles: z.boolean() }), maxMounts);
+
 export const TaskReport = z.object({
   Task: IdText,
   State: TaskState,
@@ -55,8 +58,7 @@ export const TaskReport = z.object({
   Storage: listOf(StorageKind, maxMounts).optional(),
   /** In state `running`: warnings to show with the service, such as ignored resource limits. */
   Warnings: listOf(StatusMessage, 16).optional(),
-  /** In state `running`: set if the image declares a `VOLUME` that the task doesn't mount. */
-  HasImageVolume: z.literal(true).optional(),
+  Anonymous: AnonymousVolumes.optional(),
   /** Set if the container ended while the daemon was down, as it does in a reboot. */
   IsInterrupted: z.literal(true).optional(),
   /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */

@@ -126,12 +126,14 @@ const TaskSpec = recordOf({
   isOneOff: z.literal(true).optional(),
   /** Volumes that must already exist on the node. If one is missing, the node rejects the task. */
   requiredVolumes: arrayOf(z.string()).optional(),
-  /** The node on which a single replica last wrote to its host directories, if it is not the task's node. */
-  movedFrom: z.string().optional(),
   /** Host directories that were on a network file system on the replica's previous node, and so must be here too. */
   sharedDirectories: arrayOf(z.string()).optional(),
-  /** Whose copies of the task's program may write to its storage at the same time. By default, nobody's. */
-  sharing: z.enum(["tasks", "anyone"]).optional(),
+  /** Set if the user has allowed other copies of the task's program to write to its storage. */
+  sharing: z.literal("anyone").optional(),
+  /** Set if the task's anonymous volumes belong to its slot; see storage/mounts.ts. */
+  keepsVolumes: z.literal(true).optional(),
+  /** Set if the service's host directories are not storage. */
+  failover: z.literal("auto").optional(),
   /** The number of consecutive failures in the slot before this task. */
   failures: z.number(),
   /** The restart policy, if the node may apply it while no manager is available; see agent/local-restarts.ts. */
@@ -193,8 +195,8 @@ const TaskStatus = recordOf({
   runningSince: z.number().optional(),
   /** The kind of storage behind each mount, as reported by the node. */
   storage: arrayOf(StorageKind).optional(),
-  /** Set if the task stores data in an anonymous volume that its image declares. */
-  hasImageVolume: z.literal(true).optional(),
+  /** The anonymous volumes that belong to the task's slot, as reported by the node. */
+  anonymous: arrayOf(recordOf({ Target: z.string(), HasFiles: z.boolean() })).optional(),
   warnings: arrayOf(z.string()).optional(),
   /** How often the node has restarted the container without a manager, and why it last did. */
   restarts: recordOf({ count: z.number(), reason: z.string() }).optional(),
@@ -350,11 +352,9 @@ export function confirmsEnd({ status }: TaskRecord, { State, IsUnconfirmed }: Ta
   return status.presumedEnd !== undefined && isTerminal(State) && !IsUnconfirmed;
 }
 
-/**
- * Whether a task has a writable named volume or bind-mounted directory. Known once its node has prepared it.
- */
-export function isWriter({ status }: TaskRecord): boolean {
-  return status.storage?.some((kind) => kind !== "disposable") === true;
+/** Whether a task has a writable volume or bind-mounted directory. Known once its node has prepared it. */
+export function isWriter({ status: { storage = [], anonymous = [] } }: TaskRecord): boolean {
+  return anonymous.length > 0 || storage.some((kind) => kind !== "disposable");
 }
 
 /** Whether a task writes to storage that other nodes may mount too. */

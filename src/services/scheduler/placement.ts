@@ -3,7 +3,7 @@ import type { NodeRecord } from "../../cluster/index.ts";
 import { Heap, type Id } from "../../core/index.ts";
 import { acceptsTasks } from "../model/constraints.ts";
 import { hasEnded, type TaskRecord, type TaskSpec } from "../model/records.ts";
-import { mayPersistWrites, sharingKey, sharingTable } from "../model/storage.ts";
+import { keepsVolumes, mayPersistWrites } from "../storage/mounts.ts";
 import { awaitsOrphan, predecessorsOf } from "./cutover.ts";
 import { isFenced } from "./move-fence.ts";
 import { type Demand, describeRequirement, unmetRequirement } from "./node-filters.ts";
@@ -82,21 +82,13 @@ export function place(board: TaskBoard): void {
         template.container.Command.Mounts.some(mayPersistWrites) ||
         undefined,
       requiredVolumes: requiredVolumes(slot, placed, node),
-      sharing: sharingOf(slot),
-      movedFrom: service.spec.Replicas > 1 ? undefined : elsewhere[0]?.node.hostname,
+      sharing: service.spec.AllowMultipleWriters ? "anyone" : undefined,
+      keepsVolumes: keepsVolumes(service.spec) || undefined,
+      failover: service.spec.Failover === "auto" ? "auto" : undefined,
       sharedDirectories: shared.length > 0 ? shared : undefined,
     });
     spread.add(assigned, slot.tasks);
   }
-}
-
-/** Tells a task's node which second copies to permit. A one-off doesn't inherit what its service has stated. */
-function sharingOf({ cluster, service }: ServiceSlot): TaskSpec["sharing"] {
-  if (service.spec.AllowMultipleWriters) return "anyone";
-  const mounts = service.oneOff ? [] : service.spec.Container.Command.Mounts.filter(mayPersistWrites);
-  return mounts.some((mount) => sharingTable.has(cluster.reader, sharingKey(service, mount)))
-    ? "tasks"
-    : undefined;
 }
 
 /** Cancels a stuck task, and returns a pending copy of it. */

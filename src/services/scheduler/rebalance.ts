@@ -12,6 +12,7 @@ import { isInProgress, type Move } from "../model/rebalance.ts";
 import {
   hasEnded,
   isStuck,
+  isWriter,
   replicaName,
   type ServiceRecord,
   serviceTable,
@@ -32,7 +33,7 @@ type Outcome = Pick<ReplicaMove, "State"> & Partial<ReplicaMove>;
 export function isMovable(service: ServiceRecord, task: TaskRecord): boolean {
   const { spec } = service;
   const hasData =
-    task.status.hasImageVolume ||
+    isWriter(task) ||
     spec.Container.Command.Mounts.some(mayPersistWrites) ||
     statefulSlots(service).length > 0;
   if (hasData || isGlobal(spec) || task.spec.version !== service.taskVersion) return false;

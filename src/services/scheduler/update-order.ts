@@ -41,7 +41,7 @@ export function whyStopFirst(
   if (isJob(spec) || Order === "stop-first") return "configured";
   if (Order === "start-first") return undefined;
   if (!isServer(service, old)) return "not-a-server";
-  const hasStorage = isWriter(old) || old.status.hasImageVolume || (next !== undefined && isWriter(next));
+  const hasStorage = isWriter(old) || (next !== undefined && isWriter(next));
   if (hasStorage || spec.Container.Command.Mounts.some(isWritableVolume)) return "storage";
   if (spec.Container.NetworkMode === "host" || spec.Ports.some(({ Mode }) => Mode === "host"))
     return "host-port";
