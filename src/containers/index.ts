@@ -43,14 +43,14 @@ export {
 } from "./listening.ts";
 export { isOnNetworkFileSystem } from "./network-file-systems.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";
+export { type Program, programOf, programsOf } from "./programs.ts";
 export { stopContainers } from "./stop-containers.ts";
 export {
   allowsWriters,
   type Candidate,
   candidateOf,
   locationOf,
-  type Program,
-  programOf,
+  overlapsAny,
   runtimeWriters,
   type Writer,
   WriterGuard,

@@ -1,16 +1,14 @@
 // Keeps a second copy of a program away from files that the first one is writing.
 //
-// A *second copy* has the same image repository and effective command as a running container, and both have a
-// writable mount of the same volume or directory. A database's own lock file doesn't stop it, because each
+// A *second copy* runs the same program (see programs.ts) as a running container, and both have a writable mount
+// of the same volume or of overlapping directories. A database's own lock file doesn't stop it, because each
 // copy has its own process IDs. Different programs may share storage, as a backup tool and a server do.
 
-import { createHash } from "node:crypto";
 import { realpath, stat } from "node:fs/promises";
-import type { CommandConfig, Mount, Volume } from "../api/index.ts";
+import type { Mount, Volume } from "../api/index.ts";
 import {
   type Clock,
   compact,
-  deepEqual,
   KeyedLock,
   multipleWritersLabel,
   taskLabel,
@@ -18,16 +16,8 @@ import {
   within,
 } from "../core/index.ts";
 import type { ContainerRecord } from "./container-record.ts";
-import { effectiveCommand, type ImageCommand } from "./image-defaults.ts";
-import { parseImageName } from "./images/index.ts";
-
-/** What a container runs. Equal for all versions of an image, from any registry. */
-export interface Program {
-  /** The image's repository, or the root filesystem's path. */
-  readonly repository: string;
-  /** A digest of the entrypoint and arguments, which may contain secrets. */
-  readonly command: string;
-}
+import type { ImageCommand } from "./image-defaults.ts";
+import { type Program, programOf, programsOf } from "./programs.ts";
 
 /** A running container with writable storage. */
 export interface Writer {
@@ -38,11 +28,13 @@ export interface Writer {
   readonly locations: readonly string[];
 }
 
-/** Lists one engine's running containers that write to any of `locations`. */
+/** Lists one engine's running containers that write to any of `locations`, or above or below one. */
 export type WriterSource = (locations: readonly string[]) => Promise<readonly Writer[]>;
 
 /** A container that is about to start. */
-export interface Candidate extends Omit<Writer, "locations"> {
+export interface Candidate extends Pick<Writer, "name" | "labels"> {
+  /** The result of {@link programsOf}. */
+  readonly programs: readonly Program[];
   readonly mounts: readonly Mount[];
   /** Lists the volumes of the engine that will run the container. */
   readonly volumes: () => Promise<readonly KnownVolume[]>;
@@ -56,23 +48,6 @@ type AnyMount = Pick<Mount, "Source" | "ReadOnly"> & { readonly Type: string };
 
 /** How long an engine may take to list its containers. */
 const engineTimeoutMs = 5000;
-
-/** Identifies a container's program. Omit `image` if its defaults are already applied, or unknown. */
-export function programOf(
-  command: Pick<CommandConfig, "Image" | "Rootfs" | "Entrypoint" | "Args">,
-  image: ImageCommand = { Entrypoint: [], Cmd: [] },
-): Program {
-  const { Entrypoint, Args } = effectiveCommand(command, image);
-  // Podman 4 reports an entrypoint as one string, so the boundaries between arguments can't count.
-  const text = [...Entrypoint, ...Args].join(" ").trim();
-  return {
-    repository:
-      command.Image === undefined
-        ? command.Rootfs
-        : parseImageName(command.Image).repository.replace(/^library\//, ""),
-    command: createHash("sha256").update(text).digest("hex"),
-  };
-}
 
 /**
  * Returns a key for the storage behind a mount, which is the same under every name and engine. Returns
@@ -98,6 +73,12 @@ async function directoryAt(path: string): Promise<string | undefined> {
   }
 }
 
+/** Whether a location is one of `others`, is inside one, or contains one. */
+export function overlapsAny(location: string, others: readonly string[]): boolean {
+  const isWithin = (inner: string, outer: string) => `${inner}/`.startsWith(outer.replace(/\/?$/, "/"));
+  return others.some((other) => isWithin(location, other) || isWithin(other, location));
+}
+
 /** Maps the location of each writable mount to the mount's source. */
 export async function writtenBy(
   mounts: readonly AnyMount[],
@@ -114,9 +95,12 @@ export async function writtenBy(
 /** Describes a container of the built-in runtime. Returns undefined for a sandbox without a command. */
 export function candidateOf(
   { name, config: { Command, Labels } }: ContainerRecord,
+  image: ImageCommand | undefined,
   volumes: Candidate["volumes"],
 ): Candidate | undefined {
-  return Command && { name, program: programOf(Command), labels: Labels, mounts: Command.Mounts, volumes };
+  return (
+    Command && { name, programs: programsOf(Command, image), labels: Labels, mounts: Command.Mounts, volumes }
+  );
 }
 
 /** Lists the built-in runtime's writers. A container that is waiting to restart keeps its place. */
@@ -127,11 +111,12 @@ export function runtimeWriters(
   return async (wanted) => {
     const known = await volumes();
     const writers: Writer[] = [];
-    for (const record of [...records()].filter(({ process, restarting }) => process ?? restarting)) {
-      const container = candidateOf(record, volumes);
-      const locations = [...(await writtenBy(container?.mounts ?? [], known)).keys()];
-      if (container && locations.some((one) => wanted.includes(one)))
-        writers.push({ ...container, locations });
+    for (const { name, config } of [...records()].filter(
+      ({ process, restarting }) => process ?? restarting,
+    )) {
+      const locations = [...(await writtenBy(config.Command?.Mounts ?? [], known)).keys()];
+      if (config.Command && locations.some((one) => overlapsAny(one, wanted)))
+        writers.push({ name, program: programOf(config.Command), labels: config.Labels, locations });
     }
     return writers;
   };
@@ -167,21 +152,21 @@ export class WriterGuard {
    * container's task ID, if any, in `details.task`.
    */
   start<T>(candidate: Candidate, start: () => Promise<T>): Promise<T> {
-    const { name, program, mounts, sharesWith } = candidate;
+    const { name, programs, mounts, sharesWith } = candidate;
     const isWritable = ({ Type, Source, ReadOnly }: Mount) => Type !== "tmpfs" && Source !== "" && !ReadOnly;
     if (allowsWriters(candidate) || !mounts.some(isWritable)) return start();
 
-    return this.#lock.run(`${program.repository} ${program.command}`, async () => {
+    return this.#lock.run(programs[0] ?? "", async () => {
       const hasVolumes = mounts.some(({ Type }) => Type === "volume");
       const written = await writtenBy(mounts, hasVolumes ? await candidate.volumes() : []);
       const first = (await this.writersOf([...written.keys()]))
-        .filter((other) => other.name !== name && deepEqual(other.program, program))
+        .filter((other) => other.name !== name && programs.includes(other.program))
         .find((other) => !allowsWriters(other) && !sharesWith?.(other.labels[taskLabel] ?? ""));
       if (first === undefined) return start();
-      const source = first.locations.map((location) => written.get(location)).find(Boolean);
+      const source = [...written].find(([location]) => overlapsAny(location, first.locations))?.[1];
       throw new WeftError(
         "VOLUME_IN_USE",
-        `container ${first.name} is writing to ${source} with the same image and command, and a second copy could corrupt the data. Stop that container first, or use --allow-multiple-writers if the application supports it`,
+        `container ${first.name} is writing to ${source} with the same command, and a second copy could corrupt the data. Stop that container first, or use --allow-multiple-writers if the application supports it`,
         { details: compact({ task: first.labels[taskLabel] }) },
       );
     });

@@ -11,7 +11,7 @@ import {
 } from "../containers/index.ts";
 import { Launcher } from "../containers/runtime/index.ts";
 import { Volumes } from "../containers/volumes/index.ts";
-import { taskLabel } from "../core/index.ts";
+import { taskLabel, unlessError } from "../core/index.ts";
 import type { DockerImages } from "../engines/index.ts";
 import type { DiscoverySocket } from "../services/docker-api/index.ts";
 import { boundVolumes } from "../services/index.ts";
@@ -68,7 +68,9 @@ export async function openContainers(
     images,
     volumes,
     guardStart: (record, start) => {
-      const candidate = candidateOf(record, existingVolumes);
+      // If the image is gone, the start reports that.
+      const image = unlessError("IMAGE_NOT_FOUND", () => record.image && images.find(record.image).config);
+      const candidate = candidateOf(record, image, existingVolumes);
       // The task runner checks tasks, since it knows what the managers allow.
       return candidate && !(taskLabel in candidate.labels) ? writers.start(candidate, start) : start();
     },

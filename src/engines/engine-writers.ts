@@ -2,7 +2,7 @@
 // networks. See docs.docker.com/reference/api/engine for the responses.
 
 import { z } from "zod";
-import { programOf, type Writer, type WriterSource, writtenBy } from "../containers/index.ts";
+import { overlapsAny, programOf, type Writer, type WriterSource, writtenBy } from "../containers/index.ts";
 import { imageLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 import { findContainer, listContainers, OptionalMap } from "./engine-containers.ts";
@@ -34,7 +34,7 @@ export function engineWriters(connect: () => EngineApi): WriterSource {
         ReadOnly: !RW,
       }));
       const locations = [...(await writtenBy(mounts, volumes)).keys()];
-      if (!locations.some((one) => wanted.includes(one))) continue;
+      if (!locations.some((one) => overlapsAny(one, wanted))) continue;
       // The listing abbreviates the command, and shows an image ID once the tag has moved.
       const container = await findContainer(api, Id, ["Name", "Config"]);
       if (container === undefined) continue;

@@ -5,8 +5,11 @@ import { test } from "node:test";
 import { CommandConfig, Mount } from "../../src/api/index.ts";
 import {
   type Candidate,
+  candidateOf,
   locationOf,
+  overlapsAny,
   programOf,
+  programsOf,
   runtimeWriters,
   type Writer,
   WriterGuard,
@@ -19,24 +22,6 @@ import { containerTest, withCommand } from "./container-fixture.ts";
 
 const image = { Entrypoint: ["entrypoint.sh"], Cmd: ["postgres"] };
 const program = (fields = {}) => programOf(CommandConfig.parse({ Image: "postgres:17", ...fields }), image);
-
-test("identifies a program by its repository and effective command", () => {
-  for (const [fields, isSame] of [
-    [{ Image: "postgres:16" }, true],
-    [{ Image: `mirror.example/library/postgres@sha256:${"0".repeat(64)}` }, true],
-    [{ Args: ["postgres"] }, true],
-    [{ Entrypoint: ["entrypoint.sh postgres"] }, true],
-    [{ Env: ["A=1"], User: "root" }, true],
-    [{ Image: "team/postgres" }, false],
-    [{ Args: ["psql"] }, false],
-    [{ Entrypoint: ["entrypoint.sh"] }, false],
-  ] as const)
-    assert.equal(
-      JSON.stringify(program(fields)) === JSON.stringify(program()),
-      isSame,
-      JSON.stringify(fields),
-    );
-});
 
 test("gives storage the same location under every name", async (t) => {
   const root = temporaryDir(t);
@@ -64,7 +49,7 @@ const data = Mount.parse({ Type: "volume", Source: "data", Target: "/data" });
 const running: Writer = { name: "first", program: program(), labels: {}, locations: ["/volumes/data"] };
 const candidate: Candidate = {
   name: "second",
-  program: program(),
+  programs: programsOf({ Image: "postgres:17", Rootfs: "", Args: [] }, image),
   labels: {},
   mounts: [data],
   volumes: async () =>
@@ -73,7 +58,7 @@ const candidate: Candidate = {
 const listing =
   (writers: readonly Writer[]): WriterSource =>
   async (wanted) =>
-    writers.filter(({ locations }) => locations.some((one) => wanted.includes(one)));
+    writers.filter(({ locations }) => locations.some((one) => overlapsAny(one, wanted)));
 const optIn = { labels: { [multipleWritersLabel]: "true" } };
 const task = { labels: { [taskLabel]: "1" } };
 
@@ -81,8 +66,15 @@ const cases: Readonly<Record<string, readonly [Partial<Candidate>, Partial<Write
   {
     "a second copy": [{}, {}, "refuses"],
     "a second copy of a task": [{}, task, "refuses"],
-    "another command": [{ program: program({ Args: ["psql"] }) }, {}, "starts"],
-    "another image": [{ program: program({ Image: "backup" }) }, {}, "starts"],
+    "another command": [{}, { program: program({ Args: ["psql"] }) }, "starts"],
+    "a copy of a container that was given only options": [
+      {},
+      { program: programOf({ Rootfs: "", Entrypoint: image.Entrypoint, Args: ["-c", "port=1"] }) },
+      "refuses",
+    ],
+    "a copy in a directory of the volume": [{}, { locations: ["/volumes/data/17"] }, "refuses"],
+    "a copy in a directory that contains the volume": [{}, { locations: ["/"] }, "refuses"],
+    "a copy in a directory with a longer name": [{}, { locations: ["/volumes/data2"] }, "starts"],
     "a copy on another volume": [{ mounts: [{ ...data, Source: "other" }] }, {}, "starts"],
     "a read-only copy": [
       {
@@ -146,8 +138,14 @@ containerTest(
       candidate.volumes,
     );
     assert.deepEqual(
-      (await source(["/volumes/data"])).map(({ name }) => name),
+      (await source(["/volumes/data/nested"])).map(({ name }) => name),
       ["restarting"],
     );
   },
 );
+
+containerTest("weft run with only options is a copy of the image's default command", async (fixture) => {
+  const Command = { Entrypoint: image.Entrypoint, Args: ["-c", "port=1"], Mounts: [data] };
+  await fixture.manager.createContainer(withCommand("db", { Command }), { start: false });
+  assert.ok(candidateOf(fixture.record("db"), image, candidate.volumes)?.programs.includes(running.program));
+});

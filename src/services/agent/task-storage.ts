@@ -4,7 +4,7 @@ import { opendirSync, statSync } from "node:fs";
 import { opendir, stat } from "node:fs/promises";
 import type { Mount } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
-import { isOnNetworkFileSystem, programOf, type WriterGuard } from "../../containers/index.ts";
+import { isOnNetworkFileSystem, programsOf, type WriterGuard } from "../../containers/index.ts";
 import { type Clock, isWeftError, messageOf, systemCodeOf, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { NodeVolume, StorageKind } from "../model/protocol.ts";
@@ -116,8 +116,8 @@ export async function startExclusively<T>(
     const other = localTask(node.records, id);
     return spec.sharing === "tasks" && other !== undefined && (other.service === service || !isStopping(id));
   };
-  const program = programOf(Command, image);
-  const candidate = { name, program, labels: Labels, mounts, volumes: () => executor.volumes(), sharesWith };
+  const programs = programsOf(Command, image);
+  const candidate = { name, programs, labels: Labels, mounts, volumes: () => executor.volumes(), sharesWith };
   for (; ; await clock.sleep(stoppingPollMs, signal))
     try {
       return await writers.start(candidate, start);

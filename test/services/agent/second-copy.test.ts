@@ -35,7 +35,10 @@ async function nextTo(other: Writer) {
 test("a node rejects a task that would be a second copy, until the first one has stopped", async () => {
   const { fixture, containers, failures } = await nextTo(old);
   assert.deepEqual(fixture.counts(), [0]);
-  assert.match(failures()[0]?.status.message ?? "", /^container old is writing to data with the same image/);
+  assert.match(
+    failures()[0]?.status.message ?? "",
+    /^container old is writing to data with the same command/,
+  );
   containers.foreign.clear();
   await fixture.pass(6);
   assert.deepEqual(fixture.counts(), [1]);
