@@ -1,19 +1,37 @@
 import type { AuthConfig, ShippingOperations } from "../api/index.ts";
-import { type Images, type NodeHelpers, parseImageName, withNodeLogin } from "../containers/images/index.ts";
-import { isWeftError, messageOf, WeftError } from "../core/index.ts";
+import {
+  type Images,
+  type NodeHelpers,
+  parseConfiguration,
+  parseImageName,
+  shippedIdOf,
+  withNodeLogin,
+} from "../containers/images/index.ts";
+import { isWeftError, messageOf, setNewest, WeftError } from "../core/index.ts";
 import { digestViaDocker, type HostEngines } from "../engines/index.ts";
-import { chooseSource, type DigestOf, type RegistryTag, type ShippedImages } from "../services/index.ts";
+import {
+  chooseSource,
+  type DigestOf,
+  type Executors,
+  type ImageConfig,
+  type ReadImage,
+  type RegistryTag,
+  type ShippedImages,
+} from "../services/index.ts";
 
 /** How long a deployment waits for a registry to respond. */
 const registryTimeoutMs = 10_000;
+const pullTimeoutMs = 300_000;
+const maxRememberedImages = 256;
 
 /** Returns the functions that resolve image names. They reach registries through Docker if it is an engine. */
 export function imageDigests(
-  images: Pick<Images, "builtInDocker" | "localImage" | "digestOf">,
+  images: Pick<Images, "builtInDocker" | "localImage" | "digestOf" | "configOf">,
   engines: Pick<HostEngines, "docker">,
   shipped: Pick<ShippedImages, "add" | "find">,
+  executors: Executors,
   helpers: NodeHelpers = {},
-): { readonly digestOf: DigestOf } & Pick<ShippingOperations, "imageSource"> {
+): { readonly digestOf: DigestOf; readonly readImage: ReadImage } & Pick<ShippingOperations, "imageSource"> {
   async function askRegistry(image: string, login: AuthConfig | undefined): Promise<string> {
     const signal = AbortSignal.timeout(registryTimeoutMs);
     const { docker } = engines;
@@ -73,7 +91,50 @@ export function imageDigests(
     if (tag.kind === "found") return tag.digest;
     throw new WeftError("IMAGE_UNAVAILABLE", tag.reason);
   };
-  return { digestOf, imageSource: sourceOf };
+  return { digestOf, readImage: imageReader(images, shipped, executors, helpers), imageSource: sourceOf };
+}
+
+function imageReader(
+  images: Pick<Images, "configOf">,
+  shipped: Pick<ShippedImages, "find">,
+  { runtime, engine }: Executors,
+  helpers: NodeHelpers,
+): ReadImage {
+  const remembered = new Map<string, ImageConfig>();
+
+  const read: ReadImage = async (image, given, { mayPull }) => {
+    const id = shippedIdOf(image);
+    if (id !== undefined) {
+      const blob = shipped.find(id)?.config;
+      return blob === undefined ? runtime.imageConfig(id) : defaultsIn(blob); // a dry run has not shipped it
+    }
+    // If the engine is down, the registry can still respond.
+    const local = await (engine.isAdded ? engine : runtime).imageConfig(image).catch(() => undefined);
+    if (local !== undefined) return local;
+    const name = parseImageName(image);
+    const download = (login?: AuthConfig) =>
+      images.configOf(name, login, AbortSignal.timeout(registryTimeoutMs));
+    try {
+      return defaultsIn(await withNodeLogin(helpers, name.registry, given, download));
+    } catch (error) {
+      if (!mayPull || !engine.isAdded || !isWeftError(error, "RUNTIME_MISSING")) throw error;
+      await engine.pull(image, given, AbortSignal.timeout(pullTimeoutMs));
+      return engine.imageConfig(image);
+    }
+  };
+
+  return async (image, login, options) => {
+    const [, digest] = image.split("@");
+    // Callers assume the worst about an unknown image, and a task that can't pull it reports why.
+    const config = remembered.get(digest ?? "") ?? (await read(image, login, options).catch(() => undefined));
+    if (digest && config) setNewest(remembered, digest, config, maxRememberedImages);
+    return config;
+  };
+}
+
+function defaultsIn(blob: Buffer): ImageConfig {
+  const { Entrypoint, Cmd, Volumes } = parseConfiguration(blob.toString()).config;
+  return { Entrypoint, Cmd, Volumes };
 }
 
 function outdated(image: string, problem: string): WeftError {

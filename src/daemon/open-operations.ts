@@ -108,7 +108,7 @@ export async function openOperations(
     new BlobStore(join(root, "shipped")),
     jobs.group(closing, "services"),
   );
-  const { digestOf, imageSource } = imageDigests(images, engines, shipped, helpers);
+  const { digestOf, readImage, imageSource } = imageDigests(images, engines, shipped, executors, helpers);
   const agent = new TaskAgent({
     shipped,
     node,
@@ -182,7 +182,7 @@ export async function openOperations(
     cluster: new HostCluster(node, prober),
     secrets: new HostSecrets("secret", node, servicesWith),
     configs: new HostSecrets("config", node, servicesWith),
-    services: new HostServices(node, clock, digestOf, policies),
+    services: new HostServices(node, clock, digestOf, policies, readImage),
     channels,
     engines,
     explain,

@@ -23,6 +23,7 @@ export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";
 export { clashRpc } from "./model/clashes.ts";
 export type { FilledTask } from "./model/placeholders.ts";
+export type { ImageConfig } from "./model/protocol.ts";
 export {
   hasEnded,
   nodesWithTasks,
@@ -36,7 +37,7 @@ export {
   virtualTable,
 } from "./model/records.ts";
 export { firstTcpPorts } from "./model/served-ports.ts";
-export type { DigestOf } from "./pin-image.ts";
+export type { DigestOf, ReadImage } from "./pin-image.ts";
 export { runningTask } from "./running-task.ts";
 export { assertNoWriters } from "./scheduler/cutover.ts";
 export { serviceFeature } from "./service-feature.ts";

@@ -7,6 +7,7 @@ import {
 } from "../containers/images/index.ts";
 import { isWeftError, messageOf } from "../core/index.ts";
 import { loginFor } from "./manager/service-secrets.ts";
+import type { ImageConfig } from "./model/protocol.ts";
 
 /**
  * Resolves an image's digest from its registry, or ships the image if it was loaded into this manager's store.
@@ -18,6 +19,16 @@ export type DigestOf = (
   login: AuthConfig | undefined,
   options?: { readonly isDryRun?: boolean | undefined; readonly currentId?: string | undefined },
 ) => Promise<string | (ShippedImage & { readonly warnings: readonly string[] })>;
+
+/**
+ * Reads the defaults of an image that {@link pinImage} returned, whether or not any node has pulled it. With
+ * `mayPull`, a manager without skopeo pulls it into its engine. Never rejects, and returns undefined on failure.
+ */
+export type ReadImage = (
+  image: string,
+  login: AuthConfig | undefined,
+  options: { readonly mayPull: boolean },
+) => Promise<ImageConfig | undefined>;
 
 export interface PinnedSpec {
   readonly spec: ServiceSpec;

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { shippedReference } from "../../src/containers/images/index.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { imageDigests } from "../../src/daemon/image-digests.ts";
 import { FakeHelpers, respond } from "../containers/images/registry/fake-helpers.ts";
@@ -24,6 +25,7 @@ function resolver() {
       add: async ({ id }) => [`upload ${added.push(id)}`],
       find: (id) => ({ ...loaded, created: Number(id) }),
     },
+    {},
   );
   return { ...functions, added };
 }
@@ -69,8 +71,58 @@ test("resolves a tag with the node's credential helper instead of stored credent
     },
     { docker: undefined },
     { add: () => assert.fail(), find: () => undefined },
+    {},
     { "example.org": "cloud" },
   );
   const expired = { Registry: "example.org", Username: "ann", Password: "expired" };
   assert.equal(await digestOf("example.org/app", expired), "digest for fresh");
+});
+
+const digest = `sha256:${"5d".repeat(32)}`;
+const defaults = (source: string) => ({ Entrypoint: [], Cmd: [source], Volumes: ["/data"] });
+const blobOf = (source: string) =>
+  Buffer.from(JSON.stringify({ rootfs: {}, config: { Cmd: [source], Volumes: { "/data/": {} } } }));
+
+/** A manager with an engine, which has only `cached` until it pulls. The registry fails with `code`, if given. */
+function reader(code?: "RUNTIME_MISSING" | "IMAGE_UNAVAILABLE") {
+  const calls: string[] = [];
+  const engine = {
+    isAdded: true,
+    pull: async () => void calls.push("pull"),
+    async imageConfig(image: string) {
+      if (image === "engine-down") throw new WeftError("ENGINE", "down");
+      return image === "cached" || calls.includes("pull") ? defaults("engine") : undefined;
+    },
+  };
+  async function configOf() {
+    calls.push("registry");
+    if (code !== undefined) throw new WeftError(code, "no");
+    return blobOf("registry");
+  }
+  const runtime = { imageConfig: async () => defaults("store") };
+  const shipped = { find: (id: string) => (id === digest ? { config: blobOf("shipped") } : undefined) };
+  const { readImage } = imageDigests({ configOf }, { docker: undefined }, shipped, { runtime, engine });
+  return { calls, read: (image: string, mayPull = true) => readImage(image, undefined, { mayPull }) };
+}
+
+test("reads an image from this manager if it can, and otherwise from the registry", async () => {
+  const { read } = reader();
+  assert.deepEqual(await read("cached"), defaults("engine"));
+  assert.deepEqual(await read("app"), defaults("registry"));
+  assert.deepEqual(await read("engine-down"), defaults("registry"));
+  assert.deepEqual(await read(shippedReference("app", digest)), defaults("shipped"));
+  assert.deepEqual(await read(shippedReference("app", `sha256:${"0".repeat(64)}`)), defaults("store"));
+});
+
+test("remembers an image by its digest, and never by its tag", async () => {
+  const { read, calls } = reader();
+  for (const image of [`app:1@${digest}`, `app:2@${digest}`, "app:1", "app:1"]) await read(image);
+  assert.equal(calls.length, 3);
+});
+
+test("pulls an image to read it only if that is allowed and skopeo is missing", async () => {
+  assert.equal(await reader("IMAGE_UNAVAILABLE").read("app"), undefined);
+  const { read } = reader("RUNTIME_MISSING");
+  assert.equal(await read(`app@${digest}`, false), undefined);
+  assert.deepEqual(await read(`app@${digest}`), defaults("engine"));
 });

@@ -114,7 +114,7 @@ const Keys = z
 const PlatformName = Text.pipe(z.string().regex(/^[\w./-]{0,32}$/));
 
 /** Drops reserved paths instead of failing, since systemd images declare a /sys/fs/cgroup volume. */
-const Volumes = Keys.transform((paths) =>
+export const ImageVolumes = Keys.transform((paths) =>
   [...new Set(paths.map((path) => resolve("/", path)))].filter((path) => !isReservedPath(path)),
 ).pipe(z.array(z.string()).max(maxVolumes));
 
@@ -155,7 +155,7 @@ export const ImageConfiguration = z.object({
         Cmd: Strings,
         WorkingDir: Text.transform((path) => path && resolve("/", path)),
         StopSignal: Text,
-        Volumes,
+        Volumes: ImageVolumes,
         ExposedPorts: ImagePorts,
         Labels: z.preprocess((labels) => labels ?? {}, Labels),
         Healthcheck: ImageHealth,

@@ -264,6 +264,11 @@ export class Images implements ImageOperations {
     return this.#registries.locate(name, login, signal, async (digest) => digest);
   }
 
+  /** Reads an image's config blob from the registry. Throws like {@link digestOf}. */
+  configOf(name: ImageName, login: AuthConfig | undefined, signal: AbortSignal): Promise<Buffer> {
+    return this.#registries.configOf(name, login, signal);
+  }
+
   /** Returns the image with this tag if it was loaded, imported or retagged, rather than pulled or copied. */
   localImage(text: string): ExportedImage | undefined {
     const { names = [], layers = [], rawConfig, dockerId } = lookUp(this.#init.records, text) ?? {};

@@ -2,7 +2,7 @@
 // Start with images.ts.
 // May import: containers/runtime, api, network/ports, linux/kernel, core, core/store.
 
-export { ImageHealth, ImagePorts, type ImageRecord, imageTable } from "./image-record.ts";
+export { ImageHealth, ImagePorts, type ImageRecord, ImageVolumes, imageTable } from "./image-record.ts";
 export {
   type ExportedImage,
   type ImageArchive,
@@ -12,4 +12,4 @@ export {
 } from "./images.ts";
 export { type NodeHelpers, withNodeLogin } from "./node-login.ts";
 export * from "./registry/index.ts";
-export { checkFreeSpace } from "./unpack.ts";
+export { checkFreeSpace, parseConfiguration } from "./unpack.ts";

@@ -118,6 +118,14 @@ export class Registries {
     });
   }
 
+  /** Downloads an image's config blob, but none of its layers. Throws like {@link locate}. */
+  configOf(name: ImageName, given: AuthConfig | undefined, signal: AbortSignal): Promise<Buffer> {
+    return this.locate(name, given, signal, (_, { reference, isInsecure, login }) => {
+      const args = ["inspect", "--config", "--raw", ...tlsOptions("", isInsecure), reference];
+      return this.#skopeo.run({ args, login, timeoutMs: requestTimeoutMs, signal });
+    });
+  }
+
   /** Verifies credentials against the registry. Throws LOGIN_FAILED. */
   async checkAuth({ Registry, Username, Password }: AuthConfig, signal: AbortSignal): Promise<void> {
     const options = [

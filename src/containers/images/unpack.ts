@@ -75,7 +75,8 @@ function readConfiguration(store: LayerStore, id: Id): Buffer {
   return bytes;
 }
 
-function parseConfiguration(text: string) {
+/** Parses an image's config blob. Throws IMAGE_UNAVAILABLE. */
+export function parseConfiguration(text: string) {
   const content = tryParseJson(text);
   if (content === undefined) throw unusable("the image configuration is not valid JSON");
   const { data, error } = ImageConfiguration.safeParse(content);

@@ -6,6 +6,7 @@ import {
   type ImageArchive,
   ImageHealth,
   ImagePorts,
+  ImageVolumes,
   type NodeHelpers,
   type UnusedImage,
 } from "../../containers/images/index.ts";
@@ -49,10 +50,6 @@ const unaddedTimeoutMs = 5000;
 
 const Created = z.object({ Id: z.string() });
 
-const ImageVolumes = z
-  .record(z.string(), z.unknown())
-  .nullish()
-  .transform((paths) => Object.keys(paths ?? {}));
 const InspectedImage = z.object({
   Config: z.object({ Entrypoint: EngineArgs, Cmd: EngineArgs, Volumes: ImageVolumes }).nullish(),
 });

@@ -78,6 +78,14 @@ test("downloads a shared layer once and keeps it while another image uses it", (
     assert.throws(() => images.layersOf(one.id), { code: "IMAGE_NOT_FOUND" });
   }));
 
+test("reads the config of this host's image from the registry without its layers", () =>
+  withImages(async ({ registry, images, signal }) => {
+    const list = multiArchOf({ s390x: imageOf([layer("other")]), [hostArchitecture]: imageOf([base]) });
+    const name = parseImageName(registry.push("app:latest", list));
+    assert.equal(digestOf(await images.configOf(name, undefined, signal)), `sha256:${list.id}`);
+    assert.ok(!registry.requests.some((request) => request.includes(blobOf(base))));
+  }));
+
 test("resolves a multi-arch tag to the image for this host and records the index digest", () =>
   withImages(async (fixture) => {
     const { registry, images } = fixture;
