@@ -66,7 +66,7 @@ export class HostEngines implements EngineOperations {
     this.#init = init;
     this.#root = init.root ?? "/";
     this.#podmanNames = new EngineNames(init.controller, isInPodman);
-    this.#dataDirs = new EngineDataDirs(init.clock);
+    this.#dataDirs = new EngineDataDirs(init.clock, this.#root);
   }
 
   /** The Docker Engine, if one is registered. */
@@ -101,6 +101,11 @@ export class HostEngines implements EngineOperations {
   /** Returns the directories that hold the registered engines' images and volumes. Never rejects. */
   dataDirs(): Promise<readonly string[]> {
     return Promise.all(this.#records().map(({ name, socket }) => this.#dataDirs.find(name, socket)));
+  }
+
+  /** See {@link EngineDataDirs.volumesOnDisk}. */
+  volumesOnDisk(name: EngineName) {
+    return this.#dataDirs.volumesOnDisk(name, name === "docker" ? this.dockerSocket : this.podmanSocket);
   }
 
   /** Reconnects to the registered engines at startup. Errors are logged and don't stop the daemon. */

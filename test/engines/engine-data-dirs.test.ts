@@ -12,10 +12,10 @@ engineTest("lists the data directories of added engines only", async ({ engines,
 
 engineTest(
   "rechecks a data directory after five minutes, and keeps it while the engine is down",
-  async ({ engine, socket }) => {
+  async ({ engine, socket, root }) => {
     let now = 0;
-    const dirs = new EngineDataDirs({ ...systemClock, monotonic: () => now });
-    assert.equal(await dirs.find("docker", `${socket}.missing`), "/var/lib/docker");
+    const dirs = new EngineDataDirs({ ...systemClock, monotonic: () => now }, root);
+    assert.equal(await dirs.find("docker", `${socket}.missing`), `${root}/var/lib/docker`);
     assert.equal(await dirs.find("docker", socket), "/data/docker");
     engine.dataDir = "/moved";
     assert.equal(await dirs.find("docker", socket), "/data/docker");

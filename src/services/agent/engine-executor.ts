@@ -178,12 +178,17 @@ export class EngineExecutor implements TaskExecutor {
     }
   }
 
-  async volumes(): Promise<readonly StoredVolume[]> {
-    const api = this.#requireApi();
-    return (await api.get("/volumes", EngineVolumes)).map((volume) => ({
-      ...volume,
-      Engine: api.name === "Docker" ? "docker" : "podman",
-    }));
+  async volumes(names?: readonly string[]): Promise<readonly StoredVolume[]> {
+    try {
+      const api = this.#requireApi();
+      const Engine = api.name === "Docker" ? "docker" : "podman";
+      return (await api.get("/volumes", EngineVolumes)).map((volume) => ({ ...volume, Engine }));
+    } catch (error) {
+      const onDisk =
+        names && this.#engines.volumesOnDisk(this.#engines.isAdded("Docker") ? "docker" : "podman");
+      if (onDisk?.every(({ Name }) => !names?.includes(Name))) return [];
+      throw error;
+    }
   }
 
   async unaddedVolumes(): Promise<readonly StoredVolume[]> {
@@ -191,9 +196,11 @@ export class EngineExecutor implements TaskExecutor {
     const list = await new EngineApi(this.#engines.dockerSocket)
       .find("/volumes", EngineVolumes, AbortSignal.timeout(unaddedTimeoutMs))
       .catch((error: unknown) => {
-        // Docker is usually not installed. If it runs but doesn't respond, it may hold data.
+        const onDisk = this.#engines.volumesOnDisk("docker");
+        // Docker is usually not installed. If it runs but doesn't respond, it may hold data somewhere else.
         const code = isWeftError(error) && systemCodeOf(error.cause);
-        if (code !== "ENOENT" && code !== "ECONNREFUSED") throw error;
+        if (onDisk === undefined && code !== "ENOENT" && code !== "ECONNREFUSED") throw error;
+        return onDisk;
       });
     return (list ?? []).map((volume) => ({ ...volume, Engine: "docker" }));
   }

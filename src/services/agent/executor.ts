@@ -29,8 +29,11 @@ export interface TaskExecutor {
   start(task: FilledTask): Promise<void>;
   /** Like {@link start}, but attaches first so that no output is lost. `size` applies if the task has a TTY. */
   startAttached(task: FilledTask, size: TerminalSize): Promise<AttachedProcess>;
-  /** Lists the executor's named volumes. */
-  volumes(): Promise<readonly StoredVolume[]>;
+  /**
+   * Lists the executor's named volumes. Throws if its engine is down, unless the caller needs only `names` and the
+   * engine's volume directory has none of them.
+   */
+  volumes(names?: readonly string[]): Promise<readonly StoredVolume[]>;
   /** Returns the names of the containers that mount a volume. */
   usersOf(volume: string): Promise<readonly string[]>;
   /**
@@ -81,7 +84,7 @@ export interface Executors {
   readonly runtime: TaskExecutor & { has(task: string): boolean };
   readonly engine: TaskExecutor & {
     readonly isAdded: boolean;
-    /** Lists the volumes of a Docker Engine that is running but has not been added to weft. */
+    /** Lists the volumes of a Docker Engine that has not been added to weft, even if it is stopped. */
     unaddedVolumes?(): Promise<readonly StoredVolume[]>;
   };
 }

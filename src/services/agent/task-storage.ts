@@ -154,7 +154,7 @@ export async function nodeVolumes(
   const executors = engine.isAdded ? [engine, runtime] : [runtime];
   const found: NodeVolume[] = [];
   for (const executor of executors)
-    for (const volume of await executor.volumes()) {
+    for (const volume of await executor.volumes(names)) {
       if (names?.includes(volume.Name) === false) continue;
       const UsedBy = names === undefined ? [...(await executor.usersOf(volume.Name))] : [];
       found.push({ ...describeVolume(volume), RunsImages: executor === executors[0], UsedBy });

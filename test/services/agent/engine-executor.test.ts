@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { Attach, ContainerCreate } from "../../../src/api/index.ts";
-import { newId, systemRandom, taskLabel } from "../../../src/core/index.ts";
-import type { HostEngines } from "../../../src/engines/index.ts";
+import { newId, systemClock, systemRandom, taskLabel } from "../../../src/core/index.ts";
+import { EngineDataDirs } from "../../../src/engines/engine-data-dirs.ts";
+import { EngineApi, type HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
@@ -123,13 +125,59 @@ engineTest("does not treat Podman tasks as removed while the Podman socket is mi
   await assert.rejects(executor.find("t1"), { code: "ENGINE" });
 });
 
-test("assumes that an unadded Docker has no volumes only if it isn't running", async (t) => {
-  const dockerSocket = join(temporaryDir(t), "docker.sock");
-  // Listing volumes uses only the socket path.
-  const executor = new EngineExecutor({ dockerSocket } as HostEngines, {} as never, {} as never);
+/** A host whose Docker is stopped. `hang` makes its socket accept connections without responding. */
+function withStoppedDocker(t: TestContext, { isAdded = false } = {}) {
+  const root = temporaryDir(t);
+  const dockerSocket = join(root, "docker.sock");
+  const dirs = new EngineDataDirs(systemClock, root);
+  const engines = {
+    dockerSocket,
+    docker: isAdded ? { api: new EngineApi(dockerSocket) } : undefined,
+    isAdded: () => isAdded,
+    volumesOnDisk: (name: "docker") => dirs.volumesOnDisk(name, dockerSocket),
+  };
+  async function hang() {
+    const server = createServer((socket) => socket.destroy());
+    t.after(() => server.close());
+    await once(server.listen(dockerSocket), "listening");
+  }
+  const mkdir = (path: string) => mkdirSync(join(root, path), { recursive: true });
+  // Listing volumes uses nothing else.
+  return {
+    root,
+    hang,
+    mkdir,
+    executor: new EngineExecutor(engines as HostEngines, {} as never, {} as never),
+  };
+}
+
+test("assumes that an unadded Docker without a volume directory has no volumes only if it isn't running", async (t) => {
+  const { executor, hang } = withStoppedDocker(t);
   assert.deepEqual(await executor.unaddedVolumes(), []);
-  const server = createServer((socket) => socket.destroy());
-  t.after(() => server.close());
-  await once(server.listen(dockerSocket), "listening");
+  await hang();
   await assert.rejects(executor.unaddedVolumes(), { code: "ENGINE" });
+});
+
+test("finds the volumes of an unadded Docker that doesn't respond in its data root", async (t) => {
+  const { executor, root, hang, mkdir } = withStoppedDocker(t);
+  const found = async () =>
+    (await executor.unaddedVolumes()).map(({ Name, Mountpoint }) => [Name, Mountpoint]);
+  mkdir("var/lib/docker/volumes/old/_data");
+  writeFileSync(join(root, "var/lib/docker/volumes/metadata.db"), "");
+  assert.deepEqual(await found(), [["old", join(root, "var/lib/docker/volumes/old/_data")]]);
+
+  mkdir("etc/docker");
+  mkdir("disk/volumes/data/_data");
+  writeFileSync(join(root, "etc/docker/daemon.json"), JSON.stringify({ "data-root": join(root, "disk") }));
+  await hang();
+  assert.deepEqual(await found(), [["data", join(root, "disk/volumes/data/_data")]]);
+});
+
+test("an added engine that is down may have any volume that its directory doesn't rule out", async (t) => {
+  const { executor, mkdir } = withStoppedDocker(t, { isAdded: true });
+  await assert.rejects(executor.volumes(["other"]), { code: "ENGINE" });
+  mkdir("var/lib/docker/volumes/data/_data");
+  assert.deepEqual(await executor.volumes(["other"]), []);
+  await assert.rejects(executor.volumes(["other", "data"]), { code: "ENGINE" });
+  await assert.rejects(executor.volumes(), { code: "ENGINE" });
 });
