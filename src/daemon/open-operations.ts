@@ -109,7 +109,9 @@ export async function openOperations(
     jobs.group(closing, "services"),
   );
   const { digestOf, readImage, imageSource } = imageDigests(images, engines, shipped, executors, helpers);
+  const files = new VolumeFiles(join(realpathSync(root), "run/tar"));
   const agent = new TaskAgent({
+    files,
     shipped,
     node,
     executors,
@@ -164,7 +166,6 @@ export async function openOperations(
     closing,
   );
   await engines.restore();
-  const files = new VolumeFiles(join(realpathSync(root), "run/tar"));
   const localVolumes = new LocalVolumes({ ...executors, files, nodeRpc: node.nodeRpc });
   void jobs
     .group(closing)

@@ -98,6 +98,7 @@ const InspectedContainer = z.object({
     Labels: OptionalMap,
     Tty: z.boolean(),
   }),
+  Mounts: listOf(Mount),
   HostConfig: z.object({ Dns: Strings, ExtraHosts: Strings, Runtime: z.string().optional() }).optional(),
   NetworkSettings: z
     .object({

@@ -1,8 +1,6 @@
 // Compose service keys for mounts, devices, secrets and configs.
 
 import type { ServiceSpecInput } from "../../api/index.ts";
-import { isJob } from "../../api/status/index.ts";
-import { stackLabel } from "../../core/index.ts";
 import { deviceOf, type MountInput, mountOptionsOf, tmpfsMount } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
@@ -22,32 +20,6 @@ export function mountsOf(service: ComposeValue, declarations: Declarations): Mou
     ...(mount.Source && { Source: trimSlash(mount.Source) }),
     Target,
   }));
-}
-
-/**
- * Names the anonymous volumes of a single replica after its service and their path, so that they stay with it as
- * they do in Compose. Those of tasks that run at the same time are temporary, as in Swarm.
- */
-export function keepAnonymousVolumes(
-  mounts: readonly MountInput[],
-  { Name, Mode = "replicated", Replicas = 1, Update }: ServiceSpecInput,
-  service: ComposeValue,
-  { stack }: Declarations,
-): MountInput[] {
-  const isSingle = Mode === "replicated" && Replicas <= 1;
-  return mounts.map((mount) => {
-    if (mount.Type !== "volume" || mount.Source || isJob({ Mode })) return mount;
-    const path = mount.Target.slice(1).replace(/[^\w.]/g, (char) => (char === "/" ? "-" : "--"));
-    const Source = `${Name}.anonymous.${path}`;
-    if (isSingle && Update?.Order !== "start-first")
-      return { ...mount, Source, Volume: { Options: {}, Labels: { [stackLabel]: stack } } };
-    service
-      .get("volumes")
-      ?.warn(
-        `with ${isSingle ? "start-first" : "several replicas"}, the anonymous volume at ${mount.Target} is deleted whenever a task is replaced. To keep its data, use a named volume`,
-      );
-    return mount;
-  });
 }
 
 function mountOf(item: ComposeValue, { volumes }: Declarations): MountInput | undefined {

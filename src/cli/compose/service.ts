@@ -8,7 +8,7 @@ import { defaultImageName } from "./service-build.ts";
 import { deploymentOf } from "./service-deploy.ts";
 import { serviceName } from "./service-name.ts";
 import { argsOf, healthOf, processOf } from "./service-process.ts";
-import { keepAnonymousVolumes, mountsOf, secretsOf } from "./service-volumes.ts";
+import { mountsOf, secretsOf } from "./service-volumes.ts";
 
 type ContainerFields = NonNullable<ServiceSpecInput["Container"]>;
 
@@ -20,11 +20,9 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
   const isOnHost = networks.NetworkMode === "host";
   if (isOnHost)
     ports?.warn("key ignored. With host networking, the container listens directly on host ports");
-  const Name = serviceName(declarations.stack, key);
-  const deployment = deploymentOf(service);
   return {
-    Name,
-    ...deployment,
+    Name: serviceName(declarations.stack, key),
+    ...deploymentOf(service),
     Secrets: secretsOf(service, "secrets", declarations),
     Configs: secretsOf(service, "configs", declarations),
     FixedVIPs: service.get("x-weft-vip")?.texts(),
@@ -41,12 +39,7 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
         Entrypoint: argsOf(service.get("entrypoint")),
         Args: argsOf(service.get("command")),
         ...processOf(service, declarations),
-        Mounts: keepAnonymousVolumes(
-          mountsOf(service, declarations),
-          { Name, ...deployment },
-          service,
-          declarations,
-        ),
+        Mounts: mountsOf(service, declarations),
       },
     },
   };

@@ -79,10 +79,15 @@ export async function createContainer(
   }
 }
 
+/** Returns the data directory of an anonymous volume, given its container's directory. */
+export function anonymousVolumeDir(dir: string, target: string): string {
+  return join(dir, "volumes", createHash("sha256").update(target).digest("hex").slice(0, 16), "_data");
+}
+
 /** Resolves a volume's host directory and, if it is empty, populates it from the image. */
 async function prepareVolume(mount: VolumeInit, dir: string, lock: KeyedLock): Promise<VolumeInit> {
   const { target, noCopy = false } = mount;
-  const own = join(dir, "volumes", createHash("sha256").update(target).digest("hex").slice(0, 16), "_data");
+  const own = anonymousVolumeDir(dir, target);
   const source = mount.source ?? own;
   if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
   try {

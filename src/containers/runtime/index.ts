@@ -14,6 +14,7 @@ export type {
   SandboxNamespaces,
 } from "./container-init.ts";
 export { ContainerStreams, resizeTerminal } from "./container-streams.ts";
+export { anonymousVolumeDir } from "./create-container.ts";
 export type { ExecCall, ExecInit } from "./exec-process.ts";
 export { hangUp } from "./hang-up.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";

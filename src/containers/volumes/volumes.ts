@@ -121,6 +121,11 @@ export class Volumes implements VolumeOperations {
     return this.volumes({}).filter((volume) => !isPlain(volume) || existsSync(volume.Mountpoint));
   }
 
+  /** Returns where the data of a volume without options is, whether or not the volume exists. */
+  directoryOf(name: string): string {
+    return join(this.#dir, name, "_data");
+  }
+
   /** Checks that a volume with options can be mounted, without creating it. Throws VOLUME_UNAVAILABLE. */
   async tryMount(volume: VolumeCreate): Promise<void> {
     const name = `.probe-${randomUUID()}`;

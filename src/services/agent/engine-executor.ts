@@ -1,4 +1,5 @@
 import { existsSync, statSync } from "node:fs";
+import { resolve } from "node:path";
 import { z } from "zod";
 import { type AuthConfig, ExecCreate, type VolumeCreate } from "../../api/index.ts";
 import {
@@ -10,7 +11,7 @@ import {
   type NodeHelpers,
   type UnusedImage,
 } from "../../containers/images/index.ts";
-import { runCheck } from "../../containers/runtime/index.ts";
+import { isReservedPath, runCheck } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import {
@@ -230,11 +231,24 @@ export class EngineExecutor implements TaskExecutor {
     const [listed] = await this.#listByLabel(`${taskLabel}=${task}`);
     if (api === undefined || listed === undefined) return undefined;
     const path = `/containers/${listed.Id}`;
-    const { State, Config, Image } = await inspectContainer(api, listed.Id, ["State", "Config", "Image"]);
+    const { State, Config, Image, Mounts } = await inspectContainer(api, listed.Id, [
+      "State",
+      "Config",
+      "Image",
+      "Mounts",
+    ]);
     return {
       pid: State.Running ? State.Pid : undefined,
       isInEngine: true,
       ...(State.Running && (await imageDefaults(api, Image))),
+      volumes: () =>
+        Mounts.filter(({ Type, Destination }) => Type === "volume" && !isReservedPath(Destination)).map(
+          ({ Name = "", Source, Destination }) => ({
+            target: resolve("/", Destination),
+            directory: Source,
+            isAnonymous: isId(Name), // engines name them with 64 random hexadecimal digits
+          }),
+        ),
       endpoints: () => this.#endpointsOf(State.Pid),
       async wait(signal) {
         if (!State.Running) return State.Status === "created" ? null : State.ExitCode;
@@ -310,12 +324,12 @@ export class EngineExecutor implements TaskExecutor {
   }
 }
 
-/** Reads an image's health check, volumes and ports. Podman 4 reports health checks only in the libpod API. */
+/** Reads an image's health check and ports. Podman 4 reports health checks only in the libpod API. */
 async function imageDefaults(
   api: EngineApi,
   image: string,
-): Promise<Pick<ExecutorContainer, "health" | "imageVolumes" | "imagePorts">> {
-  const config = z.object({ Healthcheck: ImageHealth, Volumes: ImageVolumes, ExposedPorts: ImagePorts });
+): Promise<Pick<ExecutorContainer, "health" | "imagePorts">> {
+  const config = z.object({ Healthcheck: ImageHealth, ExposedPorts: ImagePorts });
   const path = `${api.name === "Podman" ? "/v4.0.0/libpod" : ""}/images/${image}/json`;
   const { Healthcheck, Config } = await api.get(
     path,
@@ -323,7 +337,6 @@ async function imageDefaults(
   );
   return {
     health: Healthcheck ?? Config?.Healthcheck,
-    imageVolumes: Config?.Volumes ?? [],
     imagePorts: Config?.ExposedPorts,
   };
 }

@@ -7,6 +7,7 @@ import type { Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig, LogRequest, NodeVolume } from "../model/protocol.ts";
 import { localTasks } from "./local-tasks.ts";
+import { slotMountsOf } from "./slot-volumes.ts";
 
 /** Runs task containers. Each container is labeled with its task ID, so executors keep no state. */
 export interface TaskExecutor {
@@ -49,6 +50,14 @@ export interface StoredVolume extends VolumeCreate {
   readonly Mountpoint: string;
 }
 
+interface MountedVolume {
+  /** The normalized path in the container. */
+  readonly target: string;
+  /** The path on the host. */
+  readonly directory: string;
+  readonly isAnonymous: boolean;
+}
+
 export interface ExecutorContainer extends CheckTarget {
   /** The host PID, or undefined if the container had already exited when it was looked up. */
   readonly pid: number | undefined;
@@ -56,10 +65,10 @@ export interface ExecutorContainer extends CheckTarget {
   readonly isInEngine?: true;
   /** The health check defined by the container's image. */
   readonly health?: HealthCheck | undefined;
-  /** The paths that the container's image declares with `VOLUME`. */
-  readonly imageVolumes?: readonly string[] | undefined;
   /** The ports that the container's image declares with `EXPOSE`, such as `80/tcp`. */
   readonly imagePorts?: readonly string[] | undefined;
+  /** Lists the container's volumes, even if it has exited. */
+  volumes(): readonly MountedVolume[];
   /** Returns the container's endpoints on weft's networks. */
   endpoints(): readonly Endpoint[];
   /** Waits for the container to exit. Resolves with its exit code, or null if unknown. */
@@ -102,9 +111,12 @@ export function executorFor(
  * `device` option are excluded because their data lives elsewhere.
  */
 export function volumesOfTasks(records: NodeRecords): readonly string[] {
+  const filledTargets = ({ status }: FilledTask) =>
+    status.anonymous?.flatMap(({ Target, HasFiles }) => (HasFiles ? Target : []));
   const names = localTasks(records)
     .filter(({ spec }) => spec.desiredState === "running")
-    .flatMap(({ container: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
+    .filter(({ container }) => container.Command.Image !== undefined)
+    .flatMap((task) => [...task.container.Command.Mounts, ...slotMountsOf(task, filledTargets(task))])
     .filter(
       ({ Type, Source, Volume }) =>
         Type === "volume" && Source !== "" && Volume?.Options.device === undefined,

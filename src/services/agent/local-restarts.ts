@@ -22,7 +22,7 @@ import { failuresAfter, restartDelayMs } from "../model/restart-policy.ts";
 import { unreportedRestore, volumeBindingTable } from "../model/storage.ts";
 import type { SecretFiles } from "../secrets/index.ts";
 import { localTask } from "./local-tasks.ts";
-import { prepareMounts, type StartContext, startExclusively } from "./task-storage.ts";
+import { prepareStorage, type StartContext, startExclusively } from "./task-storage.ts";
 
 const Permit = z.object({
   /** When the current run began, in Unix ms. */
@@ -145,15 +145,14 @@ async function findsManager({ node, clock }: RestartContext, waitMs: number, sig
 
 /** Starts the exited container after the same storage checks as a new task. It keeps its secrets and logs. */
 async function restart(context: RestartContext, task: FilledTask, signal: AbortSignal): Promise<void> {
-  const { executor, node } = context;
-  const container = await executor.find(task.id);
+  const container = await context.executor.find(task.id);
   if (container === undefined) throw new WeftError("CONTAINER_NOT_FOUND", "its container no longer exists");
-  const kinds = await prepareMounts(task, executor, node.records.own?.hostname ?? "");
+  const storage = await prepareStorage(context, task);
   const start = async () => {
     signal.throwIfAborted();
     await container.start();
   };
-  await startExclusively(context, task, kinds, start, signal);
+  await startExclusively(context, task, storage, start, signal);
 }
 
 function permitOf({ secretFiles }: RestartContext, id: Id): Permit | undefined {

@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import {
   type AuthConfig,
   ContainerCreate,
@@ -15,7 +16,7 @@ import {
   requireProcess,
   volumesOf,
 } from "../../containers/index.ts";
-import { execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
+import { anonymousVolumeDir, execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import { compact, parseAddress, taskLabel, unlessError } from "../../core/index.ts";
@@ -31,7 +32,7 @@ export interface RuntimeExecutorInit extends AttachDeps {
   readonly launcher: Launcher;
   readonly host: Pick<HostOperations, "logs" | "attachContainer" | "waitContainer">;
   readonly images: Pick<Images, "find" | "pull" | "loadShipped" | "unusedTaskImages">;
-  readonly volumes: Pick<Volumes, "existing" | "createVolume" | "deleteVolume" | "tryMount">;
+  readonly volumes: Pick<Volumes, "existing" | "directoryOf" | "createVolume" | "deleteVolume" | "tryMount">;
 }
 
 /** Runs tasks on weft's built-in runtime, the same way as `weft run`. */
@@ -125,7 +126,7 @@ export class RuntimeExecutor implements TaskExecutor {
   }
 
   async find(task: string): Promise<ExecutorContainer | undefined> {
-    const { manager, launcher, host, images } = this.#init;
+    const { manager, launcher, host, images, volumes } = this.#init;
     const record = this.#containerOf(task);
     if (record === undefined) return undefined;
     const { id } = record;
@@ -133,8 +134,16 @@ export class RuntimeExecutor implements TaskExecutor {
     return {
       pid: record.process?.identity.pid,
       health: image?.Health,
-      imageVolumes: image?.Volumes,
       imagePorts: image?.ExposedPorts,
+      volumes: () =>
+        (record.config.Command?.Mounts ?? [])
+          .filter(({ Type }) => Type === "volume")
+          .map(({ Source, Target }) => ({
+            target: resolve("/", Target),
+            directory:
+              Source === "" ? anonymousVolumeDir(launcher.dirOf(id), Target) : volumes.directoryOf(Source),
+            isAnonymous: Source === "",
+          })),
       endpoints: () => manager.openSandboxes.get(id)?.endpoints() ?? [],
       wait: (signal) => manager.wait(id, signal),
       wasOomKilled: async () => launcher.wasOomKilled(id),

@@ -51,6 +51,7 @@ export interface TaskAgentInit {
   readonly containerMounts: () => Promise<readonly ContainerMounts[]>;
   readonly secretFiles: TaskContext["secretFiles"] & Pick<SecretFiles, "tasks" | "removePermit">;
   readonly shipped: TaskContext["shipped"];
+  readonly files: TaskContext["files"];
   readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
@@ -170,14 +171,16 @@ export class TaskAgent {
   #manage(Task: string, executor: TaskExecutor): void {
     if (this.#tasks.has(Task) || this.#hostShutdown.signal.aborted) return;
     this.#tasks.set(Task, undefined);
+    let hasSlotVolumes = false;
     const report = (status: Omit<TaskReport, "Task">) => {
+      hasSlotVolumes ||= status.Anonymous !== undefined;
       if (isTerminal(status.State)) this.#init.secretFiles.removePermit(Task); // see local-restarts.ts
       const last = this.#tasks.get(Task);
       // Validate the ID, since anyone can set the task label on a container.
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))
         this.#report({ Task, ...status, Message: status.Message.slice(0, maxMessageLength) });
       else if (last?.IsUnconfirmed && isTerminal(status.State) && !status.IsUnconfirmed)
-        this.#report({ ...last, IsUnconfirmed: undefined });
+        this.#report({ ...last, IsUnconfirmed: undefined, Anonymous: status.Anonymous });
     };
     let pid: number | undefined;
     const context: TaskContext = {
@@ -209,8 +212,8 @@ export class TaskAgent {
       } catch (error) {
         failures = isManagerUnavailable(error) ? 0 : failures + 1;
         // Containers can outlive the engine API, so a task is confirmed stopped only once its process is
-        // gone.
-        const hasExited = pid !== undefined && !processExists(pid);
+        // gone. With slot volumes, only the runner can confirm it; see slot-volumes.ts.
+        const hasExited = pid !== undefined && !processExists(pid) && !hasSlotVolumes;
         if (hasExited && context.hostShutdown.aborted) report({ State: "shutdown", Message: "" });
         if (failures >= maxFailures)
           report({ State: "failed", Message: messageOf(error), IsUnconfirmed: !hasExited || undefined });

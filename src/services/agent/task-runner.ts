@@ -9,6 +9,7 @@ import {
   resolveCheck,
   type WriterGuard,
 } from "../../containers/index.ts";
+import type { VolumeFiles } from "../../containers/volumes/index.ts";
 import {
   type AttachedProcess,
   type Clock,
@@ -41,17 +42,18 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
-import { unmountedVolumes, unreportedRestore } from "../model/storage.ts";
+import { unreportedRestore } from "../model/storage.ts";
 import type { SecretFiles } from "../secrets/index.ts";
 import type { ShippedImages } from "../shipping/shipped-images.ts";
 import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { permitRestarts, serveWithRestarts } from "./local-restarts.ts";
 import { localTask } from "./local-tasks.ts";
 import { drainProxies } from "./proxy-drain.ts";
+import { settleSlotVolumes, watchSlotVolumes, withSlotMounts } from "./slot-volumes.ts";
 import { type Connection, checkAwaitedPorts, checkListeners, portsWithClients } from "./task-listeners.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
-import { assertDataFollowed, prepareMounts, startExclusively } from "./task-storage.ts";
+import { prepareStorage, startExclusively } from "./task-storage.ts";
 import { taskWarnings } from "./task-warnings.ts";
 
 type Status = Omit<TaskReport, "Task">;
@@ -70,6 +72,7 @@ export interface TaskContext {
   readonly executor: TaskExecutor;
   readonly writers: Pick<WriterGuard, "start" | "writersOf">;
   readonly shipped: Pick<ShippedImages, "archive" | "unusedImages">;
+  readonly files: VolumeFiles;
   readonly addressesOf: AddressesOf;
   readonly clock: Clock;
   /** Limits concurrent task starts on this host. */
@@ -142,8 +145,9 @@ export async function runTask(context: TaskContext, id: string): Promise<void> {
 
   if (end.State === "rejected") context.report(end); // report now, in case the next engine call fails too
   const container = await stopContainer(context, id);
-  context.secretFiles.remove(id);
-  context.report(end);
+  context.secretFiles.remove(id); // first, so that the container can't be restarted once its data has moved
+  const last = record() ?? task;
+  context.report({ ...end, ...(container && last && (await settleSlotVolumes(context, last, container))) });
 
   await until(context, () => record() === undefined, signal); // keep the logs readable until the record is deleted
   if (container !== undefined) await container.remove();
@@ -190,7 +194,8 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
   }
   const exited = untilExit(container, signal);
   context.onRun?.(task, container.pid);
-  const unhealthy = whileHealthy(context, task, container, signal).then(
+  const report = watchSlotVolumes(context, task, container, signal);
+  const unhealthy = whileHealthy({ ...context, report }, task, container, signal).then(
     (Message): Status => ({ State: "failed", Message }),
   );
   return Promise.race([exited, unhealthy]);
@@ -203,20 +208,19 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
   const login = async () =>
     task.spec.hasLogin && (await node.managers.call(fetchLogin, { Task: task.id })).AuthConfig;
   await pullImage(context, task, login, signal);
-  const Storage = await unlessAborted(
-    signal,
-    prepareMounts(task, executor, node.records.own?.hostname ?? ""),
-  );
-  await assertDataFollowed(task, executor);
+  const storage = await unlessAborted(signal, prepareStorage(context, task));
+  const { kinds: Storage, slotMounts } = storage;
   const prepare = async () => {
     signal.throwIfAborted();
     await node.networks.catchUp(task.container.Networks.map(({ Network }) => Network));
-    return withSecrets(withHostAddresses(task, context.addressesOf), node.managers, context.secretFiles);
+    const placed = withSlotMounts(withHostAddresses(task, context.addressesOf), slotMounts);
+    return withSecrets(placed, node.managers, context.secretFiles);
   };
   const prepared = task.spec.isHeld && (await starts.run(prepare));
-  const exclusively = <T>(start: () => Promise<T>) => startExclusively(context, task, Storage, start, signal);
+  const exclusively = <T>(start: () => Promise<T>) => startExclusively(context, task, storage, start, signal);
   if (prepared) {
-    report({ State: "ready", Message: "", Storage });
+    const Anonymous = slotMounts.map(({ Target }) => ({ Target, HasFiles: false }));
+    report({ State: "ready", Message: "", Storage, ...(Anonymous.length > 0 && { Anonymous }) });
     await until(context, () => localTask(node.records, task.id)?.spec.isHeld === undefined, signal);
     if (task.spec.isOneOff)
       return serveOneOff(
@@ -231,7 +235,7 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
       if ((await executor.find(task.id)) !== undefined) return;
       signal.throwIfAborted();
       const startable = prepared ?? (await prepare());
-      if (Storage.includes("local")) permitRestarts(context, task);
+      if (Storage.includes("local") || slotMounts.length > 0) permitRestarts(context, task);
       await executor.start(startable);
     }),
   );
@@ -438,7 +442,6 @@ async function serveTraffic(
       Message,
       Listeners: isProxied && isListening !== undefined ? { ...Listeners, proxiedIpv6 } : Listeners,
       ...(Warnings.length > 0 && { Warnings }),
-      ...(unmountedVolumes(task.container, container.imageVolumes).length > 0 && { HasImageVolume: true }),
     });
 
     const found = await findClients(context, container, candidates);

@@ -5,13 +5,14 @@ import { opendir, stat } from "node:fs/promises";
 import type { Mount } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import { isOnNetworkFileSystem, programsOf, type WriterGuard } from "../../containers/index.ts";
-import { type Clock, isWeftError, messageOf, systemCodeOf, WeftError } from "../../core/index.ts";
+import { type Clock, isWeftError, messageOf, stackLabel, systemCodeOf, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import type { NodeVolume, StorageKind } from "../model/protocol.ts";
-import { hasEnded, serviceNameOf } from "../model/records.ts";
-import { isImageVolume, mayPersistWrites, volumeKind } from "../model/storage.ts";
+import type { ImageConfig, NodeVolume, StorageKind } from "../model/protocol.ts";
+import { hasEnded, type TaskSpec } from "../model/records.ts";
+import { isStorage, mayPersistWrites, volumeKind } from "../storage/mounts.ts";
 import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
+import { assertSettled, slotMountsOf } from "./slot-volumes.ts";
 import { assertCurrent } from "./stale-copies.ts";
 
 export interface StartContext {
@@ -42,14 +43,7 @@ export async function prepareMounts(
   const existing = new Map(
     (named.length === 0 ? [] : await executor.volumes()).map((volume) => [volume.Name, volume]),
   );
-  const missing = spec?.requiredVolumes?.find((name) => !existing.has(name));
-  if (missing !== undefined)
-    throw new WeftError(
-      "VOLUME_NOT_FOUND",
-      `volume ${missing} has disappeared from node ${hostname}, or belongs to another engine there (see weft volume ls --all-nodes). Restore it, or start over with an empty volume: weft volume release --node ${hostname} ${missing}`,
-    );
-  for (const volume of named.flatMap(({ Source }) => existing.get(Source) ?? []))
-    assertCurrent(volume, hostname);
+  for (const { Source } of named) assertPresent(Source, existing.get(Source), spec, hostname);
 
   const kindOf = async (mount: Mount): Promise<StorageKind> => {
     const isFile =
@@ -76,55 +70,96 @@ export async function prepareMounts(
   return kinds;
 }
 
-/**
- * Throws VOLUME_CONFLICT if an unpinned replica has come from another node, and the host directory for its image's
- * data is empty here. Files mean that the directory is shared, or that someone has copied them.
- */
-export async function assertDataFollowed(task: FilledTask, executor: TaskExecutor): Promise<void> {
-  const { Image, Mounts } = task.container.Command;
-  const { movedFrom } = task.spec;
-  const image = movedFrom && Image ? await executor.imageConfig(Image) : undefined;
-  for (const mount of Mounts.filter(
-    (one) => one.Type === "bind" && !one.ReadOnly && image && isImageVolume(image, one),
-  ))
-    if (((await contentAt(mount.Source)) ?? "empty") === "empty")
-      throw new WeftError(
-        "VOLUME_CONFLICT",
-        `directory ${mount.Source} is empty on this node, because the data is on ${movedFrom}. Make that node available, or start without the data with weft service restart --abandon-data ${serviceNameOf(task)}`,
-      );
+function assertPresent(
+  name: string,
+  volume: StoredVolume | undefined,
+  spec: TaskSpec | undefined,
+  hostname: string,
+): void {
+  if (volume !== undefined) assertCurrent(volume, hostname);
+  else if (spec?.requiredVolumes?.includes(name))
+    throw new WeftError(
+      "VOLUME_NOT_FOUND",
+      `volume ${name} has disappeared from node ${hostname}, or belongs to another engine there (see weft volume ls --all-nodes). Restore it, or start over with an empty volume: weft volume release --node ${hostname} ${name}`,
+    );
+}
+
+/** What a node has found out about a task's storage before starting it. */
+interface PreparedStorage {
+  /** The result of {@link prepareMounts}. */
+  readonly kinds: StorageKind[];
+  readonly slotMounts: readonly Mount[];
+  readonly image: ImageConfig | undefined;
+}
+
+/** Prepares the storage of a task whose image is present. Throws like {@link prepareMounts}. */
+export async function prepareStorage(
+  { node, executor }: StartContext,
+  task: FilledTask,
+): Promise<PreparedStorage> {
+  const { Image } = task.container.Command;
+  const kinds = await prepareMounts(task, executor, node.records.own?.hostname ?? "");
+  const image = Image === undefined ? undefined : await executor.imageConfig(Image);
+  return { kinds, slotMounts: slotMountsOf(task, image?.Volumes), image };
+}
+
+/** Checks and creates a slot's volumes. This must wait for the start, since the previous task may supply them. */
+async function prepareSlotVolumes(
+  { node, executor }: StartContext,
+  task: FilledTask,
+  mounts: readonly Mount[],
+): Promise<void> {
+  if (mounts.length === 0) return;
+  await assertSettled(node.records, executor, task);
+  const existing = new Map((await executor.volumes()).map((volume) => [volume.Name, volume]));
+  for (const { Source, Volume } of mounts) {
+    assertPresent(Source, existing.get(Source), task.spec, node.records.own?.hostname ?? "");
+    await executor.prepareVolume({ Name: Source, Labels: {}, Options: {}, ...Volume });
+  }
 }
 
 /**
  * Calls `start` unless the task would be a second copy; see containers/writers.ts. Waits for a copy that is
- * being stopped. `kinds` is the result of {@link prepareMounts}. Throws VOLUME_IN_USE.
+ * being stopped. Throws VOLUME_IN_USE, and like {@link prepareMounts} for the slot's volumes.
  */
 export async function startExclusively<T>(
-  { node, executor, writers, clock }: StartContext,
-  { name, service, container: { Command, Labels }, spec }: FilledTask,
-  kinds: readonly StorageKind[],
+  context: StartContext,
+  task: FilledTask,
+  { kinds, slotMounts, image }: PreparedStorage,
   start: () => Promise<T>,
   signal: AbortSignal,
 ): Promise<T> {
-  const mounts = Command.Mounts.filter((_, at) => kinds[at] !== "disposable");
-  if (mounts.length === 0) return start();
-  const image = Command.Image === undefined ? undefined : await executor.imageConfig(Command.Image);
-  const isStopping = (id: string) => {
-    const other = localTask(node.records, id);
-    return other?.spec.desiredState !== "running" || hasEnded(other);
+  const { node, executor, writers, clock } = context;
+  const { Command, Labels } = task.container;
+  const stored = Command.Mounts.filter((mount, at) => isStorage(mount, task.spec.failover, kinds[at]));
+  const candidate = {
+    name: task.name,
+    programs: programsOf(Command, image),
+    labels: Labels,
+    mounts: [...stored, ...slotMounts],
+    volumes: () => executor.volumes(),
+    sharesWith: (id: string) => mayShare(task, localTask(node.records, id)),
   };
-  const sharesWith = (id: string) => {
-    const other = localTask(node.records, id);
-    return spec.sharing === "tasks" && other !== undefined && (other.service === service || !isStopping(id));
-  };
-  const programs = programsOf(Command, image);
-  const candidate = { name, programs, labels: Labels, mounts, volumes: () => executor.volumes(), sharesWith };
   for (; ; await clock.sleep(stoppingPollMs, signal))
     try {
+      await prepareSlotVolumes(context, task, slotMounts);
       return await writers.start(candidate, start);
     } catch (error) {
       const other = isWeftError(error, "VOLUME_IN_USE") ? error.details.task : undefined;
-      if (typeof other !== "string" || !isStopping(other)) throw error;
+      if (typeof other !== "string" || !isStopping(localTask(node.records, other))) throw error;
     }
+}
+
+/** Whether two copies may write to the same storage without consent: the managers allow that within one file. */
+function mayShare(task: FilledTask, other: FilledTask | undefined): boolean {
+  if (other === undefined || task.spec.isOneOff || other.spec.isOneOff) return false;
+  if (other.service === task.service) return other.slot !== task.slot;
+  const stack = task.container.Labels[stackLabel];
+  return stack !== undefined && other.container.Labels[stackLabel] === stack && !isStopping(other);
+}
+
+function isStopping(task: FilledTask | undefined): boolean {
+  return task?.spec.desiredState !== "running" || hasEnded(task);
 }
 
 async function isDirectory(what: string, path: string, isCreatedAtStart = false): Promise<boolean> {

@@ -3,13 +3,12 @@ import { needsUserNamespace, supportedLimits } from "../../containers/runtime/in
 import { hasMeshPorts } from "../../network/load-balancer/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { serviceNameOf, virtualTable } from "../model/records.ts";
-import { unmountedVolumeWarnings } from "../model/storage.ts";
 import type { ExecutorContainer } from "./executor.ts";
 
 /** Lists the warnings for a running task. They don't mention the task, so that replicas' warnings merge. */
 export function taskWarnings(task: FilledTask, container: ExecutorContainer, records: NodeRecords): string[] {
   const [service, node] = [serviceNameOf(task), records.own?.hostname];
-  const warnings = [...unmountedVolumeWarnings(service, task.container, container.imageVolumes)];
+  const warnings: string[] = [];
 
   for (const text of supportedLimits(task.container.Command).warnings)
     warnings.push(`service ${service} on ${node}: ${text}`);

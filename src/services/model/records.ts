@@ -373,9 +373,13 @@ const maxDetailUpdates = 20;
 /** Whether a report that doesn't change the task's state has new details worth storing. */
 export function hasNewDetails(
   task: TaskRecord,
-  { State, Message, IsUnreachable, Listeners, Restarts }: TaskReport,
+  { State, Message, IsUnreachable, Listeners, Restarts, Anonymous }: TaskReport,
 ): boolean {
   if (State !== "starting" && State !== "running") return false;
+  // Exempt from the limit, because a slot's first file pins it. The progress only goes up, so it is bounded too.
+  const progressOf = (volumes: TaskStatus["anonymous"] = []) =>
+    volumes.length + volumes.filter(({ HasFiles }) => HasFiles).length;
+  if (progressOf(Anonymous) > progressOf(task.status.anonymous)) return true;
   if (IsUnreachable && !task.status.isUnreachable) return State === "starting";
   if (Message === "" && task.status.message !== "") return true;
   const isKnown =

@@ -64,13 +64,7 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
   [
     "volumes: [/b]",
     "Container.Command.Mounts.0",
-    {
-      Type: "volume",
-      Source: "app_web.anonymous.b",
-      Target: "/b",
-      ReadOnly: false,
-      Volume: { Options: {}, Labels: { "weft.stack": "app" } },
-    },
+    { Type: "volume", Source: "", Target: "/b", ReadOnly: false },
   ],
   [
     "volumes: [{ type: tmpfs, target: /b, tmpfs: { size: 1k } }]",
@@ -87,13 +81,7 @@ const translations: readonly (readonly [line: string, field: string, value: unkn
     "Container.Command.Ulimits",
     [{ Name: "nofile", Soft: 1, Hard: 2 }],
   ],
-  [
-    "volumes: [/var/lib/db/]\n    scale: 0",
-    "Container.Command.Mounts.0.Source",
-    "app_web.anonymous.var-lib-db",
-  ],
-  ["volumes: [/a/b, /a-b]", "Container.Command.Mounts.1.Source", "app_web.anonymous.a--b"],
-  ["volumes: [/b]\n    deploy: { mode: replicated-job }", "Container.Command.Mounts.0.Source", ""],
+  ["volumes: [/var/lib/db/]", "Container.Command.Mounts.0.Target", "/var/lib/db"],
   ["x-weft-allow-multiple-writers: true", "AllowMultipleWriters", true],
   ["deploy: { replicas: $SET }", "Replicas", 3],
   ["deploy: { mode: global }", "Mode", "global"],
@@ -127,15 +115,6 @@ const diagnostics = {
     [
       "\nnetworks: { default: { driver: bridge, driver_opts: { a: b } } }",
       "5: networks.default.driver_opts: key ignored",
-    ],
-    [
-      "volumes: [/b]\n    scale: 2",
-      "4: services.web.volumes: with several replicas, the anonymous volume at /b",
-    ],
-    ["volumes: [/b]\n    deploy: { mode: global }", "4: services.web.volumes: with several replicas"],
-    [
-      "volumes: [/b]\n    deploy: { update_config: { order: start-first } }",
-      "4: services.web.volumes: with start-first",
     ],
     ["user: $UNSET", "4: services.web.user: variable UNSET is not set"],
   ],

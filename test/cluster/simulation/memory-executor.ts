@@ -1,5 +1,5 @@
 import type { VolumeCreate } from "../../../src/api/index.ts";
-import { programOf, type Writer, writtenBy } from "../../../src/containers/index.ts";
+import { overlapsAny, programOf, type Writer, writtenBy } from "../../../src/containers/index.ts";
 import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
 import { type AttachedProcess, WeftError } from "../../../src/core/index.ts";
 import type { Controller, Sandbox } from "../../../src/network/cnm/index.ts";
@@ -85,7 +85,7 @@ export class MemoryExecutor implements TaskExecutor {
       const program = programOf(Command, await this.imageConfig(Command.Image ?? ""));
       writers.push({ name, program, labels, locations });
     }
-    return writers.filter(({ locations }) => locations.some((one) => wanted.includes(one)));
+    return writers.filter(({ locations }) => locations.some((one) => overlapsAny(one, wanted)));
   }
 
   async volumes(): Promise<readonly StoredVolume[]> {
@@ -137,6 +137,12 @@ export class MemoryExecutor implements TaskExecutor {
     if (container === undefined) return undefined;
     return {
       pid: container.status === undefined ? fakePid : undefined,
+      volumes: () =>
+        container.spec.Command.Mounts.filter(({ Type }) => Type === "volume").map(({ Source, Target }) => ({
+          target: Target,
+          directory: containers.volumes.get(Source)?.Mountpoint ?? "",
+          isAnonymous: Source === "",
+        })),
       endpoints: () => this.#sandbox(container.name)?.endpoints() ?? [],
       wait: (signal) => this.#wait(container, signal),
       wasOomKilled: async () => false,

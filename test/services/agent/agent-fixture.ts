@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { Mount, ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { mkdirSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import { Mount, ServiceSpec, type ServiceSpecInput, type VolumeCreate } from "../../../src/api/index.ts";
 import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
 import { NodeRpc } from "../../../src/cluster/rpc/node-rpc.ts";
@@ -18,7 +20,7 @@ import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
 import { fetchLogin, fetchSecret, isImageRetained } from "../../../src/services/manager/routes.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
-import { TaskReports } from "../../../src/services/model/protocol.ts";
+import { type ImageConfig, TaskReports } from "../../../src/services/model/protocol.ts";
 import {
   mayReturn,
   taskKey,
@@ -97,6 +99,7 @@ class ScriptedContainer {
   hasEndpoints = true;
   backend: Backend | undefined;
   backendError: Error | undefined;
+  volumes: ReturnType<ExecutorContainer["volumes"]> = [];
   lines: readonly string[] = [];
   /** Replaces `lines`. */
   output: ExecutorContainer["output"] | undefined;
@@ -131,6 +134,7 @@ class ScriptedContainer {
     const { lines, output } = this;
     return {
       pid: this.status === undefined ? 4_194_304 : undefined, // an unused PID
+      volumes: () => this.volumes,
       endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses only these members
       wait: async (signal) => {
         if (this.status === undefined) await once(this.#exited.signal, "abort", { signal });
@@ -187,6 +191,12 @@ export class AgentFixture {
   /** Other containers that write to storage on this host. */
   writers: readonly Writer[] = [];
   volumes: readonly StoredVolume[] = [];
+  /** If set, volumes are created in this directory. */
+  volumeRoot: string | undefined;
+  /** The defaults of every image. */
+  image: ImageConfig | undefined;
+  /** Moves the files of volumes. */
+  readonly files = { publish: async (from: string, to: string) => renameSync(from, to) };
   readonly containers = new Map<string, ScriptedContainer>();
   /** The agent's actions, each prefixed with the time in ms. */
   readonly #events: string[] = [];
@@ -229,8 +239,9 @@ export class AgentFixture {
       node,
       executors: {
         runtime: { ...executor, has: (task) => this.containers.has(task) },
-        engine: { ...executor, tasks: async () => [], unusedImages: async () => [], start, isAdded: true },
+        engine: { ...executor, unusedImages: async () => [], start, isAdded: true },
       },
+      files: this.files,
       containerMounts: async () => [],
       writers: new WriterGuard([async () => this.writers], this.clock),
       secretFiles: this.#secretFiles(),
@@ -301,6 +312,14 @@ export class AgentFixture {
     return container;
   }
 
+  /** Creates a volume in {@link volumeRoot}, unless it exists. */
+  addVolume(volume: VolumeCreate): void {
+    if (this.volumeRoot === undefined || this.volumes.some(({ Name }) => Name === volume.Name)) return;
+    const Mountpoint = join(this.volumeRoot, volume.Name, "_data");
+    mkdirSync(Mountpoint, { recursive: true });
+    this.volumes = [...this.volumes, { ...volume, Engine: "weft", Driver: "local", Mountpoint }];
+  }
+
   /** Advances virtual time and returns the agent's actions since the last call. */
   async after(ms: number): Promise<readonly string[]> {
     await this.time.run(ms);
@@ -345,9 +364,9 @@ export class AgentFixture {
         );
       },
       volumes: async () => this.volumes,
-      imageConfig: async () => undefined,
+      imageConfig: async () => this.image,
       usersOf: async () => [],
-      prepareVolume: async () => {},
+      prepareVolume: async (volume) => this.addVolume(volume),
       unusedImages: async () => this.unusedImages,
       pull: (...request) => this.onPull(...request),
       async startAttached(task) {
@@ -359,7 +378,12 @@ export class AgentFixture {
         this.#throw(this.faults.start);
         this.started.push(task);
         this.#log("start");
-        await this.onStart(this.addContainer(id));
+        const container = this.addContainer(id);
+        container.volumes = task.container.Command.Mounts.flatMap(({ Source, Target: target }) => {
+          const directory = this.volumes.find(({ Name }) => Name === Source)?.Mountpoint;
+          return directory === undefined ? [] : { target, directory, isAnonymous: false };
+        });
+        await this.onStart(container);
       },
     };
   }
@@ -379,6 +403,7 @@ export class AgentFixture {
       IsUnconfirmed,
       Listeners,
       Storage,
+      Anonymous,
     } of TaskReports.parse(body).Tasks) {
       this.#log(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
       const task = localTask(this.records, Task);
@@ -392,6 +417,7 @@ export class AgentFixture {
                 isUnreachable: IsUnreachable,
                 listeners: Listeners,
                 storage: Storage ?? task.status.storage,
+                anonymous: Anonymous ?? task.status.anonymous,
                 presumedEnd: IsUnconfirmed && { cause: "timeout" },
               },
         });

@@ -4,10 +4,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fabricTable, settingsKey } from "../../../src/cluster/index.ts";
-import { isOnNetworkFileSystem } from "../../../src/containers/index.ts";
+import { isOnNetworkFileSystem, programOf, WriterGuard } from "../../../src/containers/index.ts";
+import { newId, stackLabel, systemRandom, taskLabel } from "../../../src/core/index.ts";
 import type { StoredVolume, TaskExecutor } from "../../../src/services/agent/executor.ts";
-import { assertDataFollowed, nodeVolumes, prepareMounts } from "../../../src/services/agent/task-storage.ts";
-import { unmountedVolumeWarnings } from "../../../src/services/model/storage.ts";
+import {
+  nodeVolumes,
+  prepareMounts,
+  prepareStorage,
+  startExclusively,
+} from "../../../src/services/agent/task-storage.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { nfs, specWith, volume } from "../manager/stateful-world.ts";
 import { AgentFixture, taskRecord } from "./agent-fixture.ts";
@@ -65,12 +70,6 @@ test("classifies each mount as a host directory, local volume, network volume or
   );
 });
 
-test("reports VOLUME paths in an image that have no matching mount", () => {
-  const warn = (...paths: string[]) => unmountedVolumeWarnings("web", taskWith(volume()).container, paths);
-  assert.match(warn("/data/", "/data/db", "/logs").join(), /stores data in \/data\/db, \/logs, which/);
-  assert.deepEqual(warn("/data"), []);
-});
-
 test("lists same-named volumes in Docker and the built-in runtime separately", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
   t.after(() => rmSync(root, { recursive: true }));
@@ -115,28 +114,6 @@ test("a slow stateful task leaves the other containers time to stop at host shut
   assert.deepEqual([await after(40_000), await after(10_000)], ["waiting", "done"]);
 });
 
-test("refuses to start a database that has changed nodes on an empty host directory", async (t) => {
-  const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
-  t.after(() => rmSync(root, { recursive: true }));
-  mkdirSync(join(root, "empty"));
-  mkdirSync(join(root, "new-disk/lost+found"), { recursive: true });
-  const executor = {
-    ...executorWith(),
-    imageConfig: async () => ({ Entrypoint: [], Cmd: [], Volumes: ["/data"] }),
-  };
-  const check = (mount: object, movedFrom?: string) =>
-    assertDataFollowed(taskRecord({ spec: { movedFrom } }, specWith("db", [mount])), executor);
-
-  for (const name of ["empty", "new-disk", "missing"])
-    await assert.rejects(
-      check(bind(join(root, name)), "host1"),
-      /is empty on this node.*on host1.*--abandon-data/,
-    );
-  await check(bind(root), "host1");
-  await check(bind(join(root, "empty")));
-  await check(bind(join(root, "empty"), { Target: "/logs" }), "host1");
-});
-
 test("does not start a writer that a restored backup caught just before its start", async () => {
   const fixture = await AgentFixture.create();
   const fabric = { ...(await ServiceFixture.create(1)).host(1).node.records.fabric, restored: 1 };
@@ -155,3 +132,58 @@ test("recognizes a host directory on a network file system, and requires it on t
   assert.deepEqual(await prepare("fuse.mergerfs"), ["directory"]);
   await assert.rejects(prepare("ext4", ["/etc"]), /directory .etc is on the local disk of n/);
 });
+
+const otherService = { service: newId(systemRandom) };
+const [inApp, inShop] = ["app", "shop"].map((stack) => ({ [stackLabel]: stack }));
+const copies = {
+  "another replica": ["starts", { other: { slot: 2 } }],
+  "a task of its own slot": ["is rejected", {}],
+  "another service of its stack": ["starts", { other: otherService }],
+  "a service of its stack that is being stopped": [
+    "waits",
+    { other: { ...otherService, spec: { desiredState: "shutdown" } } },
+  ],
+  "a service of another stack": ["is rejected", { other: otherService, labels: [inApp, inShop] }],
+  "another service, if neither has a stack": ["is rejected", { other: otherService, labels: [{}, {}] }],
+  "a one-off of its stack": ["is rejected", { other: { ...otherService, spec: { isOneOff: true } } }],
+  "a service of its stack, as a one-off": [
+    "is rejected",
+    { own: { spec: { isOneOff: true } }, other: otherService },
+  ],
+  "a task of its own slot in a directory": ["is rejected", { mount: bind("/etc") }],
+  "a task of its own slot in a directory that is not storage": [
+    "starts",
+    { mount: bind("/etc"), own: { spec: { failover: "auto" } } },
+  ],
+} as const;
+for (const [what, [outcome, { own, other, labels = [inApp, inApp], mount = volume() }]] of Object.entries(
+  copies,
+))
+  test(`a copy ${outcome} next to ${what}`, async () => {
+    const fixture = await AgentFixture.create();
+    const Command = { Args: ["serve"], Mounts: [mount] };
+    const [task, first] = [own, other].map((fields, at) =>
+      taskRecord(fields, { Container: { Command, Labels: labels[at] } }),
+    );
+    for (const one of [task, first]) await fixture.putTask(one);
+    const running = {
+      name: "first",
+      program: programOf(first.container.Command),
+      labels: { [taskLabel]: first.id },
+      locations: ["data", "/etc"],
+    };
+    const writers = new WriterGuard([async () => [running]], fixture.clock);
+    const context = { node: fixture, executor: executorWith({}), writers, clock: fixture.clock };
+    let result = "waits";
+    const start = async () => {
+      result = "starts";
+    };
+    const storage = await prepareStorage(context, task);
+    const settled = startExclusively(context, task, storage, start, new AbortController().signal).catch(
+      ({ code }) => {
+        result = code === "VOLUME_IN_USE" ? "is rejected" : code;
+      },
+    );
+    await (outcome === "waits" ? fixture.after(10_000) : settled);
+    assert.equal(result, outcome);
+  });
