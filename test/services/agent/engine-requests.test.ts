@@ -194,3 +194,27 @@ test("rejects a volume that already exists in the engine with different options"
     assert.match(await executor.prepareVolume(volume).then(() => "started", String), expected);
   }
 });
+
+test("lists the volumes of an exited container, and tells the anonymous ones by their names", async (t) => {
+  const mount = (Type: string, Name: string, Destination: string) => ({
+    Type,
+    Name,
+    Destination,
+    Source: "/disk",
+    RW: true,
+  });
+  const Mounts = [
+    mount("volume", "a".repeat(64), "/data/"),
+    mount("volume", "named", "/named"),
+    mount("volume", "b".repeat(64), "/sys/fs/cgroup"),
+    mount("bind", "", "/etc/app"),
+  ];
+  const { executor } = await podmanWith(t, {
+    "GET /containers/json": listed,
+    "GET /containers/c1/json": { ...inspected({ Running: false }), Mounts },
+  });
+  assert.deepEqual((await executor.find(task.id))?.volumes(), [
+    { target: "/data", directory: "/disk", isAnonymous: true },
+    { target: "/named", directory: "/disk", isAnonymous: false },
+  ]);
+});

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import type { LogQuery } from "../../../src/api/index.ts";
-import { Launcher } from "../../../src/containers/runtime/index.ts";
+import { anonymousVolumeDir, Launcher } from "../../../src/containers/runtime/index.ts";
 import { systemClock, taskLabel } from "../../../src/core/index.ts";
 import { RuntimeExecutor } from "../../../src/services/index.ts";
 import { containerTest, noImage, withCommand } from "../../containers/container-fixture.ts";
@@ -44,7 +44,15 @@ containerTest(
       },
       launcher: new Launcher({ root: "/not/there" }),
     });
-    const Container = { Command: { Args: ["serve"] }, NetworkMode: "bridge", Labels: { [taskLabel]: "t1" } };
+    const Mounts = [
+      { Type: "volume", Target: "/data/" },
+      { Type: "tmpfs", Target: "/tmp" },
+    ];
+    const Container = {
+      Command: { Args: ["serve"], Mounts },
+      NetworkMode: "bridge",
+      Labels: { [taskLabel]: "t1" },
+    };
     const task = taskRecord({}, { Container, Ports: [{ Published: 8080, Target: 80, Mode: "host" }] });
     await assert.rejects(executor.pull("box", undefined, signal), /registry is down/);
     await executor.start(task);
@@ -78,6 +86,10 @@ containerTest(
       [typeof (await container.wait(signal)), (await executor.find("t1"))?.pid],
       ["number", undefined],
     );
+    const directory = anonymousVolumeDir(`/not/there/containers/${fixture.record("web.1").id}`, "/data/");
+    assert.deepEqual((await executor.find("t1"))?.volumes(), [
+      { target: "/data", directory, isAnonymous: true },
+    ]);
     await container.remove();
     assert.deepEqual(await executor.tasks(), []);
   },

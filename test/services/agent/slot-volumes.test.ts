@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { programOf } from "../../../src/containers/index.ts";
@@ -208,9 +208,11 @@ test("keeps the moved data if the daemon crashes before it reports the end", asy
 });
 
 test("doesn't confirm the end of a task while its engine is down and the data has yet to move", async (t) => {
-  const { fixture, run, earlierTask, slotDir, statusOf } = await node(t);
-  const { task, container } = earlierTask();
+  const { fixture, run, earlierTask, slotDir, stateOf, statusOf } = await node(t);
+  const { task, container, directory } = earlierTask();
+  rmSync(join(directory, "rows"));
   await run(task);
+  writeFileSync(join(directory, "rows"), "");
   fixture.faults.find = new WeftError("ENGINE", "down");
   container.exit(1);
   await fixture.after(60_000);
@@ -218,4 +220,5 @@ test("doesn't confirm the end of a task while its engine is down and the data ha
   fixture.faults.find = undefined;
   await fixture.after(5000);
   assert.deepEqual([statusOf(task).presumedEnd, readdirSync(slotDir)], [undefined, ["rows"]]);
+  assert.deepEqual(stateOf(task), ["failed", true]);
 });
