@@ -40,6 +40,7 @@ export { findNode } from "./records/find-node.ts";
 export type { ManagerAddress } from "./records/member-record.ts";
 export { memberTable, NodeRecords } from "./records/node-records.ts";
 export {
+  hostMayAnswer,
   isResponsive,
   type NodeStatus,
   nodeStatus,

@@ -38,34 +38,34 @@ import {
 import type { StoreReader } from "../core/store/index.ts";
 import { clusterPolicies, type HostPolicies, networksOf } from "../policy/index.ts";
 import { containerRequest } from "./agent/runtime-executor.ts";
-import { listVolumes, releaseVolume, surveyStorage } from "./cluster-volumes.ts";
+import { listVolumes } from "./cluster-volumes.ts";
 import { firewallWarnings, type OpenedPorts, watchPorts } from "./firewall-warnings.ts";
 import { checkServiceName } from "./manager/check-spec.ts";
 import { surveyClashes } from "./manager/clash-checks.ts";
 import { newPlacement } from "./manager/describe-placement.ts";
 import { DrainProgress } from "./manager/drain-progress.ts";
 import { followChanges } from "./manager/follow-changes.ts";
-import { resolveMounts, surveyMounts } from "./manager/relative-mounts.ts";
+import { resolveMounts, withMountQuestions } from "./manager/relative-mounts.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
+import { loginFor } from "./manager/service-secrets.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
 import { StackProblems } from "./manager/stack-problems.ts";
 import { planRollback } from "./manager/stack-rollback.ts";
-import { volumeNotices } from "./manager/volume-checks.ts";
-import { sharingNotices } from "./manager/writer-checks.ts";
 import { exampleContainer } from "./model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./model/records.ts";
-import { unmountedVolumeWarnings } from "./model/storage.ts";
-import { imageIn } from "./model/survey.ts";
-import { type DigestOf, pinImage } from "./pin-image.ts";
+import { type DigestOf, pinImage, type ReadImage } from "./pin-image.ts";
 import { prunePolicies, removeStack } from "./remove-stack.ts";
 import { runOneOff } from "./run-one-off.ts";
-import { missingData } from "./scheduler/replica-data.ts";
-import { boundNodes } from "./scheduler/volume-placement.ts";
+import { missingData } from "./scheduler/storage-placement.ts";
 import { loginTable } from "./secrets/index.ts";
+import { boundNodes, viewOf } from "./storage/pins.ts";
+import type { StorageRequest } from "./storage/request.ts";
+import { askNodes, type ImageAccess, surveyFor, withImages } from "./survey-storage.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
 import { matchTasks } from "./task-names.ts";
+import { releaseVolume } from "./volumes/release-volume.ts";
 
 /** Roughly how many tasks a service listing processes per event-loop iteration. */
 const tasksPerTick = 20_000;
@@ -76,8 +76,16 @@ export class HostServices implements ServiceOperations {
   readonly #clock: Clock;
   readonly #digestOf: DigestOf;
   readonly #policies: HostPolicies;
+  readonly #readImage: ReadImage;
 
-  constructor(node: ClusterNode, clock: Clock, digestOf: DigestOf, policies: HostPolicies) {
+  constructor(
+    node: ClusterNode,
+    clock: Clock,
+    digestOf: DigestOf,
+    policies: HostPolicies,
+    readImage: ReadImage,
+  ) {
+    this.#readImage = readImage;
     this.#policies = policies;
     this.#clock = clock;
     this.#node = node;
@@ -90,14 +98,10 @@ export class HostServices implements ServiceOperations {
     this.#node.requireKernel("creating a service");
     const warnings = checkContainer(desired);
     const pinned = await pinImage(desired, undefined, Registries, this.#digestOf);
-    const volumes = await this.#surveyStorage([pinned.spec], AbandonData);
+    const storage = await this.#surveyStorage(pinned.spec, AbandonData, Registries);
     const openedPorts = watchPorts(this.#node.manager.store, desired.Name);
-    const service = await services.create(pinned.spec, sharedLogins(Registries), volumes.storage);
-    return this.#changeOf(service, undefined, openedPorts(), [
-      ...warnings,
-      ...pinned.warnings,
-      ...volumes.warningsFor(desired.Name),
-    ]);
+    const service = await services.create(pinned.spec, sharedLogins(Registries), storage);
+    return this.#changeOf(service, undefined, storage, openedPorts(), [...warnings, ...pinned.warnings]);
   }
 
   async services(filters: Filters): Promise<readonly Service[]> {
@@ -214,54 +218,28 @@ export class HostServices implements ServiceOperations {
     const keepsImage = desired.Container.Command.Image === service.spec.Container.Command.Image;
     const access = keepsImage ? { ...Registries, Resolve: "never" as const } : Registries;
     const pinned = await pinImage(desired, service.spec, this.#withAuthOf(service, access), this.#digestOf);
-    const volumes = await this.#surveyStorage([pinned.spec], AbandonData);
+    const storage = await this.#surveyStorage(pinned.spec, AbandonData, Registries);
     const openedPorts = watchPorts(this.#node.manager.store, service.spec.Name);
-    const updated = await services.update(
-      reference,
-      pinned.spec,
-      version,
-      sharedLogins(Registries),
-      volumes.storage,
-    );
-    return this.#changeOf(updated, service, openedPorts(), [
-      ...warnings,
-      ...pinned.warnings,
-      ...volumes.warningsFor(desired.Name),
-    ]);
+    const updated = await services.update(reference, pinned.spec, version, sharedLogins(Registries), storage);
+    return this.#changeOf(updated, service, storage, openedPorts(), [...warnings, ...pinned.warnings]);
   }
 
-  /**
-   * Asks the nodes about the services' storage. Call `warningsFor` after applying the change. For a dry run, it
-   * includes a warning that would otherwise come from the running task.
-   */
+  /** Gathers what the storage rules need to know about one service. */
   async #surveyStorage(
-    specs: readonly ServiceSpec[],
+    spec: ServiceSpec,
     abandonsData: boolean | undefined,
-    isDryRun = false,
-    problems?: StackProblems,
-  ) {
-    const { store } = this.#node.manager;
-    const noticesOf = (name: string, reader: StoreReader) =>
-      serviceTable
-        .find(reader, "name", name.toLowerCase())
-        .flatMap((service) => [...volumeNotices(reader, service), ...sharingNotices(reader, service)]);
-    const known = new Set(specs.flatMap(({ Name }) => noticesOf(Name, store)));
-    const planned = isDryRun ? specs : [];
-    const survey = await surveyStorage(
-      this.#node,
-      specs,
-      planned.map(({ Container }) => Container.Command.Image),
-      problems,
-    );
-    const warningsFor = (name: string, reader: StoreReader = store) => [
-      ...noticesOf(name, reader).filter((notice) => !known.has(notice)),
-      ...planned
-        .filter(({ Name }) => Name === name)
-        .flatMap(({ Container }) =>
-          unmountedVolumeWarnings(name, Container, imageIn(survey, Container.Command.Image)?.Volumes),
-        ),
-    ];
-    return { storage: { ...survey, abandonsData }, warningsFor };
+    access = defaultAccess,
+  ): Promise<StorageRequest> {
+    const responses = await askNodes(this.#node, surveyFor(this.#node, [spec]));
+    return { ...(await withImages(this.#node, responses, [spec], this.#imageAccess(access))), abandonsData };
+  }
+
+  #imageAccess(access = defaultAccess, isDryRun?: boolean): ImageAccess {
+    const loginOf = ({ Name, Container }: ServiceSpec) => {
+      const [service] = serviceTable.find(this.#node.manager.store, "name", Name.toLowerCase());
+      return loginFor(Container, this.#withAuthOf(service, access).AuthConfigs);
+    };
+    return { readImage: this.#readImage, loginOf, isDryRun };
   }
 
   clusterVolumes(filters: Filters): Promise<readonly NodeVolumes[]> {
@@ -280,28 +258,28 @@ export class HostServices implements ServiceOperations {
 
   async rollbackService(reference: string, { abandonData }: DataOptions = {}): Promise<ServiceChange> {
     const { spec, previous } = this.#services.find(reference);
-    const { storage, warningsFor } = await this.#surveyStorage([previous?.spec ?? spec], abandonData);
+    const storage = await this.#surveyStorage(previous?.spec ?? spec, abandonData);
     const openedPorts = watchPorts(this.#node.manager.store, spec.Name);
     const { id, version } = await this.#services.rollBack(reference, storage);
     return {
       Id: id,
       Version: version,
-      Warnings: [...warningsFor(spec.Name), ...(await firewallWarnings(this.#node, openedPorts()))],
+      Warnings: [...(await firewallWarnings(this.#node, openedPorts()))],
     };
   }
 
   async restartService(reference: string, { abandonData }: DataOptions = {}): Promise<ServiceChange> {
-    const { storage } = await this.#surveyStorage([this.#services.find(reference).spec], abandonData);
+    const storage = await this.#surveyStorage(this.#services.find(reference).spec, abandonData);
     return restartOf(await this.#services.restart(reference, storage));
   }
 
   async triggerService(reference: string, { abandonData }: DataOptions = {}): Promise<ServiceChange> {
-    const { storage } = await this.#surveyStorage([this.#services.find(reference).spec], abandonData);
+    const storage = await this.#surveyStorage(this.#services.find(reference).spec, abandonData);
     return restartOf(await this.#services.trigger(reference, storage));
   }
 
   runService(reference: string, request: ServiceRun, signal: AbortSignal): Promise<ServiceRunTask> {
-    return runOneOff(this.#node, reference, request, signal);
+    return runOneOff(this.#node, reference, request, this.#imageAccess(), signal);
   }
 
   removeService(reference: string): Promise<void> {
@@ -331,8 +309,6 @@ export class HostServices implements ServiceOperations {
       problems.check("service", spec.Name, () => checkContainer(spec)),
     );
     problems.throwIfAny(); // the checks below need well-formed names and images
-    const mounts = await surveyMounts(this.#node, name, stack);
-    const { Services: specs, Configs, substitutes } = resolveMounts(mounts, stack, problems);
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Resolve each image once, so that services sharing it get the same digest even during a push.
     const digests = new Map<string, ReturnType<DigestOf>>();
@@ -343,7 +319,7 @@ export class HostServices implements ServiceOperations {
       );
     };
     const pinned = await Promise.all(
-      specs.map((spec) => {
+      stack.Services.map((spec) => {
         const service = deployed.get(spec.Name);
         return pinImage(spec, service?.spec, this.#withAuthOf(service, Registries), digestOf);
       }),
@@ -352,12 +328,21 @@ export class HostServices implements ServiceOperations {
     const change = { put, remove: Prune ? otherPolicies(store, name, put) : [] };
     const networks = networksOf(clusterPolicies(store), change);
     const survey = await this.#policies.survey({ scope: "global", networks, change, findsCuts: false });
-    const pinnedSpecs = pinned.map(({ spec }) => spec);
+    const pinnedStack = { ...stack, Services: pinned.map(({ spec }) => spec) };
     const ownNetworks = Networks.map(clusterRequest);
-    const [volumes, clashes] = await Promise.all([
-      this.#surveyStorage(pinnedSpecs, stack.AbandonData, stack.DryRun, problems),
-      surveyClashes(this.#node, { name, networks: ownNetworks, services: specs }, problems),
+    const questions = withMountQuestions(
+      store,
+      name,
+      pinnedStack,
+      surveyFor(this.#node, pinnedStack.Services, name),
+    );
+    const [responses, clashes] = await Promise.all([
+      askNodes(this.#node, questions),
+      surveyClashes(this.#node, { name, networks: ownNetworks, services: stack.Services }, problems),
     ]);
+    const mounts = resolveMounts({ reader: store, stack: name, responses }, pinnedStack, problems);
+    const { Services: specs, Configs, substitutes } = mounts;
+    const found = await withImages(this.#node, responses, specs, this.#imageAccess(Registries, stack.DryRun));
     const request = {
       policies: { put, survey },
       name,
@@ -366,7 +351,7 @@ export class HostServices implements ServiceOperations {
       networks: ownNetworks,
       secrets: Secrets,
       configs: Configs,
-      services: pinnedSpecs,
+      services: specs,
       logins: sharedLogins(Registries),
       prune: Prune,
       step: stack.Step,
@@ -374,17 +359,15 @@ export class HostServices implements ServiceOperations {
       problems,
     };
     const watches = specs.map(({ Name }) => watchPorts(store, Name));
-    let notices: readonly (readonly string[])[] = [];
     let opened: readonly OpenedPorts[] = [];
-    const readNotices = (reader: StoreReader) => {
-      notices = specs.map(({ Name }) => volumes.warningsFor(Name, reader));
+    const readPorts = (reader: StoreReader) => {
       opened = watches.map((openedPorts) => openedPorts(reader, change.remove));
     };
-    const storage = { ...volumes.storage, substitutes };
+    const storage = { ...found, substitutes, abandonsData: stack.AbandonData, isDryRun: stack.DryRun };
     const { changes, error } = stack.DryRun
-      ? await services.plan(request, storage, readNotices)
+      ? await services.plan(request, storage, readPorts)
       : { changes: await services.deploy(request, storage) };
-    if (!stack.DryRun) readNotices(store);
+    if (!stack.DryRun) readPorts(store);
     const bypasses = await Promise.all(opened.map((ports) => firewallWarnings(this.#node, ports)));
     const unenforced =
       stack.DryRun || networks.length === 0 ? [] : await this.#enforcePolicies(name, changes, signal);
@@ -394,7 +377,7 @@ export class HostServices implements ServiceOperations {
       const at = specs.findIndex(({ Name }) => change.Kind === "service" && Name === change.Name);
       // A service's settings were reported when they were deployed. A failed image lookup may hide an update.
       const isUnchanged = change.Kind === "service" && change.Action === "unchanged";
-      const settings = isUnchanged ? [] : [warnings[at], notices[at], change.Warnings];
+      const settings = isUnchanged ? [] : [warnings[at], change.Warnings];
       const Warnings = [pinned[at]?.warnings, ...settings, bypasses[at]].flatMap((list) => list ?? []);
       const Mounts = substitutes.filter(({ Service }) => at >= 0 && Service === change.Name);
       return { ...change, ...(Warnings.length > 0 && { Warnings }), ...(Mounts.length > 0 && { Mounts }) };
@@ -427,12 +410,12 @@ export class HostServices implements ServiceOperations {
   async #changeOf(
     service: ServiceRecord,
     previous: ServiceRecord | undefined,
+    storage: StorageRequest,
     opened: OpenedPorts,
     warnings: readonly string[],
   ): Promise<ServiceChange> {
     const { store } = this.#node.manager;
-    // Before waiting for anything, since a volume counts as existing once a task has it.
-    const Placement = newPlacement(store, service, previous);
+    const Placement = newPlacement(store, service, previous, storage);
     const bypasses = await firewallWarnings(this.#node, opened);
     return {
       Id: service.id,
@@ -445,6 +428,7 @@ export class HostServices implements ServiceOperations {
   #views(services: readonly ServiceRecord[]): readonly Service[] {
     const { manager } = this.#node;
     const networks = new Map(manager.networks().map(({ id, name }) => [id, name]));
+    const storage = viewOf(manager.store);
     return this.#services.status(services).map(({ update, ...service }) => ({
       Id: service.id,
       Created: timeText(service.created),
@@ -460,14 +444,14 @@ export class HostServices implements ServiceOperations {
       Converged: service.isSettled,
       Stable: service.isStable,
       Warnings: [...service.warnings],
-      BoundNodes: boundNodes(manager.store, service),
+      BoundNodes: boundNodes(storage, service),
       ...compact({
         Completed: service.completed,
         ScheduleStatus: service.runs,
         FailedTask: service.failedTask,
         AllReplicasOn: service.crowding?.node,
         RebalanceTo: service.crowding?.rebalanceTo,
-        MissingData: missingData(manager.store, service),
+        MissingData: missingData(manager.store, storage, service),
       }),
       ClosedPorts: [...service.closedPorts],
       Problems: [...service.problems],

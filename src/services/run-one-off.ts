@@ -4,21 +4,25 @@
 import type { ServiceRun, ServiceRunTask } from "../api/index.ts";
 import type { ClusterNode, ManagerDeps } from "../cluster/index.ts";
 import { type Id, WeftError } from "../core/index.ts";
-import { surveyStorage } from "./cluster-volumes.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { Services } from "./manager/services.ts";
 import { jobProgress } from "./model/jobs.ts";
 import { hasEnded, serviceTable } from "./model/records.ts";
+import { askNodes, type ImageAccess, surveyFor, withImages } from "./survey-storage.ts";
 
 /** Creates a one-off job and waits until a client can attach. Throws TASK_NOT_RUNNING if it cannot start. */
 export async function runOneOff(
   node: ClusterNode,
   reference: string,
   request: ServiceRun,
+  images: ImageAccess,
   signal: AbortSignal,
 ): Promise<ServiceRunTask> {
   const services = Services.of(node.manager);
-  const storage = await surveyStorage(node, [services.find(reference).spec]);
+  const { spec } = services.find(reference);
+  // The job doesn't exist yet, but has the service's image and storage.
+  const job = { ...spec, Name: `${spec.Name}-run`, Mode: "replicated-job", Replicas: 1 } as const;
+  const storage = await withImages(node, await askNodes(node, surveyFor(node, [job])), [job], images);
   const { id } = await services.createOneOff(reference, request, storage);
   try {
     return { Task: await untilAttachable(node.manager, id, signal) };

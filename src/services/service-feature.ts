@@ -12,6 +12,7 @@ import {
 } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
 import { lastDeployTable } from "./model/last-deploy.ts";
+import { pendingServiceTable } from "./model/pending-services.ts";
 import { rebalanceTable } from "./model/rebalance.ts";
 import {
   backendTable,
@@ -22,15 +23,9 @@ import {
   templateTable,
   virtualTable,
 } from "./model/records.ts";
-import {
-  claimTable,
-  dataTable,
-  pendingServiceTable,
-  recoveryTable,
-  sharingTable,
-  volumeBindingTable,
-} from "./model/storage.ts";
 import { moveTable } from "./model/volume-move.ts";
+import { storageTable } from "./storage/record.ts";
+import { recoveryTable } from "./storage/recovery.ts";
 import { bindingRecoveryJob, reportBindings } from "./volumes/binding-recovery.ts";
 import { moveJob } from "./volumes/move-job.ts";
 
@@ -46,11 +41,8 @@ export const serviceFeature: ClusterFeature = {
     virtualTable,
     backendTable,
     closedPortTable,
-    volumeBindingTable,
-    claimTable,
-    dataTable,
+    storageTable,
     recoveryTable,
-    sharingTable,
     pendingServiceTable,
     lastDeployTable,
     moveTable,

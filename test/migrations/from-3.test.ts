@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseImageName } from "../../src/containers/images/index.ts";
 import { from3 } from "../../src/migrations/from-3/index.ts";
-import { pathInKey } from "../../src/migrations/from-3/records.ts";
+import { pathInKey } from "../../src/migrations/records.ts";
 import { backupNames, originalRecords } from "../stability/backup-fixtures.ts";
 
 /** Returns the records of a backup as plain JSON that a test may edit. */

@@ -310,6 +310,8 @@ export class WeftClient extends BaseClient {
       readonly node?: string | undefined;
       /** Hostname of the node with the copy of the volume that tasks should use. */
       readonly to?: string | undefined;
+      /** Confirm that the volume's unreachable host is powered off, so that its tasks have stopped. */
+      readonly force?: boolean | undefined;
     },
   ): Promise<api.VolumeRelease> =>
     this.json("POST", "/v1/cluster/volumes/{volume}/release", { reference: volume, query });

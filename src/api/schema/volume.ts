@@ -56,6 +56,7 @@ export const VolumeReleaseRequest = z.strictObject({
     .string()
     .optional()
     .meta({ description: "Hostname of the node with the copy of the volume that tasks should use." }),
+  force: z.boolean().optional(),
 });
 export type VolumeReleaseRequest = z.infer<typeof VolumeReleaseRequest>;
 

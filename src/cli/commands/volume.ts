@@ -137,11 +137,13 @@ function releaseCommand(command: Command, context: CliContext): void {
     .argument("<volume...>", "Names")
     .option("--node <node>", "Node to release, if the volume is bound to several")
     .option("--to <node>", "Node whose copy of the volume to use, if there are several")
-    .action((names: readonly string[], { node, to }: VolumeReleaseRequest) =>
+    .option("-f, --force", "Confirm that the volume's unreachable host is powered off")
+    .action((names: readonly string[], { node, to, force }: VolumeReleaseRequest) =>
       context.forEach(names, async (name) => {
         const { Node, Copies, ReleasedCopies, Directory } = await context.client.releaseVolume(name, {
           node,
           to,
+          force,
         });
         if (Directory !== undefined)
           return context.print(

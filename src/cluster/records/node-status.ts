@@ -43,6 +43,11 @@ export function nodeStatus(code: NodeStatusCode, reported?: string): NodeStatus 
   return { state, code, reason: reported ?? reason };
 }
 
+/** Whether a node's host is up, or not yet known to be silent. Its containers may well be running. */
+export function hostMayAnswer({ code }: NodeStatus): boolean {
+  return !["host-unreachable", "shutdown", "removed"].includes(code);
+}
+
 /** Status of a node that hasn't reconnected since a restore. It gets no new tasks or addresses. */
 export const awaitingReconnect: NodeStatus = nodeStatus("awaiting-reconnect");
 

@@ -2,7 +2,7 @@
 
 import { z } from "zod";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
-import { AnyRecord, developmentBuild, hasRecords, recordsIn, renamed, rewrite } from "./records.ts";
+import { AnyRecord, developmentBuild, hasRecords, recordsIn, renamed, rewrite } from "../records.ts";
 import { deriveReplicaData } from "./replica-data.ts";
 import { hasReplicas, readServices } from "./services.ts";
 import { deriveSharing } from "./sharing.ts";

@@ -3,7 +3,7 @@
 import { z } from "zod";
 import { compact } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
-import { AnyRecord, developmentBuild, recordsIn, renamed, rewrite } from "./records.ts";
+import { AnyRecord, developmentBuild, recordsIn, renamed, rewrite } from "../records.ts";
 
 /** Throws SCHEMA_TOO_OLD if the store predates 1.0.0-rc.1. */
 export function migrateHost(transaction: Transaction): void {

@@ -4,7 +4,7 @@
 import { z } from "zod";
 import { compact } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
-import { pathInKey, recordsIn } from "./records.ts";
+import { pathInKey, recordsIn } from "../records.ts";
 import {
   type Holder,
   type Mount,

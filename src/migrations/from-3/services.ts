@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import { z } from "zod";
 import type { StoreReader } from "../../core/store/index.ts";
-import { recordsIn } from "./records.ts";
+import { recordsIn } from "../records.ts";
 
 const Strings = z.record(z.string(), z.string());
 

@@ -4,7 +4,7 @@
 import { z } from "zod";
 import { deepEqual } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
-import { AnyRecord, pathInKey, rewrite } from "./records.ts";
+import { AnyRecord, pathInKey, rewrite } from "../records.ts";
 import {
   hasReplicas,
   type Mount,

@@ -19,8 +19,10 @@ import type { FilledTask } from "../model/placeholders.ts";
 import { LocalRestarts, type TaskReport } from "../model/protocol.ts";
 import { serviceNameOf } from "../model/records.ts";
 import { failuresAfter, restartDelayMs } from "../model/restart-policy.ts";
-import { unreportedRestore, volumeBindingTable } from "../model/storage.ts";
 import type { SecretFiles } from "../secrets/index.ts";
+import { isPath } from "../storage/mounts.ts";
+import { isBound, storageTable } from "../storage/record.ts";
+import { unreportedRestore } from "../storage/recovery.ts";
 import { localTask } from "./local-tasks.ts";
 import { prepareStorage, type StartContext, startExclusively } from "./task-storage.ts";
 
@@ -116,16 +118,21 @@ function boundTask({ node: { records } }: RestartContext, id: Id): FilledTask | 
   return task && isBoundHere(records, task) ? task : undefined;
 }
 
-/** The managers never replace a bound task on another node. After a restore, a binding may be out of date. */
+/** The managers never replace a task on another node while its volume is here. After a restore, it may not be. */
 function isBoundHere(records: NodeRecords, task: FilledTask): boolean {
-  const { Mounts } = task.container.Command;
-  const bindings = [...records.all(volumeBindingTable).values()].filter(({ volume }) =>
-    Mounts.some(({ Source }) => Source === volume),
+  const own = [...records.all(storageTable).values()]
+    .filter((record) => record.node.id === task.node && isBound(record))
+    .filter(({ source, directory }) => !isPath(source) && directory === undefined)
+    .filter(({ users }) =>
+      users.some(
+        ({ service, slot, isFormer }) => service === serviceNameOf(task) && slot === task.slot && !isFormer,
+      ),
+    );
+  return (
+    unreportedRestore(records) === undefined &&
+    own.length > 0 &&
+    own.every(({ state }) => state === "current")
   );
-  if (unreportedRestore(records) !== undefined || bindings.some(({ supersededBy }) => supersededBy))
-    return false;
-  const own = bindings.filter(({ service, slot }) => service === serviceNameOf(task) && slot === task.slot);
-  return own.length > 0 && own.every(({ node }) => node.id === task.node);
 }
 
 /** Looks for a manager with quorum for at least `waitMs`. Sends empty reports, which are safe to lose. */

@@ -23,7 +23,7 @@ const maxCheckedEntries = 5000;
 const [maxListedFiles, maxListedPathLength] = [200, 200];
 
 /**
- * Returns the handler of `mountedDataRpc`. `list` must include stopped containers. A container whose data was
+ * Returns the function that answers a survey's questions about mounts. `list` must include stopped containers. A container whose data was
  * reported once is remembered for that stack until the daemon exits, because `docker compose down` removes the container and
  * leaves the data.
  */

@@ -18,7 +18,6 @@ import { reportTasks } from "../manager/routes.ts";
 import {
   logsRpc,
   maxReports,
-  mountedDataRpc,
   prepareRpc,
   surveyRpc,
   type TaskReport,
@@ -107,9 +106,15 @@ export class TaskAgent {
     const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
     node.nodeRpc.handle(logsRpc, taskLogs({ ...this.#init, records: node.records }));
-    node.nodeRpc.handle(volumesRpc, ({ names }) => nodeVolumes(executors, names));
-    node.nodeRpc.handle(surveyRpc, (request) => surveyNode(executors, this.#init.writers, request));
-    node.nodeRpc.handle(mountedDataRpc, mountedData(this.#init.containerMounts));
+    node.nodeRpc.handle(volumesRpc, () => nodeVolumes(executors));
+    const findMounted = mountedData(this.#init.containerMounts);
+    node.nodeRpc.handle(surveyRpc, async ({ mounted, ...request }) => {
+      const [items, data] = await Promise.all([
+        surveyNode(executors, this.#init.writers, request),
+        mounted === undefined ? [] : findMounted(mounted),
+      ]);
+      return [...items, ...data.map((one) => ({ ...one, Kind: "mounted" as const }))];
+    });
     node.nodeRpc.handle(prepareRpc, async ({ login, ...task }, canceled) => {
       const executor = executorFor(executors, task);
       try {

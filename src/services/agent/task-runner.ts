@@ -42,9 +42,9 @@ import {
   virtualIdOf,
   virtualTable,
 } from "../model/records.ts";
-import { unreportedRestore } from "../model/storage.ts";
 import type { SecretFiles } from "../secrets/index.ts";
 import type { ShippedImages } from "../shipping/shipped-images.ts";
+import { unreportedRestore } from "../storage/recovery.ts";
 import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { permitRestarts, serveWithRestarts } from "./local-restarts.ts";
 import { localTask } from "./local-tasks.ts";

@@ -7,7 +7,7 @@ import type { NodeRecords } from "../../cluster/index.ts";
 import { isOnNetworkFileSystem, programsOf, type WriterGuard } from "../../containers/index.ts";
 import { type Clock, isWeftError, messageOf, stackLabel, systemCodeOf, WeftError } from "../../core/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
-import type { ImageConfig, NodeVolume, StorageKind } from "../model/protocol.ts";
+import type { ImageConfig, NodeVolume, StorageKind, SurveyedCopy } from "../model/protocol.ts";
 import { hasEnded, type TaskSpec } from "../model/records.ts";
 import { isStorage, mayPersistWrites, volumeKind } from "../storage/mounts.ts";
 import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
@@ -63,7 +63,7 @@ export async function prepareMounts(
   if (unshared !== undefined)
     throw new WeftError(
       "VOLUME_CONFLICT",
-      `directory ${unshared.Source} is on the local disk of ${hostname}, but the data is on a network file system. Mount that on this node too`,
+      `directory ${unshared.Source} is on the local disk of ${hostname}, but the data is on a network file system. Mount that on this node too, or start without the data with --abandon-data`,
     );
   for (const { Source, Volume } of named)
     await executor.prepareVolume({ Name: Source, Labels: {}, Options: {}, ...Volume });
@@ -181,29 +181,16 @@ export function kindOfVolume(volume: StoredVolume): StorageKind {
   return volume.Driver === "local" ? volumeKind(volume) : "network";
 }
 
-/** Lists this node's volumes across executors. `names` filters the list and skips the `UsedBy` lookup. */
-export async function nodeVolumes(
-  { runtime, engine }: Executors,
-  names: readonly string[] | undefined,
-): Promise<readonly NodeVolume[]> {
-  const executors = engine.isAdded ? [engine, runtime] : [runtime];
+/** Lists this node's volumes across executors. */
+export async function nodeVolumes({ runtime, engine }: Executors): Promise<readonly NodeVolume[]> {
   const found: NodeVolume[] = [];
-  for (const executor of executors)
-    for (const volume of await executor.volumes(names)) {
-      if (names?.includes(volume.Name) === false) continue;
-      const UsedBy = names === undefined ? [...(await executor.usersOf(volume.Name))] : [];
-      found.push({ ...describeVolume(volume), RunsImages: executor === executors[0], UsedBy });
+  for (const executor of engine.isAdded ? [engine, runtime] : [runtime])
+    for (const volume of await executor.volumes()) {
+      const { Name, Labels, Engine } = volume;
+      const UsedBy = [...(await executor.usersOf(Name))];
+      found.push({ Name, Labels, Engine, Created: contentOf(volume).Created, UsedBy });
     }
-  if (names === undefined) return found;
-  // Tasks can't mount these, but the manager must know that they exist before it starts with an empty volume.
-  for (const volume of (await engine.unaddedVolumes?.()) ?? [])
-    if (names.includes(volume.Name)) found.push({ ...describeVolume(volume), RunsImages: false, UsedBy: [] });
   return found;
-}
-
-function describeVolume(volume: StoredVolume): Omit<NodeVolume, "RunsImages" | "UsedBy"> {
-  const { Name, Labels, Engine } = volume;
-  return { Name, Labels, Engine, Kind: kindOfVolume(volume), ...contentOf(volume) };
 }
 
 /** Returns whether a volume is empty, and when its directory was created. */
@@ -211,7 +198,7 @@ export function contentOf({
   Driver,
   Options,
   Mountpoint,
-}: StoredVolume): Pick<NodeVolume, "IsEmpty" | "Created"> {
+}: StoredVolume): Pick<SurveyedCopy, "IsEmpty" | "Created"> {
   if (Driver !== "local" || Options.device !== undefined) return { IsEmpty: false }; // it may not be mounted now
   try {
     const directory = opendirSync(Mountpoint);

@@ -15,7 +15,7 @@ import { mergeExposed } from "../../network/ports/index.ts";
 import { type Clash, clashRpc, composeDown } from "../model/clashes.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import { meshPortOf, publishedText, withCanonicalAddress } from "../scheduler/allocate-ports.ts";
-import { possibleNodes } from "../scheduler/volume-placement.ts";
+import { possibleNodes, viewOf } from "../storage/pins.ts";
 import type { StackProblems } from "./stack-problems.ts";
 
 /** Leaves room for an engine to time out. */
@@ -110,7 +110,8 @@ export function checkPortClashes(
   const { Name, Replicas } = service.spec;
   const own = clashes.filter((clash) => clash.service === Name);
   if (own.length === 0) return;
-  const slots = Array.from({ length: Replicas }, (_, at) => possibleNodes(reader, service, at + 1));
+  const [view, nodes] = [viewOf(reader), nodeTable.list(reader)];
+  const slots = Array.from({ length: Replicas }, (_, at) => possibleNodes(view, nodes, service, at + 1));
   const hosts = new Set(slots.flat().map(({ id }) => id));
   // The scheduler keeps tasks with the same host-mode port apart, provided that enough nodes are left.
   const free = [...hosts].filter((node) => !own.some((clash) => clash.node === node));

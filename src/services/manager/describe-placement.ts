@@ -1,109 +1,118 @@
-import { resolve } from "node:path";
-import { isGlobal } from "../../api/index.ts";
-import { uniqueNameOf } from "../../cluster/index.ts";
+import { nodeTable, uniqueNameOf } from "../../cluster/index.ts";
 import { groupBy } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
-import { type ServiceRecord, serviceTable } from "../model/records.ts";
-import { dataKey, dataTable, localVolumes, pinsReplica, projectOf } from "../model/storage.ts";
-import { copiesOf, type Survey, writtenStorage } from "../model/survey.ts";
-import { locateVolumes, nodeNames, possibleNodes } from "../scheduler/volume-placement.ts";
+import type { ServiceRecord } from "../model/records.ts";
+import {
+  anonymousTargets,
+  isPath,
+  isStorage,
+  keepsVolumes,
+  projectOf,
+  slotsOf,
+  storageUses,
+} from "../storage/mounts.ts";
+import { anonymousCopies, pinsOf, possibleNodes, type StorageView, viewOf } from "../storage/pins.ts";
+import { backingOf, imageIn, mayHaveData, type Survey } from "../storage/survey.ts";
 
-/**
- * Says where a stateful service runs and what ties it there, such as `on a, pinned by volume data (existing)`.
- * Returns undefined if nothing does, or if the same was true of `previous`. Host directories are listed only with a
- * `survey`, which tells them from files and shared directories.
- */
-export function newPlacement(
-  reader: StoreReader,
-  service: ServiceRecord,
-  previous: ServiceRecord | undefined,
-  survey?: Pick<Survey, "responses">,
-): string | undefined {
-  if (service.version === previous?.version) return undefined;
-  const [now, before] = [service, previous].map((one) => one && describePlacement(reader, one, survey));
-  return now === "" || now === before ? undefined : now;
-}
-
-function describePlacement(
-  reader: StoreReader,
-  service: ServiceRecord,
-  survey?: Pick<Survey, "responses">,
-): string {
-  const { spec } = service;
-  const directories = survey === undefined ? [] : directoryPins(reader, service, survey);
-  if (isGlobal(spec) || localVolumes(service, 1).length + directories.length === 0) return "";
-  const slots = Array.from({ length: spec.Replicas }, (_, at) => at + 1);
-  const pins = slots.flatMap((slot) => {
-    // Name a node only if the scheduler has no choice.
-    const [first, second] = possibleNodes(reader, service, slot);
-    if (first === undefined) return []; // the scheduler reports why
-    const where = second ? "on any eligible node, then pinned by" : `on ${uniqueNameOf(first)}, pinned by`;
-    const all = [...describePins(reader, service, slot, second === undefined), ...directories];
-    return all.map((what) => ({ where, what }));
-  });
-  return Array.from(
-    groupBy(pins, ({ where }) => where),
-    ([where, same]) => `${where} ${listPins(same.map(({ what }) => what))}`,
-  ).join("; ");
-}
-
-/** A volume or directory that ties a service to a node. */
+/** Something that ties a service to a node. */
 interface Pin {
-  readonly kind: "volume" | "directory";
+  readonly kind: keyof typeof toUnpin;
   readonly name: string;
   /** Such as `existing`. */
   readonly state?: string;
 }
 
-/** Names each state once, as in `volumes a, b (new) and volume c (existing)`. */
+const toUnpin = {
+  volume: "label a volume weft.disposable=true",
+  directory: "set x-weft-failover: auto",
+  "project directory": "use named volumes or :ro in place of relative mounts",
+  "anonymous volume": "mount a tmpfs in place of an anonymous volume",
+};
+
+/**
+ * Says where a stateful service runs, what ties it there and which edit would free it. Returns undefined if nothing
+ * does, or if the same was true of `previous`.
+ */
+export function newPlacement(
+  reader: StoreReader,
+  service: ServiceRecord,
+  previous: ServiceRecord | undefined,
+  survey: Survey,
+): string | undefined {
+  if (service.version === previous?.version) return undefined;
+  const view = viewOf(reader);
+  const [now, before] = [service, previous].map((one) => one && describePlacement(reader, view, one, survey));
+  return now === "" || now === before ? undefined : now;
+}
+
+function describePlacement(
+  reader: StoreReader,
+  view: StorageView,
+  service: ServiceRecord,
+  survey: Survey,
+): string {
+  const pins = slotsOf(service).flatMap((slot) => {
+    const own = pinsOfSlot(view, service, slot, survey);
+    // Name a node only if the scheduler has no choice.
+    const [first, second] =
+      own.length === 0 ? [] : possibleNodes(view, nodeTable.list(reader), service, slot);
+    if (first === undefined) return []; // the scheduler reports why
+    const where = second ? "on any eligible node, then pinned by" : `on ${uniqueNameOf(first)}, pinned by`;
+    return own.map((pin) => ({ where, pin }));
+  });
+  if (pins.length === 0) return "";
+  const places = Array.from(
+    groupBy(pins, ({ where }) => where),
+    ([where, same]) => `${where} ${listPins(same.map(({ pin }) => pin))}`,
+  );
+  const edits = new Set(pins.map(({ pin }) => toUnpin[pin.kind]));
+  return `${places.join("; ")}. If the files are disposable, ${[...edits].join(" and ")}`;
+}
+
+/** Names each state once, as in `volumes a, b (new and empty) and volume c (existing)`. */
 function listPins(pins: readonly Pin[]): string {
-  const groups = groupBy(pins, ({ state }) => (state === undefined ? "" : ` (${state})`));
-  return Array.from(groups, ([suffix, same]) => {
+  const groups = groupBy(pins, ({ kind, state }) => `${kind} ${state}`);
+  return Array.from(groups.values(), (same) => {
     const names = [...new Set(same.map(({ name }) => name))];
-    return `${same[0]?.kind}${names.length > 1 ? "s" : ""} ${names.join(", ")}${suffix}`;
+    const suffix = same[0]?.state === undefined ? "" : ` (${same[0].state})`;
+    const kind = names.length > 1 ? `${same[0]?.kind.replace(/y$/, "ie")}s` : same[0]?.kind;
+    return `${kind} ${names.join(", ")}${suffix}`;
   }).join(" and ");
 }
 
-/** Lists the host directories that pin a service's replicas, or will once they start. */
-function directoryPins(
-  reader: StoreReader,
-  service: ServiceRecord,
-  survey: Pick<Survey, "responses">,
-): readonly Pin[] {
-  return writtenStorage(service).flatMap(({ mount, source }): Pin | [] => {
-    const copies = copiesOf(survey, source);
-    if (mount.Type !== "bind" || copies.some(({ Content, IsShared }) => Content === "file" || IsShared))
-      return [];
-    const target = resolve("/", mount.Target);
-    const { isShared } =
-      dataTable.get(reader, dataKey({ service: service.spec.Name, slot: 1, target })) ?? {};
-    const data = { source, target, project: mount.Project?.Volume, isShared };
-    return pinsReplica(service, data) ? { kind: "directory", name: source, state: "on the host" } : [];
+function pinsOfSlot(view: StorageView, service: ServiceRecord, slot: number, survey: Survey): readonly Pin[] {
+  const { Container, Failover } = service.spec;
+  const { Image, Mounts } = Container.Command;
+  const copies = pinsOf(view, service, slot).flatMap((pin) => pin.copies);
+  const mounted = storageUses(service, slot).flatMap((use): Pin | [] => {
+    const { source, mount } = use;
+    const backing = backingOf(view.storage, survey, service, use);
+    const own = view.storage.overlapping(source).filter((copy) => copies.includes(copy));
+    if (mount.Project || backing === "network" || !isStorage(mount, Failover, backing)) return [];
+    if (mount.ReadOnly && own.length === 0) return [];
+    const exists = own.some(({ node }) => mayHaveData(survey, node.id, source));
+    return {
+      kind: isPath(source) ? "directory" : "volume",
+      name: source,
+      state: exists ? "existing" : "new and empty",
+    };
   });
-}
 
-function describePins(
-  reader: StoreReader,
-  service: ServiceRecord,
-  slot: number,
-  isNodeKnown: boolean,
-): readonly Pin[] {
   const project = projectOf(service.spec);
-  const locations = locateVolumes(reader, service, slot).filter(({ evidence }) => evidence !== "empty");
-  return localVolumes(service, slot).flatMap(({ name, isPerNode }): Pin | [] => {
-    if (name === project?.Volume) return { kind: "directory", name: project.Dir };
-    const volume = (state: string): Pin => ({ kind: "volume", name, state });
-    const copy = locations.find((one) => one.name === name);
-    if (copy?.evidence === "network") return [];
-    if (isPerNode) return volume("one copy per node");
-    if (copy !== undefined)
-      return volume(isNodeKnown ? "existing" : `existing on ${nodeNames(reader, copy)}`);
-    // A new volume pins its readers only if something writes to it.
-    const written = serviceTable
-      .list(reader)
-      .flatMap(writtenStorage)
-      .find((one) => one.name === name);
-    if (written === undefined) return [];
-    return volume(written.source === name ? "new and empty" : `backed by ${written.source}`);
-  });
+  const declared = Image === undefined ? [] : imageIn(survey, Image)?.Volumes;
+  const written = anonymousCopies(view, service, slot).flatMap(({ users }) =>
+    users.map(({ target }) => target),
+  );
+  const targets = keepsVolumes(service.spec) ? anonymousTargets(Mounts, declared ?? written) : [];
+  return [
+    ...(project === undefined ? [] : [{ kind: "project directory", name: project.Dir } as const]),
+    ...mounted,
+    ...targets.map(
+      (name): Pin => ({
+        kind: "anonymous volume",
+        name,
+        state: written.includes(name) ? "existing" : "once it holds a file",
+      }),
+    ),
+  ];
 }

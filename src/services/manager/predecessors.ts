@@ -5,20 +5,18 @@
 
 import { posix } from "node:path";
 import { isGlobal, type Mount, type RelativeMount, type ServiceSpec } from "../../api/index.ts";
-import { type NodeResponse, nodeTable } from "../../cluster/index.ts";
+import { nodeTable } from "../../cluster/index.ts";
 import { shellQuote, type TreeEntry, treeDigest } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
-import { matches } from "../model/constraints.ts";
 import type { MountedData } from "../model/protocol.ts";
 import { serviceTable } from "../model/records.ts";
-import { dataTable, volumeBindingTable } from "../model/storage.ts";
-import { copiesOf, type Survey } from "../model/survey.ts";
+import { isCurrent, readStorage } from "../storage/record.ts";
+import { copiesOf, type Survey } from "../storage/survey.ts";
 
 /** The records, and what the nodes reported about a stack's new mounts. */
 export interface MountFacts extends Pick<Survey, "responses"> {
   readonly reader: StoreReader;
   readonly stack: string;
-  readonly data: readonly NodeResponse<MountedData>[];
 }
 
 interface Predecessor extends MountedData {
@@ -110,7 +108,7 @@ export function whyServiceIsUnsafe(
     const conflict = `${nameOf(data)} has data for ${target} in ${data.path} on ${data.hostname}`;
     const mount = mountAt(spec, target);
     if (isReadOnly && mount?.Type !== "bind") return [];
-    // A volume here is an image's VOLUME. Compose keeps it for the next container, but every task gets a new one.
+    // A volume here is an image's VOLUME. Compose keeps it for the next container, but a task has its own.
     if (mount === undefined) {
       const remedy = volume ? "mount a named volume at" : "add the server's override file, or a mount for";
       return `${conflict}. To keep it, ${remedy} ${target} and deploy again. To start without it, use --abandon-data`;
@@ -118,10 +116,10 @@ export function whyServiceIsUnsafe(
 
     const { Type, Source, Volume } = mount;
     if (Source === "" || Source.includes("{{") || Volume?.Options.device !== undefined) return [];
-    if (Type === "bind") {
-      const reason = whyOutOfReach(facts, spec, data, Source);
-      return reason === undefined ? [] : `${conflict}, but ${reason}`;
-    }
+    if (Type === "bind")
+      return hasFiles(facts, Source) || isGlobal(spec)
+        ? [] // the storage rules send the service to its files
+        : `${conflict}, but the service mounts ${Source}, which is empty. Mount ${data.path} instead, or copy the files`;
     if (Source === volume || isMounted(facts.reader, Source)) return [];
     if (copiesOf(facts, Source).length > 0 || isBound(facts.reader, Source))
       return whyOutdated(facts, data, Source) ?? [];
@@ -129,29 +127,9 @@ export function whyServiceIsUnsafe(
   });
 }
 
-/** Explains how a service could start on a node whose host directory has no files. */
-function whyOutOfReach(
-  facts: MountFacts,
-  spec: ServiceSpec,
-  data: Predecessor,
-  source: string,
-): string | undefined {
-  const holders = copiesOf(facts, source).flatMap(({ Content, hostname }) =>
-    Content === "data" ? hostname : [],
-  );
-  const other = nodeTable
-    .list(facts.reader)
-    .filter((node) => node.availability !== "drain" && matches(node, spec.Constraints))
-    .find(({ hostname }) => !holders.includes(hostname));
-  if (other === undefined || isGlobal(spec)) return undefined;
-  return holders.includes(data.hostname)
-    ? `the service could start on ${other.hostname}. Add the constraint node.hostname==${data.hostname}`
-    : `the service mounts ${source}, which is empty. Mount ${data.path} instead, or copy the files`;
-}
-
 /** A copy misses whatever is written to its source after the import begins. */
 function whyOutdated(facts: MountFacts, data: Predecessor, volume: string): string | undefined {
-  const copy = copiesOf(facts, volume).find(({ Content }) => Content !== "empty");
+  const copy = copiesOf(facts, volume).find(({ IsEmpty }) => !IsEmpty);
   if (data.digest === undefined || copy === undefined) return undefined;
   const isInUse = stopCommand(facts, data) !== undefined;
   if (!isInUse && data.changed <= (copy.Created || data.changed)) return undefined;
@@ -164,8 +142,8 @@ function whyOutdated(facts: MountFacts, data: Predecessor, volume: string): stri
   return `${reason}, so the copy in volume ${volume} may be out of date. ${remedy} --node ${copy.hostname} ${volume}. ${howToImport(facts, data, volume)}`;
 }
 
-function whyUnchecked({ reader, data, responses }: MountFacts, path: string): string | undefined {
-  const silent = [...data, ...responses].find(
+function whyUnchecked({ reader, responses }: MountFacts, path: string): string | undefined {
+  const silent = responses.find(
     ({ node, failure }) => failure !== undefined && nodeTable.get(reader, node)?.availability !== "drain",
   );
   if (silent === undefined) return undefined;
@@ -220,7 +198,7 @@ function predecessorsOf(facts: MountFacts, mount: RelativeMount) {
     !isTakenOver && container !== undefined && isSamePath(container.target, mount.Target);
 
   const directories = earlierDirectories(reader, mount);
-  const holders = dataTable.list(reader, `${mount.Service}/`).map(({ node }) => node.hostname);
+  const holders = writtenBy(reader, mount.Service).map(({ record }) => record.node.hostname);
   const earlier = reported(facts)
     .filter(({ container, path }) => container === undefined && directories.includes(path))
     .map((data) => ({ ...data, deployed }))
@@ -236,17 +214,25 @@ export function earlierDirectories(
   reader: StoreReader,
   { Service, Target }: RelativeMount,
 ): readonly string[] {
-  const written = dataTable.list(reader, `${Service}/`).filter(({ target }) => isSamePath(target, Target));
+  const written = writtenBy(reader, Service).filter(({ user }) => isSamePath(user.target, Target));
   const deployed = deployedSpec(reader, Service);
   const sources = [
-    ...written.map(({ source }) => source),
+    ...written.map(({ record }) => record.source),
     (deployed && mountAt(deployed, Target))?.Source ?? "",
   ];
   return [...new Set(sources)].filter((source) => source.startsWith("/"));
 }
 
-function reported({ data }: MountFacts): readonly Predecessor[] {
-  return data.flatMap(({ hostname, items }) => items.map((item) => ({ ...item, hostname })));
+function writtenBy(reader: StoreReader, service: string) {
+  return readStorage(reader)
+    .usedBy(service)
+    .filter(({ user }) => !user.isFormer);
+}
+
+function reported({ responses }: MountFacts): readonly Predecessor[] {
+  return responses.flatMap(({ hostname, items }) =>
+    items.flatMap((item) => (item.Kind === "mounted" ? { ...item, hostname } : [])),
+  );
 }
 
 /** Returns the mounts of the Compose containers that a service replaces. Service names have no dots. */
@@ -257,7 +243,7 @@ function containersOf(facts: MountFacts, name: string): readonly Predecessor[] {
 }
 
 function hasFiles(facts: MountFacts, source: string): boolean {
-  return copiesOf(facts, source).some(({ Content }) => Content !== "empty");
+  return copiesOf(facts, source).some(({ IsEmpty }) => !IsEmpty);
 }
 
 export function isMounted(reader: StoreReader, volume: string): boolean {
@@ -266,9 +252,9 @@ export function isMounted(reader: StoreReader, volume: string): boolean {
     .some(({ spec }) => spec.Container.Command.Mounts.some(({ Source }) => Source === volume));
 }
 
-/** Whether a service has used a volume. Bindings outlive the stack. */
+/** Whether a service has used a volume. Records outlive the stack. */
 export function isBound(reader: StoreReader, volume: string): boolean {
-  return volumeBindingTable.find(reader, "volume", volume).length > 0;
+  return readStorage(reader).copiesOf(volume).some(isCurrent);
 }
 
 export function deployedSpec(reader: StoreReader, name: string): ServiceSpec | undefined {

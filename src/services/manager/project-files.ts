@@ -7,9 +7,9 @@ import { bundleLabel, type SecretCreate, type ServiceSpec, type StackChange } fr
 import { stackLabel, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import { retainedSpecs } from "../model/last-deploy.ts";
-import { serviceTable } from "../model/records.ts";
-import { projectOf, type VolumeBinding, volumeBindingKey, volumeBindingTable } from "../model/storage.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
+import { projectOf } from "../storage/mounts.ts";
+import { changeStorage, type Holder, isCurrent, readStorage, withUser } from "../storage/record.ts";
 
 /**
  * Binds a service to the node that has its project directory, which is `origin` on the first deploy. Returns
@@ -18,61 +18,37 @@ import { deleteSecret, latestSecrets } from "../secrets/index.ts";
  */
 export function bindProject(
   transaction: Transaction,
-  requested: ServiceSpec,
-  origin: VolumeBinding["node"] | undefined,
+  spec: ServiceSpec,
+  origin: Holder | undefined,
   now: number,
 ): ServiceSpec {
-  const spec = withExistingPin(transaction, requested);
   const project = projectOf(spec);
   if (project === undefined || origin === undefined) return spec;
   const volume = project.Volume;
-  const bindings = volumeBindingTable.find(transaction, "volume", volume);
-  const { node = { id: origin.id, hostname: origin.hostname }, directory = project.Dir } = bindings[0] ?? {};
+  const bound = readStorage(transaction).copiesOf(volume).find(isCurrent);
+  const { node = { id: origin.id, hostname: origin.hostname }, directory = project.Dir } = bound ?? {};
   if (node.id === origin.id && directory !== project.Dir)
     throw new WeftError(
       "VOLUME_CONFLICT",
       `the stack's relative bind mounts are in ${directory}, not ${project.Dir}. Deploy from there, or stop the services, move the data and run weft volume release ${volume}`,
     );
-  // Binding the first replica is enough, because the others follow a shared volume.
-  const key = volumeBindingKey(spec.Name, 1, volume);
-  if (!volumeBindingTable.has(transaction, key))
-    volumeBindingTable.put(transaction, key, {
-      volume,
-      service: spec.Name,
-      slot: 1,
+  if (!bound?.users.some(({ service }) => service === spec.Name)) {
+    const record = {
+      source: volume,
       node,
+      state: "current",
       directory,
+      users: bound?.users ?? [],
       changed: now,
-    });
+    } as const;
+    const user = { service: spec.Name, slot: 1, target: directory };
+    changeStorage(transaction, (storage) => storage.put(withUser(record, user)));
+  }
 
   const Mounts = spec.Container.Command.Mounts.map((mount) => {
     if (mount.Project === undefined) return mount;
     const Source = resolve(directory, relative(project.Dir, mount.Source));
     return { ...mount, Source, Project: { Volume: volume, Dir: directory } };
-  });
-  return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container.Command, Mounts } } };
-}
-
-/** Keeps a pinned service with its data after the Compose file starts to place it with constraints. */
-function withExistingPin(transaction: Transaction, spec: ServiceSpec): ServiceSpec {
-  const pin = volumeBindingTable
-    .list(transaction, volumeBindingKey(spec.Name, 1))
-    .find(({ directory }) => directory);
-  if (pin?.directory === undefined || projectOf(spec) !== undefined) return spec;
-  const Project = { Volume: pin.volume, Dir: pin.directory };
-  const [deployed] = serviceTable.find(transaction, "name", spec.Name.toLowerCase());
-  const Mounts = spec.Container.Command.Mounts.map((mount) => {
-    if (mount.Type !== "bind") return mount;
-    const pinned = deployed?.spec.Container.Command.Mounts.find(
-      (one) => one.Project && one.Target === mount.Target,
-    );
-    if (mount.Source === pinned?.Source || `${mount.Source}/`.startsWith(`${Project.Dir}/`))
-      return { ...mount, Project };
-    if (pinned === undefined) return mount;
-    throw new WeftError(
-      "VOLUME_CONFLICT",
-      `the files of service ${spec.Name} are in ${pinned.Source} on ${pin.node.hostname}, not in ${mount.Source}. To switch, stop the services, move the data and run weft volume release ${pin.volume}`,
-    );
   });
   return { ...spec, Container: { ...spec.Container, Command: { ...spec.Container.Command, Mounts } } };
 }

@@ -13,8 +13,10 @@ import { checkName } from "../../network/cnm/index.ts";
 import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
 import { dockerStackLabel } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
-import type { VolumeBinding } from "../model/storage.ts";
 import { putSecret } from "../secrets/index.ts";
+import type { Holder } from "../storage/record.ts";
+import type { StorageRequest } from "../storage/request.ts";
+import { checkStorage } from "./check-storage.ts";
 import { checkPortClashes, type PortClash } from "./clash-checks.ts";
 import { newPlacement } from "./describe-placement.ts";
 import { whyDowntime } from "./downtime.ts";
@@ -28,14 +30,12 @@ import { policiesInStack, putStackPolicies, type StackPolicies } from "./stack-p
 import type { StackProblems } from "./stack-problems.ts";
 import { recordDeploy, servicesInStack } from "./stack-rollback.ts";
 import { putPendingServices, reservePendingAddresses, takesOver, yieldPorts } from "./stack-steps.ts";
-import type { StorageChange, StorageRequest } from "./storage-change.ts";
-import { checkStorage } from "./volume-checks.ts";
 
 /** The desired state of a stack. */
 export interface StackRequest {
   readonly name: string;
   /** The manager that received the request. Relative bind mounts refer to its files. */
-  readonly origin?: VolumeBinding["node"] | undefined;
+  readonly origin?: Holder | undefined;
   readonly networks: readonly ClusterNetworkRequest[];
   readonly secrets?: readonly SecretCreate[];
   readonly configs?: readonly SecretCreate[];
@@ -69,6 +69,7 @@ export function putStack(
   problems: StackProblems,
 ): readonly StackChange[] {
   const now = deps.clock.now();
+  const existing = serviceTable.list(transaction);
   const apply = (Kind: StackChange["Kind"], Name: string, work: () => StackChange["Action"]) =>
     problems.check(Kind, Name, (): StackChange => ({ Kind, Name, Action: work() })) ?? [];
   // Bind first, so that services that share a volume with a pinned service are placed next to it.
@@ -140,7 +141,7 @@ export function putStack(
   // A published port may move between services. Temporarily delete its current owner to avoid a conflict.
   const holders = updated.filter((service) => holdsPortOfOther(service, selected));
   for (const { id } of holders) serviceTable.delete(transaction, id);
-  const changes: StorageChange[] = [];
+  const written: ServiceRecord[] = [];
   const obsolete = deployed.filter((service) => !stays(service));
   const services = selected.flatMap((spec) =>
     apply("service", spec.Name, () => {
@@ -149,7 +150,7 @@ export function putStack(
       const desired = withStackLabels(stack.name, withoutNetworks(spec, missing), previous);
       const report = (problem: WeftError) => problems.add("service", spec.Name, problem);
       const service = putService(transaction, { ...deps, report }, desired, previous);
-      changes.push({ ...storage, service, previous, file: stack.services, obsolete, index: deps.index, now });
+      written.push(service);
       shareLogin(transaction, deps.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
       if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
@@ -157,9 +158,18 @@ export function putStack(
     }),
   );
   reservePendingAddresses(transaction, deps, stack.name, obsolete, problems);
-  checkStorage(transaction, changes, problems);
+  // The rules see the whole deploy, so that a later step isn't refused halfway.
+  const scope = {
+    before: existing,
+    pending,
+    pruned: stack.prune ? obsolete.map(({ spec }) => spec.Name) : [],
+    requested: [...written.map(({ spec }) => spec), ...pending].map(({ Name }) => Name),
+    isDefinition: true,
+    file: { stack: stack.name, services: names },
+  };
+  const restarted = problems.attempt(() => checkStorage(transaction, deps, storage, scope, problems)) ?? [];
   // After the storage rules, which decide where a service with host-mode ports can run.
-  for (const { service } of changes) checkPortClashes(transaction, service, stack.clashes ?? [], problems);
+  for (const service of written) checkPortClashes(transaction, service, stack.clashes ?? [], problems);
   const changesPolicies = policies.some(({ Action }) => Action !== "unchanged");
   const { name, isRollback = false } = stack;
   recordDeploy(transaction, deps, { ...before, stack: name, changesPolicies, isLastStep, isRollback });
@@ -169,7 +179,9 @@ export function putStack(
     ...secrets,
     ...(stack.configs === undefined ? [] : pruneBundles(transaction, stack.name, stack.configs)),
     ...policies.filter(({ Action }) => isLastStep || Action !== "removed"),
-    ...services.map((change) => withDetails(transaction, deps, storage, change, deployedAs(change.Name))),
+    ...services
+      .map((change) => (restarted.includes(change.Name) ? { ...change, Action: "updated" as const } : change))
+      .map((change) => withDetails(transaction, deps, storage, change, deployedAs(change.Name))),
   ];
 }
 

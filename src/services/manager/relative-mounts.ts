@@ -13,11 +13,10 @@ import {
   type ServiceSpec,
   type StackSpec,
 } from "../../api/index.ts";
-import type { ClusterNode } from "../../cluster/index.ts";
 import { stackLabel, WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
-import { mountedDataRpc, surveyRpc } from "../model/protocol.ts";
-import { copiesOf } from "../model/survey.ts";
+import type { SurveyRequest } from "../model/protocol.ts";
+import { copiesOf } from "../storage/survey.ts";
 import {
   deployedSpec,
   earlierDirectories,
@@ -38,34 +37,30 @@ export interface ResolvedMounts extends Pick<StackSpec, "Services" | "Configs"> 
   readonly substitutes: readonly MountSubstitute[];
 }
 
-const allNodes = { nodes: "all", idleMs: 15_000 } as const;
-
-/** Asks the nodes about a stack's new mounts and services. Asks nothing if there are none. */
-export async function surveyMounts(
-  { manager: { store: reader }, nodeRpc }: ClusterNode,
+/** Extends a deploy's survey to its new mounts and services. */
+export function withMountQuestions(
+  reader: StoreReader,
   stack: string,
   request: MountRequest,
-): Promise<MountFacts> {
+  survey: SurveyRequest,
+): SurveyRequest {
   const added = request.RelativeMounts.filter((mount) => !isDeployed(reader, request, mount));
   const created = request.Services.filter(({ Name }) => deployedSpec(reader, Name) === undefined);
-  const query = {
+  const mounted = {
     project: stack,
     targets: added.map(({ Target }) => Target),
     paths: added.flatMap((mount) => earlierDirectories(reader, mount)),
   };
   const sources = [
-    ...added.flatMap((mount) => [mount.Volume, chosenMount(request, mount)?.Source ?? mount.Volume]),
+    ...survey.sources,
+    ...added.map(({ Volume }) => Volume),
+    ...added.flatMap((mount) => chosenMount(request, mount)?.Source ?? []),
     ...created
       .flatMap(({ Container }) => Container.Command.Mounts)
       .flatMap(({ Type, Source }) => (Type !== "tmpfs" && Source !== "" ? Source : [])),
   ];
-  const [data, responses] = await Promise.all([
-    added.length + created.length === 0 ? [] : nodeRpc.collect(mountedDataRpc, query, allNodes),
-    sources.length === 0
-      ? []
-      : nodeRpc.collect(surveyRpc, { sources: [...new Set(sources)], images: [] }, allNodes),
-  ]);
-  return { reader, stack, data, responses };
+  if (added.length + created.length === 0) return survey;
+  return { ...survey, sources, mounted };
 }
 
 /** Decides what each relative mount becomes. Adds VOLUME_CONFLICT for the data that the deploy would leave behind. */

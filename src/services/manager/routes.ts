@@ -11,7 +11,7 @@ import {
   TaskReports,
 } from "../model/protocol.ts";
 import { ProxyState } from "../model/proxy-drain.ts";
-import { reservedVolumes } from "../scheduler/volume-placement.ts";
+import { reservedVolumes } from "../storage/reserved.ts";
 import { proxyStateOf } from "./proxy-views.ts";
 import { loginOfTask, secretOfTask } from "./service-secrets.ts";
 import { Services } from "./services.ts";

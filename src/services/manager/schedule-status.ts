@@ -1,9 +1,10 @@
 import { parseSchedule, type ScheduleStatus } from "../../api/index.ts";
+import { nodeTable } from "../../cluster/index.ts";
 import { compact, timeText } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { ServiceRecord } from "../model/records.ts";
 import { startDeadlineMs } from "../model/schedule.ts";
-import { possibleNodes } from "../scheduler/volume-placement.ts";
+import { possibleNodes, viewOf } from "../storage/pins.ts";
 
 /** Describes a scheduled job's runs in API form. Returns undefined for other services. `now` is in Unix ms. */
 export function scheduleStatus(
@@ -34,7 +35,7 @@ export function scheduleStatus(
 
 /** Explains why the next run will be missed unless someone changes the job or a node. */
 function obstacleOf(reader: StoreReader, service: ServiceRecord): string | undefined {
-  const nodes = possibleNodes(reader, service, 1);
+  const nodes = possibleNodes(viewOf(reader), nodeTable.list(reader), service, 1);
   if (nodes.some(({ availability }) => availability === "active")) return undefined;
   return nodes[0] === undefined
     ? "no node satisfies its placement constraints and has its volumes"

@@ -13,8 +13,8 @@ import {
 import { contains, type Id, type IpAddress, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import { pendingServiceTable } from "../model/pending-services.ts";
 import { type ServiceRecord, serviceTable, virtualTable } from "../model/records.ts";
-import { pendingServiceTable } from "../model/storage.ts";
 
 /** A VIP exists only in clients' NAT rules, so hosts on a physical network could not reach it. */
 function supportsVips({ driver }: ClusterNetwork): boolean {

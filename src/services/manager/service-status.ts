@@ -15,19 +15,21 @@ import {
   isStuck,
   isWriter,
   mayBeRunning,
+  mayStillWrite,
   publishedPorts,
   type ServiceRecord,
   type SlotKey,
+  slotKey,
   type TaskRecord,
   virtualTable,
 } from "../model/records.ts";
-import { statefulSlots } from "../model/storage.ts";
 import { unmetRequirement } from "../scheduler/node-filters.ts";
 import { isMovable } from "../scheduler/rebalance.ts";
 import { jobFailure, runProgress } from "../scheduler/scheduled-jobs.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
 import { exitZeroHint, isUpdating, messageWithHint } from "../scheduler/update.ts";
+import { pinsOf, type StorageView, viewOf } from "../storage/pins.ts";
 import { proxyPortWarnings } from "./proxy-warnings.ts";
 import { scheduleStatus } from "./schedule-status.ts";
 
@@ -66,6 +68,7 @@ interface NodesView {
   readonly all: readonly NodeRecord[];
   readonly notDown: readonly NodeRecord[];
   readonly ready: ReadonlySet<Id>;
+  readonly storage: StorageView;
   /** Routing mesh ports that nodes failed to open. `virtual` is a VirtualService ID. */
   readonly closedPorts: readonly (PortProblem & { readonly virtual: Id })[];
 }
@@ -83,7 +86,7 @@ export function statusOfServices(
   const notDown = known.filter(({ status }) => status.state !== "down").map(({ node }) => node);
   const closedPorts = closedPortsOn(reader, notDown);
   const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
-  const nodes = { all, notDown, ready, closedPorts };
+  const nodes = { all, notDown, ready, closedPorts, storage: viewOf(reader) };
   return services.map((service) => statusOfService(reader, service, index, nodes, now, isUnknown));
 }
 
@@ -154,7 +157,13 @@ function statusOfService(
   const writers =
     spec.Replicas > 0 ? [] : index.tasksOf(service.id).filter((task) => isWriter(task) && mayBeRunning(task));
   const problems = [
-    ...culprits.sort(byAge).map((task) => `task ${task.name} is not running: ${reasonOf(task)}`),
+    ...culprits.sort(byAge).map((task) => {
+      const slot = index.slotsOf(service.id).get(slotKey(task)) ?? [];
+      const old = slot.find((one) => mayStillWrite(one) && one.node && index.nodes.all.has(one.node));
+      return old === undefined || hasEnded(task)
+        ? `task ${task.name} is not running: ${reasonOf(task)}`
+        : `task ${old.name} may still be running, and its replacement waits: ${reasonOf(task)}`;
+    }),
     ...writers
       .filter(
         ({ node, status }) => (node && !nodes.ready.has(node)) || status.presumedEnd?.cause === "timeout",
@@ -240,7 +249,7 @@ function crowdingOf(
 ): ServiceStatus["crowding"] {
   const [used, [template]] = [running[0]?.node, index.templatesOf(service.id, { onlyLive: true })];
   if (running.length < 2 || running.some(({ node }) => node !== used)) return undefined;
-  if (template === undefined || statefulSlots(service).length > 0) return undefined;
+  if (template === undefined || pinsOf(nodes.storage, service, 1).length > 0) return undefined;
   // A replica stays with the host directories that it writes to.
   const { Mounts } = template.container.Command;
   const writesDirectory = ({ status }: TaskRecord) =>

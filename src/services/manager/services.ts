@@ -42,9 +42,12 @@ import {
   type TaskRecord,
   taskTable,
 } from "../model/records.ts";
-import { claimTable, dataTable, putClaims, recoveryTable, volumeBindingTable } from "../model/storage.ts";
 import { checkTrigger } from "../scheduler/scheduled-jobs.ts";
 import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
+import { storageTable } from "../storage/record.ts";
+import { recoveryTable } from "../storage/recovery.ts";
+import type { StorageRequest } from "../storage/request.ts";
+import { checkStorage } from "./check-storage.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { putOneOff } from "./put-one-off.ts";
 import { deleteService, putService, restarted, rollbackService, type ServiceDeps } from "./put-service.ts";
@@ -52,9 +55,7 @@ import { putStack, type StackRequest } from "./put-stack.ts";
 import { pruneUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
 import { StackProblems } from "./stack-problems.ts";
-import type { StorageRequest } from "./storage-change.ts";
 import { recordReport } from "./task-reports.ts";
-import { checkStorage } from "./volume-checks.ts";
 
 /** Maximum orchestrator sleep. Its timers use the wall clock, which can jump. */
 const maxSleepMs = 5000;
@@ -63,7 +64,7 @@ const stepDownTimeoutMs = 5000;
 const stepDownPollMs = 200;
 
 /** For callers that have not asked the nodes about storage. */
-const noSurvey: StorageRequest = { claims: new Map(), responses: [] };
+const noSurvey: StorageRequest = { responses: [], images: new Map() };
 
 /** Manager-side operations on services and tasks. */
 export class Services {
@@ -144,9 +145,8 @@ export class Services {
   create(spec: ServiceSpec, logins: readonly AuthConfig[] = [], storage = noSurvey): Promise<ServiceRecord> {
     return this.#change((transaction, deps) => {
       const service = putService(transaction, depsFor([spec], deps), spec);
-      this.#checkStorage(transaction, storage, service, undefined);
       shareLogin(transaction, this.index, service, logins);
-      return service;
+      return this.#checkStorage(transaction, storage, service, undefined);
     });
   }
 
@@ -169,9 +169,8 @@ export class Services {
           `service ${service.spec.Name} was modified by another request. Inspect it and retry the update`,
         );
       const updated = putService(transaction, depsFor([spec], deps), spec, service);
-      this.#checkStorage(transaction, storage, updated, service);
       shareLogin(transaction, this.index, updated, logins);
-      return updated;
+      return this.#checkStorage(transaction, storage, updated, service);
     });
   }
 
@@ -180,8 +179,7 @@ export class Services {
     return this.#change((transaction, deps) => {
       const previous = findIn(transaction, reference);
       const service = rollbackService(transaction, deps, previous);
-      this.#checkStorage(transaction, storage, service, previous);
-      return service;
+      return this.#checkStorage(transaction, storage, service, previous, true);
     });
   }
 
@@ -205,8 +203,7 @@ export class Services {
       check?.(previous);
       const service = restarted(previous, this.#deps.clock.now());
       serviceTable.put(transaction, service.id, service);
-      this.#checkStorage(transaction, storage, service, previous);
-      return service;
+      return this.#checkStorage(transaction, storage, service, previous);
     });
   }
 
@@ -231,8 +228,7 @@ export class Services {
     return this.#change((transaction, deps) => {
       const source = findIn(transaction, reference);
       const job = putOneOff(transaction, deps, source, request);
-      this.#checkStorage(transaction, storage, job, source);
-      return job;
+      return this.#checkStorage(transaction, storage, job, undefined, false);
     });
   }
 
@@ -249,7 +245,6 @@ export class Services {
   deploy(stack: StackRequest, storage = noSurvey): Promise<readonly StackChange[]> {
     return this.#change((transaction, deps) => {
       const problems = new StackProblems(stack.problems);
-      putClaims(transaction, storage.claims);
       const changes = putStack(transaction, depsFor(stack.services, deps), stack, storage, problems);
       problems.throwIfAny();
       return changes;
@@ -269,7 +264,6 @@ export class Services {
     let changes: readonly StackChange[] = [];
     const error = await this.#change((transaction, deps) => {
       const problems = new StackProblems(stack.problems);
-      putClaims(transaction, storage.claims);
       changes = putStack(transaction, depsFor(stack.services, deps), stack, storage, problems);
       inspect?.(transaction);
       problems.throwIfAny();
@@ -283,7 +277,7 @@ export class Services {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
         closedPortTable.put(transaction, node, ClosedPorts);
-      for (const report of Tasks) recordReport(transaction, node, report, this.#deps.clock.now());
+      for (const report of Tasks) recordReport(transaction, this.index, node, report, this.#deps.clock.now());
     });
   }
 
@@ -301,9 +295,7 @@ export class Services {
         serviceTable,
         taskTable,
         nodeTable,
-        volumeBindingTable,
-        claimTable,
-        dataTable,
+        storageTable,
         recoveryTable,
         rebalanceTable,
         ...statusTables,
@@ -324,15 +316,18 @@ export class Services {
       await waitUntil(this.#deps.clock, times, () => !this.tasks().some(isPreparing));
   }
 
+  /** Returns the service as the rules leave it. `previous` is unset if the request has created it. */
   #checkStorage(
     transaction: Transaction,
     storage: StorageRequest,
     service: ServiceRecord,
     previous: ServiceRecord | undefined,
-  ): void {
-    putClaims(transaction, storage.claims);
-    const now = this.#deps.clock.now();
-    checkStorage(transaction, [{ ...storage, service, previous, index: this.index, now }]);
+    isDefinition = previous === undefined,
+  ): ServiceRecord {
+    const others = serviceTable.list(transaction).filter(({ id }) => id !== service.id);
+    const before = previous === undefined ? others : [...others, previous];
+    checkStorage(transaction, this.#deps, storage, { before, requested: [service.spec.Name], isDefinition });
+    return serviceTable.get(transaction, service.id) ?? service;
   }
 
   /** Runs a service transaction that may create networks and allocate VIPs, and prunes unused secret versions. */

@@ -5,8 +5,9 @@ import { giveUp, networkTable, pinAddresses, unpinAddresses } from "../../cluste
 import { contains, type Id, type IpAddress } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { staticAddresses } from "../model/fixed-addresses.ts";
+import { pendingServiceTable } from "../model/pending-services.ts";
 import { type ServiceRecord, serviceTable, virtualTable } from "../model/records.ts";
-import { localVolumes, mayPersistWrites, pendingServiceTable } from "../model/storage.ts";
+import { mayPersistWrites, storageUses } from "../storage/mounts.ts";
 import { putService, type ServiceDeps } from "./put-service.ts";
 import { describeOwner } from "./service-addresses.ts";
 import type { StackProblems } from "./stack-problems.ts";
@@ -24,7 +25,7 @@ export function putPendingServices(
   }
   for (const spec of pending) {
     const service = { id: newId(), spec };
-    if (localVolumes(service, 1).length > 0 || staticAddresses(spec).length > 0)
+    if (storageUses(service, 1).length > 0 || staticAddresses(spec).length > 0)
       pendingServiceTable.put(transaction, `${stack}/${spec.Name}`, service);
   }
 }

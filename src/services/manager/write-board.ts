@@ -11,9 +11,10 @@ import {
   templateTable,
   type UpdateProgress,
 } from "../model/records.ts";
-import { dataKey, dataTable, mountsData, putBinding } from "../model/storage.ts";
 import type { Slot } from "../scheduler/slot.ts";
 import type { TaskBoard } from "../scheduler/task-board.ts";
+import { mountsCopy } from "../storage/pins.ts";
+import { changeStorage, withUser, writeStorage } from "../storage/record.ts";
 import { deleteService, rollbackService, type ServiceDeps } from "./put-service.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
 
@@ -26,11 +27,10 @@ export function writeBoard(transaction: Transaction, board: TaskBoard, deps: Ser
     pruneTemplates(transaction, board, service);
     leaveUnusedNetworks(transaction, board.index, service);
   }
+  writeStorage(transaction, board.storageView.writes);
   for (const [service, update] of board.endedUpdates) writeUpdate(transaction, deps, service, update);
   for (const service of board.expired) deleteService(transaction, service);
   for (const service of board.scheduled) serviceTable.put(transaction, service.id, service);
-  for (const binding of board.bindings) putBinding(transaction, binding);
-  for (const data of board.data) dataTable.put(transaction, dataKey(data), data);
   if (!deepEqual(board.rebalance, latestRebalance(transaction)))
     rebalanceTable.put(transaction, rebalanceKey, board.rebalance);
   for (const slot of board.slots) {
@@ -54,8 +54,13 @@ function writeUpdate(transaction: Transaction, deps: ServiceDeps, id: Id, update
     if (update.state === "rolling-back") {
       const restored = rollbackService(transaction, rollbackDeps, service, update);
       // This leaves behind only what the failed tasks wrote.
-      for (const [key, data] of dataTable.entries(transaction, `${service.spec.Name}/`))
-        if (!mountsData(restored, data)) dataTable.delete(transaction, key);
+      changeStorage(transaction, (storage) => {
+        for (const { record, user } of storage.usedBy(service.spec.Name))
+          if (!user.isFormer && record.directory === undefined && !mountsCopy(restored, record, user))
+            storage.update(record, deps.clock.now(), (latest) =>
+              withUser(latest, { ...user, isFormer: true }),
+            );
+      });
     } else serviceTable.put(transaction, id, { ...service, update });
   } catch (error) {
     if (!(error instanceof WeftError)) throw error;

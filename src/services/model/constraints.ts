@@ -64,7 +64,7 @@ function normalize(field: string, value: string): string {
 }
 
 /** Whether a node satisfies a service's constraints and is not drained. */
-export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
+export function mayRunOn({ spec }: Pick<ServiceRecord, "spec">, node: NodeRecord): boolean {
   return isEligible(node, spec.Constraints);
 }
 
@@ -80,6 +80,6 @@ export function matches(node: NodeRecord, constraints: readonly string[]): boole
 }
 
 /** Whether new tasks of a service can be scheduled on a node. */
-export function acceptsTasks(service: ServiceRecord, node: NodeRecord): boolean {
+export function acceptsTasks(service: Pick<ServiceRecord, "spec">, node: NodeRecord): boolean {
   return node.availability === "active" && mayRunOn(service, node);
 }

@@ -145,27 +145,21 @@ export const logsRpc = nodeMethod({
   },
 });
 
+const EngineName = z.enum(["weft", "docker", "podman"]);
+
 /** A volume as reported by its node. Options are omitted because they may contain a password. */
 const NodeVolume = z.object({
   Name: StatusMessage,
   Labels: z.record(z.string(), z.string()),
-  Engine: z.enum(["weft", "docker", "podman"]),
-  /** Whether the volume belongs to the container engine that runs this node's image-based tasks. */
-  RunsImages: z.boolean(),
-  Kind: StorageKind,
-  IsEmpty: z.boolean(),
+  Engine: EngineName,
   /** When the volume's directory was created, in Unix ms, if known. */
   Created: z.number().optional(),
   UsedBy: z.array(StatusMessage),
 });
 export type NodeVolume = z.infer<typeof NodeVolume>;
 
-/** RPC that lists a node's volumes, optionally by name. The total response size is limited. */
-export const volumesRpc = nodeMethod({
-  name: "volumes",
-  body: z.object({ names: z.array(z.string()).optional() }),
-  item: NodeVolume,
-});
+/** RPC that lists a node's volumes. The total response size is limited. */
+export const volumesRpc = nodeMethod({ name: "volumes", body: z.object({}), item: NodeVolume });
 
 /** RPC that pulls the image and checks the mounts of another node's task. Responds with the problem, if any. */
 export const prepareRpc = nodeMethod({
@@ -180,38 +174,6 @@ export const maxWriters = 32;
 const ImageStrings = z.array(z.string());
 const ImageConfig = z.object({ Entrypoint: ImageStrings, Cmd: ImageStrings, Volumes: ImageStrings });
 export type ImageConfig = z.infer<typeof ImageConfig>;
-
-/** `sources` are volume names and absolute paths. */
-const SurveyRequest = z.object({ sources: z.array(z.string()), images: z.array(z.string()) });
-export type SurveyRequest = z.infer<typeof SurveyRequest>;
-
-const SurveyItem = z.discriminatedUnion("Kind", [
-  ImageConfig.extend({ Kind: z.literal("image"), Name: z.string() }),
-  z.object({
-    Kind: z.literal("storage"),
-    Source: z.string(),
-    Content: z.enum(["file", "empty", "data"]),
-    /** Whether a Swarm stack created the volume. */
-    IsFromSwarm: z.boolean(),
-    /** Whether a host path is on a network file system. Unset for volumes. */
-    IsShared: z.boolean().optional(),
-    /** When a volume was created, in milliseconds since the epoch. Unset or 0 if that is unknown. */
-    Created: z.number().optional(),
-    /** The running containers that have it mounted writable, other than tasks. */
-    Writers: listOf(
-      z.object({
-        name: StatusMessage,
-        program: z.object({ repository: z.string(), command: z.string() }),
-        project: ComposeProject.optional(),
-      }),
-      maxWriters,
-    ),
-  }),
-]);
-export type SurveyItem = z.infer<typeof SurveyItem>;
-
-/** RPC that describes the requested storage and images that a node has. The total response size is limited. */
-export const surveyRpc = nodeMethod({ name: "survey-storage", body: SurveyRequest, item: SurveyItem });
 
 /** Selects bind mounts by their `targets`, all mounts of a Compose `project`, and host `paths`. */
 const MountedDataRequest = z.object({
@@ -235,7 +197,7 @@ const MountedData = z.object({
   container: z
     .object({
       name: StatusMessage,
-      engine: z.enum(["weft", "docker", "podman"]),
+      engine: EngineName,
       isRunning: z.boolean(),
       target: StatusMessage,
       isReadOnly: z.boolean(),
@@ -248,9 +210,43 @@ const MountedData = z.object({
 });
 export type MountedData = z.infer<typeof MountedData>;
 
-/** RPC that describes what containers other than tasks have mounted. The total response size is limited. */
-export const mountedDataRpc = nodeMethod({
-  name: "mounted-data",
-  body: MountedDataRequest,
-  item: MountedData,
+/** A node's copy of a volume, or what it has at a host path. */
+const SurveyedCopy = z.object({
+  Source: z.string(),
+  /** Files, sockets and devices are `disposable`. */
+  Backing: StorageKind,
+  IsEmpty: z.boolean(),
+  /** When a volume was created, in Unix ms. Unset or 0 if that is unknown. */
+  Created: z.number().optional(),
+  /** Unset for a host path. */
+  Engine: EngineName.optional(),
+  /** Whether a volume belongs to the engine that runs the node's image-based tasks. */
+  RunsImages: z.boolean().optional(),
+  /** The running containers that write to it, other than tasks. */
+  Writers: listOf(
+    z.object({ name: StatusMessage, program: z.string().max(64), project: ComposeProject.optional() }),
+    maxWriters,
+  ),
 });
+export type SurveyedCopy = z.infer<typeof SurveyedCopy>;
+
+/** `sources` are volume names and absolute paths. */
+const SurveyRequest = z.object({
+  sources: z.array(z.string()),
+  images: z.array(z.string()),
+  mounted: MountedDataRequest.optional(),
+});
+export type SurveyRequest = z.infer<typeof SurveyRequest>;
+
+const SurveyItem = z.discriminatedUnion("Kind", [
+  ImageConfig.extend({ Kind: z.literal("image"), Name: z.string() }),
+  SurveyedCopy.extend({ Kind: z.literal("storage") }),
+  MountedData.extend({ Kind: z.literal("mounted") }),
+]);
+export type SurveyItem = z.infer<typeof SurveyItem>;
+
+/**
+ * RPC that describes the requested images and storage that a node has, and what containers other than tasks have
+ * mounted. The total response size is limited.
+ */
+export const surveyRpc = nodeMethod({ name: "survey-storage", body: SurveyRequest, item: SurveyItem });

@@ -362,6 +362,16 @@ export function writesSharedStorage({ status }: TaskRecord): boolean {
   return status.storage?.some((kind) => kind === "network" || kind === "directory") === true;
 }
 
+/** Whether a task has written to a volume that exists only on its node. */
+export function writesLocalVolume({ status: { storage = [], anonymous = [] } }: TaskRecord): boolean {
+  return storage.includes("local") || anonymous.some(({ HasFiles }) => HasFiles);
+}
+
+/** Whether a task with data has been given up on, although nobody has seen it stop. */
+export function mayStillWrite(task: TaskRecord): boolean {
+  return hasEnded(task) && mayBeRunning(task) && (writesLocalVolume(task) || writesSharedStorage(task));
+}
+
 /** Whether a task failed to start or exited with an error. */
 export function hasFailed({ status: { state } }: TaskRecord): boolean {
   return state === "failed" || state === "rejected";

@@ -19,6 +19,7 @@ import {
 } from "../model/records.ts";
 import { activeMove, type MoveRecord } from "../model/volume-move.ts";
 import { loginTable } from "../secrets/index.ts";
+import { viewOf } from "../storage/pins.ts";
 import { NodeLoad } from "./node-load.ts";
 import { type TaskChange, type TaskIndex, templateFor } from "./task-index.ts";
 import { templateOf } from "./task-template.ts";
@@ -59,6 +60,8 @@ export class ClusterView {
    */
   readonly assignedMs: number;
   readonly reader: StoreReader;
+  /** The storage records, including this pass's changes. */
+  readonly storageView: ReturnType<typeof viewOf>;
   /** The volume move in progress. */
   readonly move: MoveRecord | undefined;
   /** Cached by template ID. A service's current template is also cached by service ID. */
@@ -71,6 +74,7 @@ export class ClusterView {
     this.load = new NodeLoad(index.load);
     this.assignedMs = Math.max(30_000, 3 * heartbeatTimeoutIn(reader));
     this.reader = reader;
+    this.storageView = viewOf(reader);
     this.move = activeMove(reader);
   }
 

@@ -6,7 +6,7 @@
 // prevents two tasks from writing to the same data.
 
 import { isJob } from "../../api/index.ts";
-import type { NodeRecord } from "../../cluster/index.ts";
+import { hostMayAnswer, type NodeRecord } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { taskAddresses } from "../model/fixed-addresses.ts";
@@ -18,15 +18,16 @@ import {
   type ServiceRecord,
   type TaskRecord,
   taskTable,
+  writesLocalVolume,
   writesSharedStorage,
 } from "../model/records.ts";
-import { forgottenPins, newData } from "./replica-data.ts";
+import { isStorage } from "../storage/mounts.ts";
 import { isWanted, ServiceSlot, type Slot } from "./slot.ts";
+import { hasItsData, recordRunning, recordWrites } from "./storage-placement.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUnacked } from "./unresponsive-nodes.ts";
 import { isUpdating } from "./update.ts";
 import { whyStopFirst } from "./update-order.ts";
-import { hasItsData, newBindings } from "./volume-placement.ts";
 
 /** Whether an old task lets its replacement start. `blocked` may need operator intervention. */
 type Verdict =
@@ -40,7 +41,7 @@ export function cutOver(board: TaskBoard, slot: ServiceSlot): void {
   const predecessors = predecessorsOf(slot, task);
   if (!task.spec.isHeld) {
     for (const old of predecessors.filter(isWanted)) slot.stop(old); // the order was changed to stop-first mid-update
-    board.data.push(...forgottenPins(slot, task));
+    recordRunning(slot, task);
     return;
   }
 
@@ -61,8 +62,7 @@ export function cutOver(board: TaskBoard, slot: ServiceSlot): void {
   if (verdicts.some(({ kind }) => kind === "stopping")) return;
 
   for (const other of slot.wanted.slice(0, -1)) if (other.spec.isHeld) slot.stop(other);
-  board.bindings.push(...newBindings(slot, task));
-  board.data.push(...newData(slot, task));
+  recordWrites(slot, task);
   slot.setSpec(task, { isHeld: undefined });
 }
 
@@ -121,7 +121,8 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
   const { cluster, service } = slot;
   const node = cluster.node(old.node);
   if (node === undefined) return { kind: "clear" }; // by removing the node, the operator vouches that it is off
-  const { state, reason, code } = cluster.statusOf(node.id);
+  const status = cluster.statusOf(node.id);
+  const { state, reason, code } = status;
   const isUnreachable = code === "host-unreachable";
   if (!isExclusive(slot, old))
     return { kind: state === "ready" && !isUnacked(old, cluster) ? "stopping" : "clear" };
@@ -143,10 +144,23 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
   if (hasEnded(old) && slot.tasks.some(hasTakenOver)) return { kind: "clear" };
 
   const mayOverlap = !writesSharedStorage(old) && !isJob(service.spec);
-  if (failoverOf(service, old) === "auto" && (isUnreachable || mayOverlap)) return { kind: "clear" };
+  // Leaving data behind is no consent to a second database that still takes writes.
+  const failover = service.spec.Failover ?? (hasOwnData(slot, old) ? "manual" : failoverOf(service, old));
+  if (failover === "auto" && (isUnreachable || mayOverlap)) return { kind: "clear" };
+  const remedy = hostMayAnswer(status) ? "Start or repair weft's daemon there" : "Bring the node back";
   return blocked(
-    `is ${state} (${reason}). Bring the node back, or power it off and run weft node rm --force ${node.hostname}`,
+    `is ${state} (${reason}). ${remedy}, or power it off and run weft node rm --force ${node.hostname}`,
   );
+}
+
+/** Whether a replica's task has been writing to storage on its node's own disk. */
+function hasOwnData({ cluster }: ServiceSlot, task: TaskRecord): boolean {
+  const hasDirectory = cluster
+    .templateOf(task)
+    .container.Command.Mounts.some(
+      (mount, at) => task.status.storage?.[at] === "directory" && isStorage(mount, task.spec.failover),
+    );
+  return task.slot > 0 && (hasDirectory || writesLocalVolume(task));
 }
 
 /** Returns whether a task on an unreachable host is replaced automatically. */
@@ -155,7 +169,7 @@ export function failoverOf({ spec }: ServiceRecord, { status }: TaskRecord): "au
 }
 
 /**
- * Throws NODE_IN_USE if a task on the node may be writing to shared storage. Removing the node would start a
+ * Throws NODE_IN_USE if a task on the node may be writing to storage. Removing the node would start a
  * replacement without stopping that task.
  */
 export function assertNoWriters(
@@ -164,10 +178,12 @@ export function assertNoWriters(
 ): void {
   const writer = taskTable
     .list(reader, `${id}/`)
-    .find((task) => task.slot > 0 && mayBeRunning(task) && writesSharedStorage(task));
+    .find(
+      (task) => task.slot > 0 && mayBeRunning(task) && (writesSharedStorage(task) || writesLocalVolume(task)),
+    );
   if (writer !== undefined)
     throw new WeftError(
       "NODE_IN_USE",
-      `task ${writer.name} may still be writing to shared storage from node ${hostname}. Drain the node, or power it off and use --force`,
+      `task ${writer.name} may still be writing to its storage on node ${hostname}. Drain the node, or power it off and use --force`,
     );
 }

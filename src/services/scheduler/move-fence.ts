@@ -1,11 +1,19 @@
 // Keeps tasks away from volumes that are being moved. Their replacements stay pending until the move ends, and
-// then follow the bindings as usual.
+// then follow the storage records as usual.
 
 import { nodeTable } from "../../cluster/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { fillTask } from "../model/placeholders.ts";
-import { hasEnded, mayBeRunning, type TaskRecord, type TaskTemplate, taskTable } from "../model/records.ts";
+import {
+  hasEnded,
+  mayBeRunning,
+  serviceNameOf,
+  type TaskRecord,
+  type TaskTemplate,
+  taskTable,
+} from "../model/records.ts";
 import { includesVolume, type MoveRecord } from "../model/volume-move.ts";
+import { slotVolume } from "../storage/mounts.ts";
 import type { ServiceSlot } from "./slot.ts";
 import { templateFor } from "./task-index.ts";
 
@@ -19,7 +27,11 @@ function touchesMove(
   const node = task.node ?? task.onlyNode;
   if (node !== undefined && node !== move.from && node !== move.to) return false;
   const { Mounts } = fillTask(task, template, nodeTable.get(reader, move.from)).container.Command;
-  return Mounts.some(({ Type, Source }) => Type === "volume" && includesVolume(move, Source));
+  const isOwn = (name: string) => name.startsWith(slotVolume(serviceNameOf(task), task.slot, "/"));
+  return (
+    Mounts.some(({ Type, Source }) => Type === "volume" && includesVolume(move, Source)) ||
+    move.volumes.some(({ name }) => isOwn(name))
+  );
 }
 
 /** Returns the tasks that may still be using the moving volumes on the source node. */

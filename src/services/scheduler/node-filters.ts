@@ -6,7 +6,7 @@ import type { ServiceSpread } from "./service-spread.ts";
 
 /** A task's requirements, and the current node load to check them against. */
 export interface Demand {
-  readonly service: ServiceRecord;
+  readonly service: Pick<ServiceRecord, "spec">;
   readonly template: TaskTemplate;
   readonly load: NodeLoad;
   readonly spread: Pick<ServiceSpread, "count">;

@@ -2,7 +2,7 @@ import { isJob } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { Heap, type Id } from "../../core/index.ts";
 import { acceptsTasks } from "../model/constraints.ts";
-import { hasEnded, type TaskRecord, type TaskSpec } from "../model/records.ts";
+import { hasEnded, isWriter, type TaskRecord, type TaskSpec } from "../model/records.ts";
 import { keepsVolumes, mayPersistWrites } from "../storage/mounts.ts";
 import { awaitsOrphan, predecessorsOf } from "./cutover.ts";
 import { isFenced } from "./move-fence.ts";
@@ -10,14 +10,13 @@ import { type Demand, describeRequirement, unmetRequirement } from "./node-filte
 import type { KnownNode } from "./node-index.ts";
 import { NodeLoad } from "./node-load.ts";
 import { recoveryMs, recoveryShare } from "./recovery.ts";
-import { directoriesOf } from "./replica-data.ts";
 import { ServiceSpread } from "./service-spread.ts";
 import type { Obstacle, ServiceSlot } from "./slot.ts";
+import { expectedStorage, nodesWithStorage, whyStranded } from "./storage-placement.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";
 import { whyStuck } from "./unresponsive-nodes.ts";
 import { rolloutConfig } from "./update-order.ts";
-import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
 
 /**
  * Assigns each pending task to the node with the fewest replicas. Placement preferences come first, and the
@@ -39,7 +38,7 @@ export function place(board: TaskBoard): void {
       new ServiceSpread(board.tasksBySlot(service.id), board, service.spec.SpreadOver);
     spreads.set(service.id, spread);
     const template = board.templateOf(task);
-    const allowed = task.onlyNode === undefined ? nodesForVolumes(board, slot, task) : [task.onlyNode];
+    const allowed = task.onlyNode === undefined ? nodesWithStorage(slot, task) : [task.onlyNode];
     const mayBeRecovering = allowed === undefined && slot.tasks.length > 1;
     const isMove = stuck !== undefined;
     const kind = `${template.id} ${task.spec.version} ${allowed} ${mayBeRecovering} ${isMove}`;
@@ -55,9 +54,11 @@ export function place(board: TaskBoard): void {
       });
     rankings.set(kind, ranking);
 
-    const directories = directoriesOf(slot, task);
-    const bestFor = (spec: TaskSpec) =>
-      ranking.best(vacancyOf(slot, { ...task, spec }), isMove ? undefined : directories[0]?.node.id)?.id;
+    // Files that don't pin a replica are still worth returning to.
+    const home = isMove
+      ? undefined
+      : slot.tasks.findLast((one) => isWriter(one) && one.status.runningSince)?.node;
+    const bestFor = (spec: TaskSpec) => ranking.best(vacancyOf(slot, { ...task, spec }), home)?.id;
     // Without room for both tasks, a server that would start first by default stops first instead.
     const beside = bestFor(task.spec);
     const node = beside ?? bestFor({ ...task.spec, needsRoom: true });
@@ -71,8 +72,6 @@ export function place(board: TaskBoard): void {
       continue;
     }
     const placed = isMove ? replaceStuck(slot, task, stuck) : task;
-    const elsewhere = directories.filter((data) => data.node.id !== node);
-    const shared = elsewhere.filter(({ isShared }) => isShared).map(({ source }) => source);
     const assigned = slot.assign(placed, node, {
       needsRoom,
       hasLogin: board.hasLogin(service.id) || undefined,
@@ -81,11 +80,10 @@ export function place(board: TaskBoard): void {
         predecessorsOf(slot, { ...placed, spec: { ...placed.spec, needsRoom } }).length > 0 ||
         template.container.Command.Mounts.some(mayPersistWrites) ||
         undefined,
-      requiredVolumes: requiredVolumes(slot, placed, node),
+      ...expectedStorage(slot, placed, node),
       sharing: service.spec.AllowMultipleWriters ? "anyone" : undefined,
       keepsVolumes: keepsVolumes(service.spec) || undefined,
       failover: service.spec.Failover === "auto" ? "auto" : undefined,
-      sharedDirectories: shared.length > 0 ? shared : undefined,
     });
     spread.add(assigned, slot.tasks);
   }

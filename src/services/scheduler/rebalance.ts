@@ -18,7 +18,7 @@ import {
   serviceTable,
   type TaskRecord,
 } from "../model/records.ts";
-import { mayPersistWrites, statefulSlots } from "../model/storage.ts";
+import { isPath, mayPersistWrites, projectOf, storageUses } from "../storage/mounts.ts";
 import { unmetRequirement } from "./node-filters.ts";
 import { compareRanks } from "./placement.ts";
 import { ServiceSpread } from "./service-spread.ts";
@@ -35,7 +35,8 @@ export function isMovable(service: ServiceRecord, task: TaskRecord): boolean {
   const hasData =
     isWriter(task) ||
     spec.Container.Command.Mounts.some(mayPersistWrites) ||
-    statefulSlots(service).length > 0;
+    projectOf(spec) !== undefined ||
+    storageUses(service, 1).some(({ source }) => !isPath(source));
   if (hasData || isGlobal(spec) || task.spec.version !== service.taskVersion) return false;
   return isServer(service, task) && whyStopFirst(service, task) === undefined;
 }

@@ -8,7 +8,6 @@ import {
   type TaskRecord,
   type UpdateProgress,
 } from "../model/records.ts";
-import type { ReplicaData, VolumeBinding } from "../model/storage.ts";
 import { ClusterView, type OrchestratorInput } from "./cluster-view.ts";
 import { ServiceSlot, Slot } from "./slot.ts";
 import type { TaskIndex } from "./task-index.ts";
@@ -29,10 +28,6 @@ export class TaskBoard extends ClusterView {
   readonly expired: ServiceRecord[] = [];
   /** Scheduled jobs whose state changes in this pass, as they are afterward. */
   readonly scheduled: ServiceRecord[] = [];
-  /** Volume bindings created in this pass. */
-  readonly bindings: VolumeBinding[] = [];
-  /** Where the tasks released in this pass will write. */
-  readonly data: ReplicaData[] = [];
   /** Services with no work left in the queue after this pass, so their rolling updates can advance. */
   readonly completeServices: ServiceRecord[] = [];
   /** The latest rebalance, including this pass's changes. */

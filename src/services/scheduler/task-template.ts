@@ -40,7 +40,10 @@ export function taskSettings({
 }
 
 /** Builds the template for a service's new tasks. `networks` must include all of its networks. */
-export function templateOf({ id, spec }: ServiceRecord, networks: readonly ClusterNetwork[]): TaskTemplate {
+export function templateOf(
+  { id, spec }: Pick<ServiceRecord, "id" | "spec">,
+  networks: readonly ClusterNetwork[],
+): TaskTemplate {
   const isUsed = ({ name }: ClusterNetwork) =>
     spec.Container.Networks.some(({ Network }) => Network === name);
   const content = {

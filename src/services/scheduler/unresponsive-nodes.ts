@@ -8,6 +8,8 @@ import { defaultDrainMs, drainTimeOf } from "../model/proxy-drain.ts";
 import {
   hasEnded,
   isBeingPrepared,
+  isWriter,
+  mayBeRunning,
   mayReturn,
   type TaskRecord,
   type TaskTemplate,
@@ -31,9 +33,10 @@ export function markOrphans(slot: Slot): void {
     const node = slot.cluster.node(task.node);
     const { state, reason, isDoubtful } = slot.cluster.statusOf(task.node);
     if (node !== undefined && state !== "down") continue;
+    const doubt = isWriter(task) && mayBeRunning(task) ? ", but the task may still be running" : "";
     slot.setStatus(task, {
       state: "orphaned",
-      message: node === undefined ? "node was removed" : `node ${node.hostname} is down: ${reason}`,
+      message: node === undefined ? "node was removed" : `node ${node.hostname} is down${doubt}: ${reason}`,
       presumedEnd: { cause: isDoubtful ? "manager-isolated" : "node-down" },
     });
     if (task.status.state !== "running") slot.stop(task);

@@ -8,7 +8,7 @@ import { isJob, type Mount, type ServiceSpec } from "../../api/index.ts";
 import { taskAddresses } from "../model/fixed-addresses.ts";
 import { isWriter, type ServiceRecord, type TaskRecord } from "../model/records.ts";
 import { proxyPortsOf, servedPorts } from "../model/served-ports.ts";
-import { mayPersistWrites } from "../model/storage.ts";
+import { mayPersistWrites } from "../storage/mounts.ts";
 
 export type StopFirstReason =
   "configured" | "not-a-server" | "storage" | "host-port" | "static-address" | "manual-failover" | "no-room";
@@ -39,7 +39,9 @@ export function whyStopFirst(
   const { spec } = service;
   const { Order } = rolloutConfig(service);
   if (isJob(spec) || Order === "stop-first") return "configured";
-  if (Order === "start-first") return undefined;
+  // A request is refused for this, unless its image couldn't be read.
+  const sharesVolume = (old.status.anonymous?.length ?? 0) > 0 && !spec.AllowMultipleWriters;
+  if (Order === "start-first") return sharesVolume ? "storage" : undefined;
   if (!isServer(service, old)) return "not-a-server";
   const hasStorage = isWriter(old) || (next !== undefined && isWriter(next));
   if (hasStorage || spec.Container.Command.Mounts.some(isWritableVolume)) return "storage";

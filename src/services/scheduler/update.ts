@@ -9,7 +9,7 @@ import {
   type TaskRecord,
 } from "../model/records.ts";
 import { proxyPortsOf } from "../model/served-ports.ts";
-import { mayPersistWrites } from "../model/storage.ts";
+import { mayPersistWrites } from "../storage/mounts.ts";
 import { isWanted, type ServiceSlot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { byAge } from "./task-index.ts";

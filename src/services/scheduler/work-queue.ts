@@ -13,8 +13,9 @@ import {
   taskTable,
   templateTable,
 } from "../model/records.ts";
-import { claimTable, dataTable, recoveryTable, volumeBindingTable } from "../model/storage.ts";
 import { activeMove, moveTable } from "../model/volume-move.ts";
+import { storageTable } from "../storage/record.ts";
+import { recoveryTable } from "../storage/recovery.ts";
 import { heartbeatTimeoutIn } from "./cluster-view.ts";
 import type { Slot } from "./slot.ts";
 import { SlotMap } from "./slot-map.ts";
@@ -96,7 +97,7 @@ export class WorkQueue {
       serviceTable.watch(store, (keys) => {
         for (const id of keys.filter(isId)) this.#onService(id);
       }),
-      ...[serviceTable, volumeBindingTable, claimTable, dataTable, recoveryTable].map((table) =>
+      ...[serviceTable, storageTable, recoveryTable].map((table) =>
         table.watch(store, () => {
           for (const service of this.#unplaced.services) this.#retried.add(service);
         }),

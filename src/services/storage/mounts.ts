@@ -60,6 +60,8 @@ export interface StorageUse {
   /** A volume name or a normalized host path. It keeps its node placeholders unless a node was given. */
   readonly source: string;
   readonly target: string;
+  /** The volume that stands for the path `source`: a project's, or one with the option `o=bind`. */
+  readonly volume?: string | undefined;
 }
 
 /** Lists the mounts of a slot that are storage as far as the spec can tell. */
@@ -69,11 +71,21 @@ export function storageUses(
   node?: Parameters<typeof fillForSlot>[3],
 ): readonly StorageUse[] {
   const { Container, Failover } = service.spec;
-  return Container.Command.Mounts.filter((mount) => isStorage(mount, Failover, "network")).map((mount) => ({
-    mount,
-    source: normalized(fillForSlot(mount.Source, service, slot, node)),
-    target: resolve("/", mount.Target),
-  }));
+  const fill = (text: string) => normalized(fillForSlot(text, service, slot, node));
+  return Container.Command.Mounts.filter((mount) => isStorage(mount, Failover, "network")).flatMap(
+    (mount) => {
+      const use = { mount, source: fill(mount.Source), target: resolve("/", mount.Target) };
+      const { device = "", o = "" } = mount.Volume?.Options ?? {};
+      const isAlias = /\br?bind\b/.test(o) && isPath(device) && !systemDirectory.test(resolve(device));
+      if (isAlias) return [use, { ...use, source: fill(device), volume: use.source }];
+      return [{ ...use, volume: mount.Project?.Volume }];
+    },
+  );
+}
+
+/** Returns the slots of a service's replicas. A global service has none. */
+export function slotsOf({ spec }: Service): readonly number[] {
+  return Array.from({ length: isGlobal(spec) ? 0 : spec.Replicas }, (_, at) => at + 1);
 }
 
 /** Returns the slots whose storage may differ. The first stands for all that share it, and 0 for a global service's. */
@@ -119,7 +131,10 @@ export function slotVolume(service: string, slot: number, target: string): strin
   return `${service}${slot > 1 ? `.${slot}` : ""}.anonymous.${path}`;
 }
 
-/** Returns the paths that get an anonymous volume: those that the mounts ask for, and the image's unmounted ones. */
+/**
+ * Returns the paths whose anonymous volumes are storage: those that the mounts ask for, and the image's unmounted
+ * ones, except in system directories.
+ */
 export function anonymousTargets(
   mounts: readonly Mount[],
   declared: readonly string[] = [],
@@ -130,7 +145,7 @@ export function anonymousTargets(
     ({ Type, Source, Volume }) => Type === "volume" && Source === "" && volumeKind(Volume) === "local",
   );
   const fromImage = declared.map((path) => resolve("/", path)).filter((path) => !mounted.includes(path));
-  return [...new Set([...own.map(targetOf), ...fromImage])];
+  return [...new Set([...own.map(targetOf), ...fromImage])].filter((path) => !systemDirectory.test(path));
 }
 
 /** Whether a mount is at or below a path that an image declares with `VOLUME`, as database images do. */

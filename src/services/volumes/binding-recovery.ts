@@ -1,6 +1,6 @@
 // A backup can be older than the data: since it was taken, a volume may have moved, or a service may have started
 // or switched to another volume. Each node therefore saves the records about its data, and reports them after a restore.
-// Until then, no stateful task is placed (scheduler/replica-data.ts) and no volume is pruned.
+// Until then, no stateful task is placed (scheduler/storage-placement.ts) and no volume is pruned.
 
 import { z } from "zod";
 import {
@@ -16,24 +16,19 @@ import {
 import { deepEqual } from "../../core/index.ts";
 import { Table } from "../../core/store/index.ts";
 import {
-  awaitsRecovery,
-  dataKey,
-  dataTable,
-  putBinding,
-  ReplicaData,
-  recoveryTable,
-  unreportedRestore,
-  VolumeBinding,
-  volumeBindingKey,
-  volumeBindingTable,
-} from "../model/storage.ts";
+  changeStorage,
+  isCurrent,
+  isSameUser,
+  type StorageMap,
+  StorageRecord,
+  storageTable,
+  withUser,
+} from "../storage/record.ts";
+import { awaitsRecovery, recoveryTable, unreportedRestore } from "../storage/recovery.ts";
 
-/** Maximum records of each kind in one report. */
+/** Maximum records in one report. */
 const maxRecords = 10_000;
-const NodeData = z.object({
-  Bindings: listOf(VolumeBinding, maxRecords),
-  Data: listOf(ReplicaData, maxRecords),
-});
+const NodeData = z.object({ Records: listOf(StorageRecord, maxRecords) });
 
 export const savedTable = new Table("storage", NodeData);
 const savedKey = "own";
@@ -43,7 +38,7 @@ export const reportBindings = nodeRoute({
   name: "bindings",
   body: NodeData.extend({ Restored: z.number() }),
   bodyBytes: 4 * 1024 * 1024,
-  run: ({ manager, node }, { Restored, Bindings, Data }) =>
+  run: ({ manager, node }, { Restored, Records }) =>
     manager.store.transact((transaction) => {
       if (
         fabricTable.get(transaction, settingsKey)?.restored !== Restored ||
@@ -51,29 +46,29 @@ export const reportBindings = nodeRoute({
       )
         return;
       const holder = { id: node, hostname: findNode(nodeTable.list(transaction), node).hostname };
-      for (const binding of Bindings.filter((one) => one.node.id === node)) {
-        const restored = volumeBindingTable.get(
-          transaction,
-          volumeBindingKey(binding.service, binding.slot, binding.volume),
-        );
-        putBinding(transaction, merged(restored, { ...binding, node: holder }));
-      }
-      for (const data of Data.filter((one) => one.node.id === node))
-        if (data.changed > (dataTable.get(transaction, dataKey(data))?.changed ?? 0))
-          dataTable.put(transaction, dataKey(data), { ...data, node: holder });
+      changeStorage(transaction, (storage) => {
+        for (const record of Records.filter((one) => one.node.id === node))
+          merge(storage, { ...record, node: holder, state: "current" });
+      });
       recoveryTable.put(transaction, node, Restored);
     }),
 });
 
-/** Notes that a later binding exists. Only the operator may point the restored one at another node. */
-function merged(
-  restored: VolumeBinding | undefined,
-  { supersededBy: _, ...reported }: VolumeBinding,
-): VolumeBinding {
-  if (restored === undefined) return reported;
-  if ((reported.changed ?? 0) <= (restored.changed ?? 0)) return restored;
-  if (reported.node.id === restored.node.id) return reported;
-  return { ...restored, changed: reported.changed, supersededBy: reported.node };
+/** Adds a record that is newer than the backup. Only the operator may choose between two copies of one storage. */
+function merge(storage: StorageMap, reported: StorageRecord): void {
+  const known = storage.get(reported.source, reported.node.id);
+  if (known !== undefined && known.changed >= reported.changed) return;
+  storage.put(known?.state === "disputed" ? { ...reported, state: "disputed" } : reported);
+  for (const user of reported.users.filter(({ slot, isFormer }) => slot > 0 && !isFormer))
+    for (const { record, user: same } of storage.usedBy(user.service)) {
+      const [own, other] = [reported, record].map(({ source, node }) => storage.get(source, node.id));
+      if (own === undefined || other === undefined || own === other) continue;
+      if (same.isFormer || !isSameUser(same, user)) continue;
+      const older = other.changed < own.changed ? other : own;
+      if (other.source !== own.source || own.isShared)
+        storage.put(withUser(older, { ...user, isFormer: true }));
+      else for (const copy of [own, other]) storage.put({ ...copy, state: "disputed" });
+    }
 }
 
 /** Returns the job that saves this node's records, and reports them after a restore. */
@@ -89,7 +84,7 @@ export function bindingRecoveryJob({ records, controller, managers, jobs }: Node
   const run = async () => {
     const { own } = records;
     if (own === undefined) return;
-    const saved = savedTable.get(store, savedKey) ?? { Bindings: [], Data: [] };
+    const saved = savedTable.get(store, savedKey) ?? { Records: [] };
     const restored = unreportedRestore(records);
     if (restored !== undefined) {
       // Not awaited: the call blocks while there is no quorum, and this job holds the node's update lock.
@@ -97,10 +92,9 @@ export function bindingRecoveryJob({ records, controller, managers, jobs }: Node
       return;
     }
     const current = {
-      Bindings: [...records.all(volumeBindingTable).values()]
-        .map(({ supersededBy, ...binding }) => ({ ...binding, node: supersededBy ?? binding.node }))
-        .filter(({ node }) => node.id === own.id),
-      Data: [...records.all(dataTable).values()].filter(({ node }) => node.id === own.id),
+      Records: [...records.all(storageTable).values()].filter(
+        (one) => one.node.id === own.id && isCurrent(one),
+      ),
     };
     if (!deepEqual(current, saved))
       await store.transact((transaction) => savedTable.put(transaction, savedKey, current));

@@ -12,15 +12,6 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { boundVolumes } from "../manager/routes.ts";
 import { serviceTable } from "../model/records.ts";
 import {
-  claimants,
-  claimTable,
-  localVolumes,
-  putClaims,
-  rebind,
-  sharingTable,
-  volumeBindingTable,
-} from "../model/storage.ts";
-import {
   activeMove,
   assertNotMoving,
   includesVolume,
@@ -29,7 +20,9 @@ import {
   moveTable,
   type VolumeRef,
 } from "../model/volume-move.ts";
-import { reservedVolumes } from "../scheduler/volume-placement.ts";
+import { mountsCopy } from "../storage/pins.ts";
+import { changeStorage, isBound, readStorage, type StorageRecord } from "../storage/record.ts";
+import { reservedVolumes } from "../storage/reserved.ts";
 import { abandonMove } from "./move-job.ts";
 import { engineOf, planMove, replicasUsing } from "./plan-move.ts";
 import { callOn, inspectOn, inspectRpc, runOn, usersOf } from "./protocol.ts";
@@ -103,7 +96,7 @@ export class HostVolumeData implements VolumeDataOperations {
           "VOLUME_NOT_MOVING",
           `${name === undefined ? "no volume is" : `volume ${name} is not`} being moved, and a finished move cannot be canceled. See weft volume ls --all-nodes`,
         );
-      abandonMove(transaction, move, "canceled", "");
+      abandonMove(transaction, move, "canceled", "", this.#node.manager.clock.now());
       return move;
     });
     return this.#progressOf({ ...canceled, state: "canceled", message: "" });
@@ -163,7 +156,7 @@ export class HostVolumeData implements VolumeDataOperations {
     const running = await store.transact(activeMove);
     if (running?.to === target.id && includesVolume(running, name)) return running;
     assertNotMoving(store);
-    const bindings = volumeBindingTable.find(store, "volume", name);
+    const bindings = boundCopies(store, name);
     const from = await this.#holderOf(name);
     if (from === undefined)
       throw new WeftError("VOLUME_NOT_FOUND", `no such volume: ${name}. See weft volume ls --all-nodes`);
@@ -172,7 +165,7 @@ export class HostVolumeData implements VolumeDataOperations {
     const move = await planMove(this.#node, name, from, target, signal);
     await store.transact((transaction) => {
       assertNotMoving(transaction);
-      if (!deepEqual(bindings, volumeBindingTable.find(transaction, "volume", name)))
+      if (!deepEqual(bindings, boundCopies(transaction, name)))
         throw new WeftError("VOLUME_CONFLICT", `the bindings of volume ${name} just changed. Try again`);
       moveTable.put(transaction, moveKey, move);
     });
@@ -206,7 +199,8 @@ export class HostVolumeData implements VolumeDataOperations {
       { nodes: "all", idleMs: 15_000 },
     );
     const holders = new Set(responses.filter(({ items }) => items.length > 0).map(({ node }) => node));
-    for (const { id } of claimants(manager.store, name, "released")) holders.delete(id);
+    for (const { node, state } of readStorage(manager.store).copiesOf(name))
+      if (state === "released") holders.delete(node.id);
     return this.#onlyHolder(name, holders);
   }
 
@@ -220,7 +214,7 @@ export class HostVolumeData implements VolumeDataOperations {
   }
 
   #boundNodeOf(name: string): Id | undefined {
-    const bindings = volumeBindingTable.find(this.#node.manager.store, "volume", name);
+    const bindings = boundCopies(this.#node.manager.store, name);
     return this.#onlyHolder(name, new Set(bindings.map(({ node }) => node.id)));
   }
 
@@ -248,26 +242,28 @@ export class HostVolumeData implements VolumeDataOperations {
  */
 function reservedUnlessActive(reader: StoreReader, volume: string, node: Id): ReadonlyMap<string, string> {
   assertNotMoving(reader, volume);
-  for (const binding of volumeBindingTable.find(reader, "volume", volume)) {
-    const [service] = serviceTable.find(reader, "name", binding.service.toLowerCase());
-    const isActive =
-      service &&
-      binding.slot <= service.spec.Replicas &&
-      localVolumes(service, binding.slot, binding.node).some(({ name }) => name === volume);
-    if (binding.node.id === node && isActive)
+  const copy = boundCopies(reader, volume).find((one) => one.node.id === node);
+  for (const user of copy?.users ?? []) {
+    const [service] = serviceTable.find(reader, "name", user.service.toLowerCase());
+    const isActive = copy && service && user.slot <= service.spec.Replicas && !user.isFormer;
+    if (isActive && (copy.directory !== undefined || mountsCopy(service, copy, user)))
       throw new WeftError(
         "VOLUME_IN_USE",
-        `${binding.node.hostname} has the current copy of volume ${volume}, which is in use by ${binding.service}. To delete its data, first remove the service or scale it to 0`,
+        `${copy.node.hostname} has the current copy of volume ${volume}, which is in use by ${user.service}. To delete its data, first remove the service or scale it to 0`,
       );
   }
   return reservedVolumes(reader, node);
 }
 
+/** Returns the copies of a local volume that replicas are pinned to. */
+function boundCopies(reader: StoreReader, volume: string): readonly StorageRecord[] {
+  return readStorage(reader).copiesOf(volume).filter(isBound);
+}
+
 /** Forgets a copy that was deleted, so that no task waits for it. */
 function forgetCopy(transaction: Transaction, volume: string, node: Id): void {
-  rebind(transaction, volume, node, undefined, 0);
-  const claims = (claimTable.get(transaction, volume) ?? []).filter((claim) => claim.node !== node);
-  putClaims(transaction, new Map([[volume, claims]]));
-  if (volumeBindingTable.find(transaction, "volume", volume).length === 0)
-    sharingTable.delete(transaction, volume);
+  changeStorage(transaction, (storage) => {
+    const copy = storage.get(volume, node);
+    if (copy !== undefined) storage.delete(copy);
+  });
 }

@@ -2,7 +2,7 @@
 //
 // The target first prepares the tasks while they still run on the source. From then on, the scheduler keeps tasks
 // off the volumes (scheduler/move-fence.ts). The source is only read, and remains the current copy until one
-// transaction rebinds the volumes and deletes the record. Any leader can therefore start over at any point, and
+// transaction makes the new copies current and deletes the record. Any leader can therefore start over at any point, and
 // giving up only has to lift the fence. So does canceling, which works from any manager: the leader notices that
 // the record has changed, and stops copying.
 
@@ -20,10 +20,11 @@ import { loginOfTask } from "../manager/service-secrets.ts";
 import { fillTask } from "../model/placeholders.ts";
 import { prepareRpc } from "../model/protocol.ts";
 import { hasEnded, type TaskRecord } from "../model/records.ts";
-import { type Claim, claimTable, rebind, volumeKind } from "../model/storage.ts";
 import { activeMove, type MoveRecord, moveKey, moveTable, type VolumeRef } from "../model/volume-move.ts";
 import { movingTasks } from "../scheduler/move-fence.ts";
 import { templateFor } from "../scheduler/task-index.ts";
+import { volumeKind } from "../storage/mounts.ts";
+import { changeStorage } from "../storage/record.ts";
 import { checkPlacement } from "./plan-move.ts";
 import { announceMove, assertUnused, callOn, inspectOn, runOn, usersOf } from "./protocol.ts";
 
@@ -76,7 +77,9 @@ async function runMove(context: MoveContext): Promise<void> {
       deadline ??= clock.monotonic() + retryWindowMs;
       const reason = messageOf(error).slice(0, maxMessageLength);
       if (!isTransient(error) || clock.monotonic() >= deadline)
-        return ifActive(context, (transaction, latest) => abandonMove(transaction, latest, "failed", reason));
+        return ifActive(context, (transaction, latest) =>
+          abandonMove(transaction, latest, "failed", reason, clock.now()),
+        );
       await report(context, `retrying: ${reason}`, 0);
       await clock.sleep(retryMs, signal);
     }
@@ -175,11 +178,11 @@ async function commit(context: MoveContext): Promise<void> {
   await ifActive(context, (transaction) => {
     const target = targetOf(transaction, move);
     checkPlacement(manager, transaction, move, target); // copying may have taken hours
-    for (const { name } of move.volumes) {
-      rebind(transaction, name, move.from, target, manager.clock.now());
-      putClaim(transaction, name, { node: move.from, content: "released", created: created.get(name) });
-      putClaim(transaction, name, { node: move.to, content: "data" });
-    }
+    const from = { id: move.from, hostname: rpc.hostnameOf(move.from) };
+    changeStorage(transaction, (storage) => {
+      for (const { name } of move.volumes)
+        storage.transfer(name, from, target, manager.clock.now(), created.get(name));
+    });
     moveTable.delete(transaction, moveKey);
   });
   for (const volume of move.volumes) await announceMove(rpc, volume, move.from, move.to);
@@ -191,9 +194,13 @@ export function abandonMove(
   move: MoveRecord,
   state: "failed" | "canceled",
   message: string,
+  now: number,
 ): void {
-  if (move.state === "copying")
-    for (const { name } of move.volumes) putClaim(transaction, name, { node: move.to, content: "released" });
+  const target = nodeTable.get(transaction, move.to);
+  if (move.state === "copying" && target !== undefined)
+    changeStorage(transaction, (storage) => {
+      for (const { name } of move.volumes) storage.release(name, target, now);
+    });
   moveTable.put(transaction, moveKey, { ...move, state, message });
 }
 
@@ -212,9 +219,4 @@ function ifActive(context: MoveContext, change: (transaction: Transaction, lates
     if (latest?.id !== context.move.id) throw new WeftError("ABORTED", "the move has already ended");
     change(transaction, latest);
   });
-}
-
-function putClaim(transaction: Transaction, volume: string, claim: Claim): void {
-  const others = (claimTable.get(transaction, volume) ?? []).filter(({ node }) => node !== claim.node);
-  claimTable.put(transaction, volume, [...others, claim]);
 }

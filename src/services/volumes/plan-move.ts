@@ -7,15 +7,17 @@ import type { StoreReader } from "../../core/store/index.ts";
 import { Services } from "../manager/services.ts";
 import { matches } from "../model/constraints.ts";
 import { mayBeRunning, type ServiceRecord, serviceTable } from "../model/records.ts";
-import { localVolumes, pinningDirectories, statefulSlots, volumeBindingTable } from "../model/storage.ts";
 import type { MoveRecord, VolumeRef } from "../model/volume-move.ts";
 import { describeRequirement, unmetRequirement } from "../scheduler/node-filters.ts";
 import { NodeLoad } from "../scheduler/node-load.ts";
 import { templateOf } from "../scheduler/task-template.ts";
+import { distinctSlots, isPath, projectOf, slotsOf, storageUses, volumeKind } from "../storage/mounts.ts";
+import { anonymousCopies, isOn, pinsOf, type StorageView, viewOf } from "../storage/pins.ts";
+import { isBound } from "../storage/record.ts";
 import { assertUnused, callOn, inspectOn } from "./protocol.ts";
 
 /** The volumes that one replica needs on the same node. */
-interface Replica {
+export interface Replica {
   readonly service: ServiceRecord;
   readonly slot: number;
   readonly volumes: readonly string[];
@@ -24,17 +26,31 @@ interface Replica {
 /** Returns the replicas that use any of `names` on a node, or would if they were running. */
 export function replicasUsing(reader: StoreReader, id: Id, names: readonly string[]): readonly Replica[] {
   const node = nodeTable.get(reader, id);
-  const bindings = volumeBindingTable.list(reader).filter((binding) => binding.node.id === id);
+  const view = viewOf(reader);
   const replicas = serviceTable.list(reader).flatMap((service) => {
-    const bound = bindings.filter((binding) => binding.service === service.spec.Name).map(({ slot }) => slot);
-    const eligible = node && matches(node, service.spec.Constraints) ? [1, ...statefulSlots(service)] : [];
-    return Array.from(new Set([...bound, ...eligible]), (slot) => ({
+    const own = view.storage.usedBy(service.spec.Name).filter(({ record }) => record.node.id === id);
+    const isEligible = node !== undefined && matches(node, service.spec.Constraints);
+    const eligible = isEligible ? [...distinctSlots(service), ...slotsOf(service)] : [];
+    return Array.from(new Set([...own.map(({ user }) => user.slot), ...eligible]), (slot) => ({
       service,
       slot,
-      volumes: localVolumes(service, slot, node).map(({ name }) => name),
+      volumes: volumesOf(view, service, slot, node),
     }));
   });
   return replicas.filter(({ volumes }) => volumes.some((name) => names.includes(name)));
+}
+
+function volumesOf(
+  view: StorageView,
+  service: ServiceRecord,
+  slot: number,
+  node?: NodeRecord,
+): readonly string[] {
+  const named = storageUses(service, slot, node).filter(
+    ({ source, mount }) => !isPath(source) && volumeKind(mount.Volume) === "local",
+  );
+  const sources = [...named, ...anonymousCopies(view, service, slot)].map(({ source }) => source);
+  return [...sources, projectOf(service.spec)?.Volume ?? []].flat();
 }
 
 /** Plans to move a volume and those tied to it. Throws VOLUME_CONFLICT and the errors of both nodes. */
@@ -49,7 +65,7 @@ export async function planMove(
   const volumes: VolumeRef[] = [];
   const tied = new Set([requested]);
   for (const name of tied) {
-    const bindings = volumeBindingTable.find(store, "volume", name);
+    const bindings = viewOf(store).storage.copiesOf(name).filter(isBound);
     if (bindings.some(({ directory }) => directory !== undefined))
       throw conflict(
         `a service that uses it is tied to its node by a relative bind mount. Use a named volume instead`,
@@ -103,6 +119,7 @@ export function checkPlacement(
 
   const { index } = Services.of(manager);
   const load = new NodeLoad(index.load);
+  const view = viewOf(reader);
   const names = move.volumes.map(({ name }) => name);
   for (const { service, slot, volumes } of replicasUsing(reader, move.from, names)) {
     const { Name, Constraints } = service.spec;
@@ -110,7 +127,8 @@ export function checkPlacement(
     if (isJob(service.spec) && index.tasksOf(service.id).some(mayBeRunning))
       throw conflict(`job ${Name} is using it. Try again when the job has finished`);
     if (isGlobal(service.spec)) throw conflict(`global service ${Name} uses it. Remove the service first`);
-    const directory = pinningDirectories(reader, service, slot).find(({ node }) => node.id !== id);
+    const directory = pinsOf(view, service, slot).find((pin) => isPath(pin.source) && !isOn(pin, id))
+      ?.copies[0];
     if (directory !== undefined)
       throw conflict(
         `service ${Name} also keeps data in directory ${directory.source} on ${directory.node.hostname}. Scale it to 0, copy the directory to ${hostname}, and run weft service update --failover auto ${Name} to let it leave`,
@@ -119,7 +137,7 @@ export function checkPlacement(
       throw conflict(
         `the constraints of service ${Name} exclude node ${hostname}. Change them to allow both nodes`,
       );
-    if (localVolumes(service, slot, target).some(({ name }) => !volumes.includes(name)))
+    if (volumesOf(view, service, slot, target).some((name) => !volumes.includes(name)))
       throw conflict(
         `the volume names of service ${Name} depend on the node. Use weft volume export and import`,
       );

@@ -11,11 +11,11 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
 import type { ServiceDeps } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import type { StorageRequest } from "../../../src/services/manager/storage-change.ts";
+import type { StorageRequest } from "../../../src/services/storage/request.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import type { TaskReport } from "../../../src/services/model/protocol.ts";
 import { digestOf, hasEnded, mayReturn } from "../../../src/services/model/records.ts";
-import { mayPersistWrites, volumeKind } from "../../../src/services/model/storage.ts";
+import { mayPersistWrites, volumeKind } from "../../../src/services/storage/mounts.ts";
 import { type BatchLimits, defaultBatchLimits } from "../../../src/services/scheduler/work-queue.ts";
 import { seededRandom } from "../../network/cnm/deterministic.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ServiceSpec, StackChange } from "../../../src/api/index.ts";
-import { pendingServiceTable } from "../../../src/services/model/storage.ts";
+import { pendingServiceTable } from "../../../src/services/model/pending-services.ts";
 import { ServiceWorld } from "./service-world.ts";
 import { nodeAt, placementOf, specWith, volume } from "./stateful-world.ts";
 

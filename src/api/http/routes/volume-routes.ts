@@ -82,7 +82,11 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/volumes/{volume}/release",
     operation: "releaseVolume",
     summary: "Allows tasks bound to a volume to run on other nodes. No data is moved or deleted.",
-    query: VolumeReleaseRequest,
+    query: VolumeReleaseRequest.extend({
+      force: flag(
+        "Confirm that the volume's unreachable host is powered off, so that its tasks have stopped.",
+      ),
+    }),
     response: { kind: "json", status: 200, schema: VolumeRelease },
     run: ({ services }, { reference, query }) => services.releaseVolume(reference, query),
   }),

@@ -2,8 +2,8 @@
 
 import { hash } from "node:crypto";
 import { z } from "zod";
-import { deepEqual, WeftError } from "../../core/index.ts";
-import { readRecord, type StoreReader, type Transaction } from "../../core/store/index.ts";
+import { deepEqual, WeftError } from "../core/index.ts";
+import { readRecord, type StoreReader, type Transaction } from "../core/store/index.ts";
 
 export const AnyRecord = z.looseObject({});
 export type AnyRecord = z.infer<typeof AnyRecord>;

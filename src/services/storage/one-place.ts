@@ -1,0 +1,270 @@
+// Rule 1: a task runs where its storage is. One name or path is one set of files, so this finds the one node for each
+// group of replicas that share files. Where no task has written yet, it leaves a `planned` record for the scheduler.
+
+import type { NodeRecord } from "../../cluster/index.ts";
+import { groupBy, type Id, stackLabel } from "../../core/index.ts";
+import { matches } from "../model/constraints.ts";
+import { hasEnded, type TaskRecord } from "../model/records.ts";
+import { groupNeeds, type Need } from "./groups.ts";
+import { isMounted, isWrittenPerNode, type Location, locate, type Wanted } from "./locate.ts";
+import { describeSource, isPath, isStorage, projectOf, slotsOf, storageUses, volumeKind } from "./mounts.ts";
+import { anonymousCopies, nameOf } from "./pins.ts";
+import { isCurrent, isPerNode, type StorageUser, withUser } from "./record.ts";
+import type { Check, RequestedService } from "./request.ts";
+import { backingOf, copiesOf } from "./survey.ts";
+
+interface Member extends Need, Pick<Wanted, "isShared" | "isInProject"> {
+  /** Unset for a project directory or an anonymous volume, which have their records. */
+  readonly target?: string;
+}
+
+/** Replicas that must share a node. */
+interface Group {
+  readonly members: readonly Member[];
+  /** The number of replicas of each service. The first is one that the request applies. */
+  readonly services: ReadonlyMap<RequestedService, number>;
+}
+
+/** Decides where the storage of the requested services is, or refuses. */
+export function keepInOnePlace(check: Check): void {
+  const { storage, facts } = check;
+  for (const record of storage.all)
+    if (record.state === "planned" && !isMounted(facts.after, record.source)) storage.delete(record);
+
+  const isRequested = ({ service }: Need) => check.requested.includes(service);
+  const load = new Map(facts.nodes.map(({ node, tasks }) => [node.id, tasks]));
+  for (const needs of groupNeeds(facts.after.flatMap((service) => membersOf(check, service)))) {
+    if (!needs.some(isRequested)) continue;
+    const members = needs.toSorted((a, b) => Number(isRequested(b)) - Number(isRequested(a)));
+    const byService = groupBy(members, ({ service }) => service);
+    const services = new Map(
+      Array.from(byService, ([service, own]) => [service, new Set(own.map(({ slot }) => slot)).size]),
+    );
+    placeGroup(check, { members, services }, load);
+  }
+}
+
+function membersOf(check: Check, service: RequestedService): readonly Member[] {
+  // A one-off follows the replica that it is based on, if there is one.
+  const basis = service.oneOff && check.serviceNamed(service.oneOff.service);
+  if (service.oneOff && (!check.requested.includes(service) || (basis && slotsOf(basis).length > 0)))
+    return [];
+  const project = projectOf(service.spec)?.Volume;
+  return slotsOf(service).flatMap((slot) => {
+    const own = [...anonymousCopies(check, service, slot).map(({ source }) => source), project ?? []].flat();
+    const plain = { service, slot, isWriter: false, isShared: false, isInProject: false };
+    const mounted = storageUses(service, slot).flatMap((use): Member | [] => {
+      const { source, target, mount } = use;
+      const backing = backingOf(check.storage, check.facts, service, use);
+      const isShared = backing === "network";
+      const isEverywhere = isShared && (isPath(source) || volumeKind(mount.Volume) === "network");
+      // A name that depends on the node is new on every other node, so only its record matters.
+      const [record] = check.storage
+        .usedBy(service.spec.Name)
+        .filter(({ user }) => user.slot === slot && user.target === target && !user.isFormer);
+      const known = source.includes("{{") ? record?.record.source : source;
+      if (known === undefined || isEverywhere || !isStorage(mount, service.spec.Failover, backing)) return [];
+      const isInProject = mount.Project !== undefined;
+      return {
+        ...plain,
+        source: known,
+        target,
+        isWriter: !mount.ReadOnly && !isShared,
+        isShared,
+        isInProject,
+      };
+    });
+    return [...own.map((source) => ({ ...plain, source, isInProject: source === project })), ...mounted];
+  });
+}
+
+/** `load` counts each node's tasks, including those of the groups placed so far. */
+function placeGroup(check: Check, group: Group, load: Map<Id, number>): void {
+  const located = locateGroup(check, group);
+  if (located === undefined) return;
+  const tasks = tasksOf(check, group);
+  const nodes = chooseNodes(check, group, located, tasks, load);
+  for (const location of located.locations) plan(check, group, location, nodes);
+  if (nodes?.length)
+    check.misplaced.push(...tasks.filter(({ node }) => !nodes.some(({ id }) => id === node)));
+}
+
+interface Located {
+  readonly locations: readonly Location[];
+  /** The nodes that satisfy all constraints and have all existing data. */
+  readonly candidates: readonly NodeRecord[];
+}
+
+/** Returns undefined if it has refused the request. */
+function locateGroup(check: Check, group: Group): Located | undefined {
+  const { members, services } = group;
+  const [first] = members;
+  if (first === undefined) return undefined;
+  const eligible = check.nodes.filter((node) =>
+    services.keys().every(({ spec }) => matches(node, spec.Constraints)),
+  );
+  const obstacle = whyApart(check, group, eligible);
+  if (obstacle !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", obstacle);
+
+  const results = Array.from(
+    groupBy(members, ({ source }) => source),
+    ([source, same]) => {
+      const { service, isShared, isInProject } = same[0] ?? first;
+      const isWritten = same.some(({ isWriter }) => isWriter);
+      return locate(check, { service, source, isWritten, isShared, isInProject }, eligible);
+    },
+  );
+  const locations = results.filter((location) => location !== undefined);
+  if (locations.length < results.length) return undefined;
+
+  const existing = locations.filter(({ holders }) => holders.length > 0);
+  const hasAll = (id: Id) => existing.every(({ holders }) => holders.some((holder) => holder.id === id));
+  const conflict = whyUnclear(check, existing, hasAll);
+  if (conflict !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", conflict);
+  return { locations, candidates: eligible.filter(({ id }) => hasAll(id)) };
+}
+
+/** Explains why a group's replicas can't share a node. */
+function whyApart(
+  check: Check,
+  { members, services }: Group,
+  eligible: readonly NodeRecord[],
+): string | undefined {
+  const { source = "" } = members.find(({ isWriter }) => isWriter) ?? {};
+  const toUnshare = isPath(source)
+    ? "set x-weft-failover: auto (or --failover auto) if each node may have its own files"
+    : "label the volume weft.disposable=true if each node may have its own files";
+  const specs = Array.from(services.keys(), ({ spec }) => spec);
+  const isPlaceable = specs.every(({ Constraints }) =>
+    check.nodes.some((node) => matches(node, Constraints)),
+  );
+  if (eligible.length === 0 && isPlaceable)
+    return `${specs.map(({ Name }) => Name).join(" and ")} share ${describeSource(source)}, so they must run on one node, but no node satisfies all of their constraints. Change the constraints, give each its own ${isPath(source) ? "path" : "volume"}, or ${toUnshare}`;
+
+  for (const [{ spec }, count] of services) {
+    const port = spec.Ports.find(({ Mode, Published }) => Mode === "host" && Published > 0);
+    const limit = port === undefined ? spec.MaxReplicasPerNode : 1;
+    const reason = port === undefined ? "max_replicas_per_node" : `host port ${port.Published}`;
+    if (limit > 0 && count > limit)
+      return `the ${count} replicas of ${spec.Name} share ${describeSource(source)}, so they must run on one node, but ${reason} allows only ${limit}. Put {{.Task.Slot}} in its name, use global mode, or ${toUnshare}`;
+  }
+  return undefined;
+}
+
+/** Explains why the existing copies don't lead to one set of files. `hasAll` tests a node. */
+function whyUnclear(
+  check: Check,
+  existing: readonly Location[],
+  hasAll: (node: Id) => boolean,
+): string | undefined {
+  const where = ({ source, holders }: Location) =>
+    `${describeSource(source)} is on ${[...new Set(holders.map((node) => nameOf(check, node)))].sort().join(", ")}`;
+  if (existing[0]?.holders.some(({ id }) => hasAll(id)) === false)
+    return `no node has all of its storage: ${existing.map(where).join("; ")}. Copy the data to one node, and select it with a node.hostname constraint`;
+  for (const location of existing) {
+    const { source, evidence, isWritten, holders } = location;
+    const nodes = new Set(holders.map(({ id }) => id).filter((id) => evidence === "recorded" || hasAll(id)));
+    if (nodes.size < 2 || !isWritten || (evidence === "found" && isWrittenPerNode(check, source))) continue;
+    const remedy =
+      evidence === "recorded"
+        ? " and --abandon-data, after merging any files that you need"
+        : ", or remove the others";
+    return `${where(location)}, and the copies may differ. Choose one with a node.hostname constraint${remedy}`;
+  }
+  return undefined;
+}
+
+/** Returns a group's tasks that have a node and are meant to keep running. */
+function tasksOf({ facts }: Check, { members, services }: Group): readonly TaskRecord[] {
+  return [...services.keys()].flatMap((service) => {
+    const slots = new Set(members.filter((one) => one.service === service).map(({ slot }) => slot));
+    return facts
+      .tasksOf(service.id)
+      .filter((task) => slots.has(task.slot) && task.spec.desiredState === "running")
+      .filter((task) => task.node !== undefined && !hasEnded(task));
+  });
+}
+
+/** Returns the nodes that the scheduler may choose from, or undefined if any node will do. */
+function chooseNodes(
+  check: Check,
+  { services }: Group,
+  { locations, candidates }: Located,
+  tasks: readonly TaskRecord[],
+  load: Map<Id, number>,
+): readonly NodeRecord[] | undefined {
+  const { storage, facts } = check;
+  const replicas = services.values().reduce((sum, count) => sum + count, 0);
+  const isWritten = locations.some((location) => location.isWritten);
+  const isNew = locations.every(({ evidence }) => evidence === "new");
+  if (!isWritten) return isNew ? undefined : candidates;
+
+  let nodes = candidates;
+  const prefer = (isPreferred: (node: NodeRecord) => boolean) => {
+    if (nodes.some(isPreferred)) nodes = nodes.filter(isPreferred);
+  };
+  const ready = new Set(facts.nodes.filter(({ isReady }) => isReady).map(({ node }) => node.id));
+  prefer(({ id, availability }) => availability === "active" && ready.has(id));
+  const available = nodes.length;
+  prefer(({ id }) => replicas > 1 && tasks.some(({ node }) => node === id));
+  for (const { source, service } of locations) {
+    prefer(({ id }) => storage.get(source, id)?.state !== "released");
+    // An empty volume or directory is where the operator has prepared it.
+    prefer(({ id }) => copiesOf(facts, source, service).some(({ node }) => node === id));
+  }
+  // The first task to start decides for itself, but not for others.
+  if (replicas === 1) return isNew && nodes.length === available ? undefined : nodes;
+
+  prefer((node) => services.keys().every((service) => facts.hasRoom(service, node)));
+  prefer(({ id }) => locations.some(({ source }) => storage.get(source, id)?.state === "planned"));
+  const loadOf = ({ id }: NodeRecord) => load.get(id) ?? 0;
+  const chosen = nodes.toSorted((a, b) => loadOf(a) - loadOf(b) || a.number - b.number).slice(0, 1);
+  for (const node of chosen) load.set(node.id, loadOf(node) + replicas);
+  return chosen;
+}
+
+/** Replaces the planned copies of a volume or directory. */
+function plan(
+  check: Check,
+  group: Group,
+  location: Location,
+  nodes: readonly NodeRecord[] | undefined,
+): void {
+  const { storage, facts } = check;
+  const { source, evidence, isWritten, isShared, isInProject, holders } = location;
+  // Other groups may read the same volume on other nodes.
+  const chosen = evidence === "recorded" ? [] : isWritten || isPath(source) ? (nodes ?? []) : holders;
+  const isChosen = (id: Id) => chosen.some((node) => node.id === id);
+  for (const record of storage.copiesOf(source))
+    if (
+      record.state === "planned" &&
+      !isChosen(record.node.id) &&
+      (isWritten || !hasData(check, record.node.id, source))
+    )
+      storage.delete(record);
+
+  for (const { id, hostname } of isInProject && !isPath(source) ? [] : chosen) {
+    const known = storage.get(source, id);
+    if (known?.state === "planned" || (known !== undefined && isCurrent(known) && !isPerNode(known)))
+      continue;
+    if (known !== undefined && isCurrent(known))
+      storage.update(known, facts.now, (latest) => writersOf(group, source).reduce(withUser, latest));
+    else {
+      const record = { source, node: { id, hostname }, users: [], changed: facts.now };
+      storage.put({ ...record, state: "planned", isShared: isShared || undefined });
+    }
+  }
+}
+
+function hasData({ facts }: Check, node: Id, source: string): boolean {
+  return copiesOf(facts, source).some((copy) => copy.node === node && !copy.IsEmpty);
+}
+
+/** A global service's copy can't be planned, since it is current. It gets its future writers instead. */
+function writersOf({ members }: Group, source: string): readonly StorageUser[] {
+  return members.flatMap(({ service: { spec }, slot, target, ...member }) =>
+    member.source === source && member.isWriter && target !== undefined
+      ? { service: spec.Name, slot, target, stack: spec.Labels[stackLabel] }
+      : [],
+  );
+}
