@@ -7,7 +7,6 @@ import type { Endpoint } from "../../network/cnm/index.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig, LogRequest, NodeVolume } from "../model/protocol.ts";
 import { localTasks } from "./local-tasks.ts";
-import { slotMountsOf } from "./slot-volumes.ts";
 
 /** Runs task containers. Each container is labeled with its task ID, so executors keep no state. */
 export interface TaskExecutor {
@@ -111,12 +110,9 @@ export function executorFor(
  * `device` option are excluded because their data lives elsewhere.
  */
 export function volumesOfTasks(records: NodeRecords): readonly string[] {
-  const filledTargets = ({ status }: FilledTask) =>
-    status.anonymous?.flatMap(({ Target, HasFiles }) => (HasFiles ? Target : []));
   const names = localTasks(records)
     .filter(({ spec }) => spec.desiredState === "running")
-    .filter(({ container }) => container.Command.Image !== undefined)
-    .flatMap((task) => [...task.container.Command.Mounts, ...slotMountsOf(task, filledTargets(task))])
+    .flatMap(({ container: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
     .filter(
       ({ Type, Source, Volume }) =>
         Type === "volume" && Source !== "" && Volume?.Options.device === undefined,

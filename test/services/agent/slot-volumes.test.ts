@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { programOf } from "../../../src/containers/index.ts";
 import { newId, stackLabel, systemRandom, taskLabel, WeftError } from "../../../src/core/index.ts";
-import { volumesOfTasks } from "../../../src/services/agent/executor.ts";
 import { localTask } from "../../../src/services/agent/local-tasks.ts";
 import { slotMountsOf } from "../../../src/services/agent/slot-volumes.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
@@ -86,10 +85,10 @@ test("reports a volume's first file within a second, however many other updates 
   await run(task);
   mkdirSync(join(slotDir, "a/b"), { recursive: true });
   await fixture.after(600_000);
-  assert.deepEqual([stateOf(task), volumesOfTasks(fixture.records)], [["running", false], []]);
+  assert.deepEqual(stateOf(task), ["running", false]);
   writeFileSync(join(slotDir, "a/b/rows"), "");
   await fixture.after(1000);
-  assert.deepEqual([stateOf(task), volumesOfTasks(fixture.records)], [["running", true], [Name]]);
+  assert.deepEqual(stateOf(task), ["running", true]);
 });
 
 test("reports a file that the task saves as it stops", async (t) => {
