@@ -45,19 +45,23 @@ export const from4: FormatMigration = {
   },
 };
 
-/** A running task is told that its anonymous volumes belong to its slot, so that its node keeps them. */
+/**
+ * A running task is told that its anonymous volumes belong to its slot, so that its node keeps them. A node has no
+ * `specs`, and may see the task end before it hears from a manager, so it assumes that the task is not a job's.
+ */
 function migrateTasks(transaction: Transaction, specs: ReadonlyMap<string, z.infer<typeof Spec>>): void {
   rewrite(transaction, "tasks/", Task, (task) => {
     const { movedFrom: _, sharing, ...spec } = task.spec;
     const { hasImageVolume: __, ...status } = task.status;
-    const service = spec.desiredState === "running" ? specs.get(task.service) : undefined;
+    const isLive = spec.desiredState === "running" || status.state === "running";
+    const service = isLive ? specs.get(task.service) : undefined;
     return {
       ...task,
       status,
       spec: {
         ...spec,
         ...(sharing === "anyone" && { sharing }),
-        ...(service !== undefined && !service.Mode.endsWith("-job") && { keepsVolumes: true }),
+        ...(isLive && !spec.isOneOff && !service?.Mode.endsWith("-job") && { keepsVolumes: true }),
         ...(service?.Failover === "auto" && { failover: "auto" }),
       },
     };
