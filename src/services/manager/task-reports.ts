@@ -123,7 +123,10 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
       return undefined;
     return { ...known, presumedEnd: { ...known.presumedEnd, isRefuted: true } };
   }
-  if (hasEnded(task)) return confirmsEnd(task, report) ? { ...known, presumedEnd: undefined } : undefined;
+  if (hasEnded(task))
+    return confirmsEnd(task, report)
+      ? { ...known, anonymous: reported.anonymous, presumedEnd: undefined }
+      : undefined;
   // A delayed report must not move a task back to an earlier state.
   return TaskState.options.indexOf(State) > TaskState.options.indexOf(known.state) ? reported : undefined;
 }

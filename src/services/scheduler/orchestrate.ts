@@ -130,7 +130,7 @@ function shareRestartPolicy(slot: ServiceSlot): void {
   const { spec } = slot.service;
   if (isJob(spec)) return;
   for (const task of slot.tasks)
-    if (mayBeRunning(task) && task.status.storage?.includes("local"))
+    if (mayBeRunning(task) && (task.status.storage?.includes("local") || task.status.anonymous))
       slot.setSpec(task, { restart: spec.Restart });
 }
 

@@ -7,11 +7,11 @@ import { fabricTable, settingsKey } from "../../../src/cluster/index.ts";
 import { programOf } from "../../../src/containers/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { localTask } from "../../../src/services/agent/local-tasks.ts";
-import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
 import { Services } from "../../../src/services/index.ts";
 import type { TaskSpec } from "../../../src/services/model/records.ts";
-import { volumeBindingKey, volumeBindingTable } from "../../../src/services/model/storage.ts";
+import { storageTable } from "../../../src/services/storage/record.ts";
 import { findTasks } from "../../../src/services/task-list.ts";
+import { releaseVolume } from "../../../src/services/volumes/release-volume.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { AgentFixture, ids, type TaskFields, taskRecord } from "./agent-fixture.ts";
@@ -20,19 +20,20 @@ const Container = {
   Command: { Args: ["serve"], Mounts: [{ Type: "volume" as const, Source: "data", Target: "/data" }] },
   Networks: [{ Network: "front" }],
 };
-const elsewhere = { id: ids.manager, hostname: "other" };
 
 /** An agent that runs a task with a bound volume, and has just lost its manager. */
 async function withoutManager(
   policy: Partial<TaskSpec["restart"]> = {},
   spec: Partial<ServiceSpecInput> = {},
+  source = "data",
 ) {
   const fixture = await AgentFixture.create();
   const restart = { Condition: "any", Delay: 5, MaxAttempts: 0, ...policy } as const;
-  const task = taskRecord({ spec: { restart } }, { Container, ...spec });
-  const binding = { volume: "data", service: "web", slot: 1, node: { id: ids.node, hostname: "own" } };
+  const task = taskRecord({ spec: { restart, keepsVolumes: true } }, { Container, ...spec });
+  const users = [{ service: "web", slot: 1, target: "/data" }];
+  const record = { source, node: { id: ids.node, hostname: "own" }, state: "current", users, changed: 0 };
   const bind = (fields: object | null) =>
-    fixture.put(volumeBindingTable, volumeBindingKey("web", 1, "data"), fields && { ...binding, ...fields });
+    fixture.put(storageTable, `${ids.node}/${source}`, fields && { ...record, ...fields });
   await bind({});
   await fixture.putTask(task);
   fixture.agent.start();
@@ -64,6 +65,12 @@ test("restarts with backoff up to the maximum attempts, and then reports the fai
   const { crash, managerReturns } = await withoutManager({ MaxAttempts: 3 });
   assert.deepEqual([await crash(), await crash(), await crash(), await crash()], [5, 10, 20, undefined]);
   assert.deepEqual(await managerReturns(), ["failed: exited with code 1"]);
+});
+
+test("restarts a task whose only storage is its slot's anonymous volume", async () => {
+  const Command = { Args: ["serve"], Mounts: [{ Type: "volume", Target: "/data" }] };
+  const { crash } = await withoutManager({}, { Container: { ...Container, Command } }, "web.anonymous.data");
+  assert.equal(await crash(), 5);
 });
 
 test("resets the backoff after a long run", async () => {
@@ -108,9 +115,9 @@ test("leaves the task to a manager that returns during the delay", async () => {
 const obstacles: Readonly<Record<string, (outage: Outage) => unknown>> = {
   "it was told to stop": ({ change }) => change({ spec: { desiredState: "shutdown" } }),
   "a manager has recorded its end": ({ change }) => change({ status: { state: "failed" } }),
-  "its volume was released": ({ bind }) => bind(null),
-  "its volume is bound to another node": ({ bind }) => bind({ node: elsewhere }),
-  "another node has a newer copy": ({ bind }) => bind({ supersededBy: elsewhere }),
+  "its volume was released": ({ bind }) => bind({ state: "released" }),
+  "its volume has no record on this node": ({ bind }) => bind(null),
+  "another node may have a newer copy": ({ bind }) => bind({ state: "disputed" }),
   "the cluster was just restored": async ({ fixture }) => {
     const { manager } = await ServiceFixture.create(1);
     const settings = fabricTable.get(manager.store, settingsKey);

@@ -6,7 +6,9 @@ import { programOf } from "../../../src/containers/index.ts";
 import { newId, stackLabel, systemRandom, taskLabel, WeftError } from "../../../src/core/index.ts";
 import { localTask } from "../../../src/services/agent/local-tasks.ts";
 import { slotMountsOf } from "../../../src/services/agent/slot-volumes.ts";
+import { Services } from "../../../src/services/index.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { AgentFixture, type TaskFields, taskRecord } from "./agent-fixture.ts";
 
@@ -220,4 +222,28 @@ test("doesn't confirm the end of a task while its engine is down and the data ha
   await fixture.after(5000);
   assert.deepEqual([statusOf(task).presumedEnd, readdirSync(slotDir)], [undefined, ["rows"]]);
   assert.deepEqual(stateOf(task), ["failed", true]);
+});
+
+test("a manager shares the restart policy, and learns of files from a task that it had presumed ended", async () => {
+  const fixture = await ServiceFixture.create(3);
+  const host = fixture.host(2);
+  host.containers.images.set("db", { Entrypoint: [], Cmd: ["serve"], Volumes: ["/data"] });
+  const Container = { Command: { Image: "db" }, Networks: [{ Network: "front" }] };
+  await fixture.serve("db", { Container, Constraints: ["node.hostname==host2"] });
+  const services = Services.of(fixture.manager);
+  const [task = assert.fail()] = services.tasks();
+  assert.ok(task.spec.restart);
+
+  for (const number of [1, 3]) fixture.cluster.cut(host, fixture.host(number));
+  await fixture.pass(60);
+  const { spec, version } = services.find("db");
+  await fixture.cluster.during(services.update("db", { ...spec, Constraints: [] }, version));
+  await fixture.pass(60);
+  const volume = host.containers.volumes.get("db.anonymous.data") ?? assert.fail();
+  host.containers.volumes.set(volume.Name, { ...volume, Mountpoint: import.meta.dirname }); // which has files
+  host.containers.exit(task.id, 0);
+  fixture.cluster.heal();
+  await fixture.pass(30);
+  const { status } = services.tasks().find(({ id }) => id === task.id) ?? assert.fail();
+  assert.deepEqual([status.state, status.anonymous], ["orphaned", [{ Target: "/data", HasFiles: true }]]);
 });
