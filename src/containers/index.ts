@@ -43,7 +43,7 @@ export {
 } from "./listening.ts";
 export { isOnNetworkFileSystem } from "./network-file-systems.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";
-export { type Program, programOf, programsOf } from "./programs.ts";
+export { programOf, programsOf } from "./programs.ts";
 export { stopContainers } from "./stop-containers.ts";
 export {
   allowsWriters,

@@ -8,7 +8,8 @@ import { followChanges } from "./manager/follow-changes.ts";
 import { Services } from "./manager/services.ts";
 import { jobProgress } from "./model/jobs.ts";
 import { hasEnded, serviceTable } from "./model/records.ts";
-import { askNodes, type ImageAccess, surveyFor, withImages } from "./survey-storage.ts";
+import { askNodes } from "./storage/survey.ts";
+import { type ImageAccess, surveyFor, withImages } from "./survey-storage.ts";
 
 /** Creates a one-off job and waits until a client can attach. Throws TASK_NOT_RUNNING if it cannot start. */
 export async function runOneOff(

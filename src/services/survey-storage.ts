@@ -6,7 +6,7 @@ import type { ClusterNode } from "../cluster/index.ts";
 import { unlessError } from "../core/index.ts";
 import { servicesAfter, storageFacts } from "./manager/check-storage.ts";
 import { Services } from "./manager/services.ts";
-import { type SurveyRequest, surveyRpc } from "./model/protocol.ts";
+import type { SurveyRequest } from "./model/protocol.ts";
 import { serviceTable } from "./model/records.ts";
 import type { ReadImage } from "./pin-image.ts";
 import { groupNeeds } from "./storage/groups.ts";
@@ -14,16 +14,6 @@ import { distinctSlots, type Service, storageUses } from "./storage/mounts.ts";
 import { readStorage } from "./storage/record.ts";
 import { applyRules } from "./storage/rules.ts";
 import { imageIn, type Survey } from "./storage/survey.ts";
-
-type Responses = Survey["responses"];
-
-/** Asks all nodes one question about storage. Asks nothing if it is empty. */
-export async function askNodes({ nodeRpc }: ClusterNode, request: SurveyRequest): Promise<Responses> {
-  const { sources, images, mounted } = request;
-  if (sources.length + images.length === 0 && mounted === undefined) return [];
-  const unique = { ...request, sources: [...new Set(sources)], images: [...new Set(images)] };
-  return nodeRpc.collect(surveyRpc, unique, { nodes: "all", idleMs: 15_000 });
-}
 
 /** Lists the storage that `specs` have or had, whatever is tied to it, and the images of the services that use it. */
 export function surveyFor(node: ClusterNode, specs: readonly ServiceSpec[], stack?: string): SurveyRequest {
@@ -75,7 +65,7 @@ export interface ImageAccess {
  */
 export async function withImages(
   node: ClusterNode,
-  responses: Responses,
+  responses: Survey["responses"],
   specs: readonly ServiceSpec[],
   { readImage, loginOf, isDryRun }: ImageAccess,
 ): Promise<Survey> {

@@ -9,7 +9,7 @@ import { describeSource, distinctSlots, isPath, overlaps, type Service, storageU
 import { nameOf } from "./pins.ts";
 import { type Holder, isCurrent, isPerNode, type StorageRecord } from "./record.ts";
 import type { Check } from "./request.ts";
-import { copiesInDocker, copiesOf, type FoundCopy, hasResponded, isReleased } from "./survey.ts";
+import { copiesInDocker, copiesOf, type FoundCopy, hasResponded, isReleased, isSilent } from "./survey.ts";
 
 /** A volume or directory that a group of replicas needs. */
 export interface Wanted extends Pick<Need, "service" | "source"> {
@@ -178,7 +178,7 @@ function whyUnchecked(
   // The request that started these services has asked already.
   const running = facts.before.filter(({ spec }) => spec.Replicas > 0 && !isGlobal(spec));
   if (isMounted(running, source)) return undefined;
-  const silent = eligible.find((node) => node.availability !== "drain" && !hasResponded(facts, node.id));
+  const silent = eligible.find((node) => node.availability !== "drain" && isSilent(facts, node.id));
   if (silent !== undefined) return whySilent(uniqueNameOf(silent), source);
   const hasOwn = (node: string) => copiesOf(facts, source, service).some((copy) => copy.node === node);
   const copy = copiesInDocker(facts, source).find(

@@ -177,15 +177,10 @@ export function possibleNodes(
   return active.length > 0 ? active : possible; // the task waits for them
 }
 
-/** Returns the pins of all of a service's replicas. */
-export function allPins(view: StorageView, service: Service): readonly Pin[] {
-  return slotsOf(service).flatMap((slot) => pinsOf(view, service, slot));
-}
-
 /** Returns the volumes and directories that pin a service's tasks to a single node, by node ID. */
 export function boundNodes(view: StorageView, service: Service): Record<string, string[]> {
   const bound: Record<string, string[]> = {};
-  for (const { source, copies } of allPins(view, service))
+  for (const { source, copies } of slotsOf(service).flatMap((slot) => pinsOf(view, service, slot)))
     for (const { node } of copies.length === 1 ? copies : [])
       bound[node.id] = [...new Set(bound[node.id]).add(source)];
   return bound;

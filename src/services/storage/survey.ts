@@ -1,8 +1,15 @@
 // What the nodes reported about storage and images, just before a request changes services.
 
-import type { NodeResponse } from "../../cluster/index.ts";
+import type { ClusterNode, NodeResponse } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
-import type { ImageConfig, StorageKind, SurveyedCopy, SurveyItem } from "../model/protocol.ts";
+import {
+  type ImageConfig,
+  type StorageKind,
+  type SurveyedCopy,
+  type SurveyItem,
+  type SurveyRequest,
+  surveyRpc,
+} from "../model/protocol.ts";
 import { isPath, type Service, type StorageUse, volumeKind } from "./mounts.ts";
 import { isCurrent, type StorageMap } from "./record.ts";
 
@@ -18,6 +25,17 @@ export interface FoundCopy extends SurveyedCopy {
 }
 
 type Responses = Pick<Survey, "responses">;
+
+/** Asks all nodes one question about storage. Asks nothing if it is empty. */
+export async function askNodes(
+  { nodeRpc }: ClusterNode,
+  request: SurveyRequest,
+): Promise<Survey["responses"]> {
+  const { sources, images, mounted } = request;
+  if (sources.length + images.length === 0 && mounted === undefined) return [];
+  const unique = { ...request, sources: [...new Set(sources)], images: [...new Set(images)] };
+  return nodeRpc.collect(surveyRpc, unique, { nodes: "all", idleMs: 15_000 });
+}
 
 function reportsOn({ responses }: Responses, source: string): readonly FoundCopy[] {
   return responses.flatMap(({ node, hostname, items }) =>
@@ -48,6 +66,11 @@ export function copiesInDocker(survey: Responses, source: string): readonly Foun
 
 export function hasResponded({ responses }: Responses, node: Id): boolean {
   return responses.some((one) => one.node === node && one.failure === undefined);
+}
+
+/** Whether a node was asked, and did not respond. */
+export function isSilent({ responses }: Responses, node: Id): boolean {
+  return responses.some((one) => one.node === node && one.failure !== undefined);
 }
 
 /** Whether a node has files in a volume or directory, or did not say. */

@@ -25,8 +25,7 @@ import {
   type StorageMap,
   writeStorage,
 } from "../storage/record.ts";
-import { copiesOf, type FoundCopy, hasResponded, isReleased, type Survey } from "../storage/survey.ts";
-import { askNodes } from "../survey-storage.ts";
+import { askNodes, copiesOf, type FoundCopy, isReleased, isSilent, type Survey } from "../storage/survey.ts";
 import { engineOf, type Replica, replicasUsing } from "./plan-move.ts";
 import { announceMove } from "./protocol.ts";
 
@@ -123,7 +122,7 @@ function onlyOtherCopy(
     );
   const silent = nodeTable
     .list(reader)
-    .find(({ id }) => !hasResponded(survey, id) && isEligible(id) && storage.get(name, id) === undefined);
+    .find(({ id }) => isSilent(survey, id) && isEligible(id) && storage.get(name, id) === undefined);
   if (silent !== undefined && replicas.length > 0) throw conflict(whySilent(uniqueNameOf(silent), name));
   return undefined;
 }
