@@ -21,8 +21,8 @@ export interface RecordKind {
  * schema.
  *
  * Any string is a valid key. Length is counted with 5 for each UTF-16 code unit that isn't printable ASCII:
- * - A key longer than 565 is hashed. {@link entries} and {@link watch} then return an alias, which begins like
- *   the key and which every method accepts in its place. If you need the key itself, keep it in the record.
+ * - A key longer than 565 is hashed. {@link keys}, {@link entries} and {@link watch} then return an alias, which
+ *   begins like the key and which every method accepts in its place. To get the key back, keep it in the record.
  * - A prefix longer than 500 throws INTERNAL. To group records by unbounded text such as a path, use an index.
  */
 export class Table<R, Index extends string = never> {
@@ -78,6 +78,11 @@ export class Table<R, Index extends string = never> {
     return entries;
   }
 
+  /** Returns the keys that begin with `prefix`, even those of unreadable records. */
+  keys(reader: StoreReader, prefix = ""): readonly string[] {
+    return Array.from(this.#range(reader, prefix), ({ key }) => this.#keyOf(key));
+  }
+
   /** Looks up records by secondary index, in key order, without scanning the table. */
   find(reader: StoreReader, index: Index, value: string): readonly R[] {
     const prefix = this.#indexKey(index, value, "");
@@ -109,7 +114,7 @@ export class Table<R, Index extends string = never> {
 
   /** Deletes the records whose keys begin with `prefix`. */
   deleteAll(transaction: Transaction, prefix = ""): void {
-    for (const { key } of [...this.#range(transaction, prefix)]) this.delete(transaction, this.#keyOf(key));
+    for (const key of this.keys(transaction, prefix)) this.delete(transaction, key);
   }
 
   /**
