@@ -12,6 +12,7 @@ import {
   type Jobs,
   KeyedLock,
   messageOf,
+  runAll,
   waitUntil,
 } from "../../core/index.ts";
 import { reportTasks } from "../manager/routes.ts";
@@ -234,8 +235,19 @@ export class TaskAgent {
   }
 
   async #sendReports(): Promise<void> {
+    const reports = [...this.#unsent.values()].slice(0, maxReports);
+    await this.#send(reports).catch((error: unknown) => {
+      if (isManagerUnavailable(error) || reports.length === 1) throw error;
+      // One report that the manager rejects must not hold up the others.
+      return runAll(
+        "report task status",
+        reports.map((report) => () => this.#send([report])),
+      );
+    });
+  }
+
+  async #send(Tasks: TaskReport[]): Promise<void> {
     const { node } = this.#init;
-    const Tasks = [...this.#unsent.values()].slice(0, maxReports);
     if (Tasks.length > 0 && node.records.member !== undefined)
       await node.managers.call(reportTasks, { Tasks });
     for (const report of Tasks)

@@ -6,7 +6,7 @@ import { tablesWith } from "../../../src/cluster/manager/tables.ts";
 import { NodeRpc } from "../../../src/cluster/rpc/node-rpc.ts";
 import type { UnusedImage } from "../../../src/containers/images/index.ts";
 import { type Writer, WriterGuard } from "../../../src/containers/index.ts";
-import { newId, systemRandom } from "../../../src/core/index.ts";
+import { newId, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import type { ListeningSocket } from "../../../src/linux/kernel/index.ts";
 import type { conntrack } from "../../../src/linux/kernel/netlink/index.ts";
@@ -192,6 +192,8 @@ export class AgentFixture {
   readonly #events: string[] = [];
   /** Errors to inject into subsequent calls. */
   readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
+  /** The fake manager fails any request that has a report about this task. */
+  rejectedTask: string | undefined;
   /** Secret contents by task ID. */
   readonly secretFiles = new Map<string, readonly string[]>();
   /** The tasks passed to the executor's `start`. */
@@ -371,6 +373,8 @@ export class AgentFixture {
     if (route === fetchSecret) return { Data: btoa("password") };
     if (route === fetchLogin)
       return { AuthConfig: { Registry: "example.org", Username: "ann", Password: "secret" } };
+    if (TaskReports.safeParse(body).data?.Tasks.some(({ Task }) => Task === this.rejectedTask))
+      throw new WeftError("INTERNAL", "cannot record the report");
     for (const {
       Task,
       State,

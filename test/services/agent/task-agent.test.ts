@@ -37,6 +37,20 @@ test("takes a task through its lifecycle: start, serve, drain, stop and remove",
   assert.deepEqual(await fixture.after(0), ["20000 remove"]);
 });
 
+test("a report that the manager rejects doesn't hold up those of other tasks", async () => {
+  const { fixture } = await started();
+  const rejected = taskRecord({ name: "web.2" });
+  fixture.rejectedTask = rejected.id;
+  await fixture.putTask(rejected);
+  await fixture.after(10_000);
+  const [other] = fixture.started;
+  fixture.containers.get(other.id).exit(3);
+  assert.match((await fixture.after(2000)).join(), /failed: exited with code 3/);
+
+  fixture.rejectedTask = undefined;
+  assert.match((await fixture.after(2000)).join(), /running/);
+});
+
 test("extends the drain period by the DNS TTL for a service without a VIP", async () => {
   const { fixture, task } = await started(taskRecord(), () => {}, { vips: [] });
   await fixture.after(0);
