@@ -31,6 +31,7 @@ import {
   deepEqual,
   type Id,
   inSlices,
+  messageOf,
   parseTime,
   timeText,
   WeftError,
@@ -47,6 +48,7 @@ import { DrainProgress } from "./manager/drain-progress.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { resolveMounts, surveyMounts } from "./manager/relative-mounts.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
+import type { ServiceStatus } from "./manager/service-status.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
@@ -460,17 +462,16 @@ export class HostServices implements ServiceOperations {
       Converged: service.isSettled,
       Stable: service.isStable,
       Warnings: [...service.warnings],
-      BoundNodes: boundNodes(manager.store, service),
       ...compact({
         Completed: service.completed,
         ScheduleStatus: service.runs,
         FailedTask: service.failedTask,
         AllReplicasOn: service.crowding?.node,
         RebalanceTo: service.crowding?.rebalanceTo,
-        MissingData: missingData(manager.store, service),
       }),
       ClosedPorts: [...service.closedPorts],
       Problems: [...service.problems],
+      ...storageView(manager.store, service),
       ...(update && {
         UpdateStatus: {
           State: update.state,
@@ -509,4 +510,16 @@ const defaultAccess = RegistryAccess.parse({});
 
 function sharedLogins({ AuthConfigs, WithRegistryAuth }: RegistryAccess) {
   return WithRegistryAuth ? AuthConfigs : [];
+}
+
+/** Describes where a service's data is. An error becomes one of its problems, so that a listing still works. */
+function storageView(reader: StoreReader, service: Omit<ServiceStatus, "update">) {
+  try {
+    return {
+      BoundNodes: boundNodes(reader, service),
+      ...compact({ MissingData: missingData(reader, service) }),
+    };
+  } catch (error) {
+    return { BoundNodes: {}, Problems: [...service.problems, `cannot locate its data: ${messageOf(error)}`] };
+  }
 }

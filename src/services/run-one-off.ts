@@ -7,6 +7,7 @@ import { type Id, WeftError } from "../core/index.ts";
 import { surveyStorage } from "./cluster-volumes.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { Services } from "./manager/services.ts";
+import { whyBlocked } from "./model/blocked.ts";
 import { jobProgress } from "./model/jobs.ts";
 import { hasEnded, serviceTable } from "./model/records.ts";
 
@@ -32,6 +33,9 @@ async function untilAttachable(manager: ManagerDeps, id: Id, signal: AbortSignal
   for await (const _ of followChanges(manager, signal)) {
     const job = serviceTable.get(manager.store, id);
     if (job === undefined) break;
+    const blocked = whyBlocked(manager.store, id);
+    if (blocked !== undefined)
+      throw new WeftError("TASK_NOT_RUNNING", `cannot start the command: ${blocked}`);
     const progress = jobProgress(job, Services.of(manager).index.tasksOf(id));
     if (progress.state === "due") continue;
     const { task } = progress;

@@ -11,6 +11,7 @@ import {
   reportTasks,
 } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
+import { blockedTable } from "./model/blocked.ts";
 import { lastDeployTable } from "./model/last-deploy.ts";
 import { rebalanceTable } from "./model/rebalance.ts";
 import {
@@ -41,6 +42,7 @@ import { moveJob } from "./volumes/move-job.ts";
 export const serviceFeature: ClusterFeature = {
   tables: [
     serviceTable,
+    blockedTable,
     taskTable,
     templateTable,
     virtualTable,

@@ -11,6 +11,7 @@ import {
 import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
+import { whyBlocked } from "./model/blocked.ts";
 import { hasEnded, serviceNameOf, type TaskRecord, type TaskTemplate } from "./model/records.ts";
 import { templateFor } from "./scheduler/task-index.ts";
 
@@ -71,7 +72,7 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
 /** Tracks the tasks already sent to a client, so that only changes are streamed. */
 export class SentTasks {
   readonly #node: ClusterNode;
-  /** The last version sent of each task and, if its node wasn't ready at the time, the reason. */
+  /** The last version sent of each task and, if it was blocked or its node wasn't ready, the reason. */
   #sent = new Map<
     string,
     { readonly task: TaskRecord; readonly state: ListedTaskState; readonly reason: string }
@@ -86,13 +87,12 @@ export class SentTasks {
     const { manager } = this.#node;
     const nodes = new Set(tasks.map(({ node }) => node));
     const reasons = new Map(Array.from(nodes, (node) => [node, node ? manager.statusOf(node).reason : ""]));
+    const reasonOf = ({ service, node }: TaskRecord) =>
+      whyBlocked(manager.store, service) ?? reasons.get(node) ?? "";
     const services = Services.of(manager);
     const previous = this.#sent;
     this.#sent = new Map(
-      tasks.map((task) => [
-        task.id,
-        { task, state: services.listedState(task), reason: reasons.get(task.node) ?? "" },
-      ]),
+      tasks.map((task) => [task.id, { task, state: services.listedState(task), reason: reasonOf(task) }]),
     );
     const changed = tasks.filter(({ id }) => !deepEqual(previous.get(id), this.#sent.get(id)));
     return {
@@ -128,6 +128,7 @@ function taskViews(
     const template = known?.get(task.spec.template) ?? templateFor(manager.store, task);
     const { container, ports } = template;
     const State = services.listedState(task);
+    const blocked = hasEnded(task) ? undefined : whyBlocked(manager.store, task.service);
     return {
       Id: task.id,
       Name: task.name,
@@ -142,7 +143,7 @@ function taskViews(
       ...(ports.length > 0 && { Ports: [...ports] }),
       DesiredState: desiredStateOf(task),
       State,
-      Message: (State !== "unknown" && task.status.message) || notReadyReason(task),
+      Message: blocked ?? ((State !== "unknown" && task.status.message) || notReadyReason(task)),
       ...compact({ Note: State === "running" ? noteOf(task) : undefined }),
       Created: timeText(task.created),
       Changed: timeText(task.status.changed),

@@ -1,8 +1,9 @@
 import { isGlobal, isJob, type PortProblem, type ScheduleStatus } from "../../api/index.ts";
 import { type NodeRecord, uniqueNameOf } from "../../cluster/index.ts";
-import type { Id } from "../../core/index.ts";
+import { type Id, messageOf } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { whyBlocked } from "../model/blocked.ts";
 import { acceptsTasks, mayRunOn } from "../model/constraints.ts";
 import { isReleased, isRunOpen, type JobProgress } from "../model/jobs.ts";
 import type { ClosedPort } from "../model/protocol.ts";
@@ -48,10 +49,10 @@ export interface ServiceStatus extends ServiceRecord {
   /** Whether every running task has been up for longer than the update monitor period. */
   readonly isStable: boolean;
   /** The name of a failed task whose logs may explain a problem or a failed update. */
-  readonly failedTask: string | undefined;
+  readonly failedTask?: string | undefined;
   readonly warnings: readonly string[];
   /** Set if all replicas run on one node even though another has capacity, which is named if a rebalance would use it. */
-  readonly crowding: { readonly node: string; readonly rebalanceTo: string | undefined } | undefined;
+  readonly crowding?: { readonly node: string; readonly rebalanceTo: string | undefined } | undefined;
   /** Reasons why tasks are not running. */
   readonly problems: readonly string[];
   /** Reasons why published ports are unreachable on some nodes or tasks. */
@@ -84,7 +85,31 @@ export function statusOfServices(
   const closedPorts = closedPortsOn(reader, notDown);
   const ready = new Set(known.filter(({ status }) => status.state === "ready").map(({ node }) => node.id));
   const nodes = { all, notDown, ready, closedPorts };
-  return services.map((service) => statusOfService(reader, service, index, nodes, now, isUnknown));
+  return services.map((service) => {
+    try {
+      const status = statusOfService(reader, service, index, nodes, now, isUnknown);
+      const blocked = whyBlocked(reader, service.id);
+      if (blocked === undefined) return status;
+      return { ...status, isSettled: false, problems: [blocked, ...status.problems] };
+    } catch (error) {
+      return unknownStatus(service, index, error);
+    }
+  });
+}
+
+function unknownStatus(service: ServiceRecord, index: TaskIndex, error: unknown): ServiceStatus {
+  return {
+    ...service,
+    virtuals: [],
+    running: 0,
+    unknown: index.tasksOf(service.id).filter(({ status }) => status.state === "running").length,
+    desired: service.spec.Replicas,
+    isSettled: false,
+    isStable: false,
+    warnings: [],
+    problems: [`cannot determine the service's status: ${messageOf(error)}`],
+    closedPorts: [],
+  };
 }
 
 /** Collects nodes' port errors. A missing bind address is an error only if no node has the address. */

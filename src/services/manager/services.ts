@@ -24,10 +24,12 @@ import {
   memoize,
   newId,
   rejectShortId,
+  throwAll,
   WeftError,
   waitUntil,
 } from "../../core/index.ts";
 import type { Store, StoreReader, Transaction } from "../../core/store/index.ts";
+import { readableService } from "../model/blocked.ts";
 import { staticAddresses } from "../model/fixed-addresses.ts";
 import { isOneOff } from "../model/jobs.ts";
 import { type FilledTask, fillTask } from "../model/placeholders.ts";
@@ -95,9 +97,10 @@ export class Services {
     return serviceTable.list(this.#store);
   }
 
-  /** Returns all services except one-off jobs. */
+  /** Returns the services to show in listings, which leave out one-off jobs and unreadable records. */
   listed(): readonly ServiceRecord[] {
-    return this.all().filter((service) => !isOneOff(service));
+    const readable = serviceTable.keys(this.#store).flatMap((id) => readableService(this.#store, id) ?? []);
+    return readable.filter((service) => !isOneOff(service));
   }
 
   /** Returns all tasks, including finished ones. */
@@ -292,8 +295,10 @@ export class Services {
     const orchestrator = new Orchestrator(this.#store, this.#deps);
     this.#orchestrator = orchestrator;
     signal.addEventListener("abort", () => orchestrator.close());
-    const run: LeaderJob["run"] = async (job) =>
+    const run: LeaderJob["run"] = async (job) => {
       job.runAgainIn((await orchestrator.reconcile()) - this.#deps.clock.now());
+      throwAll("cannot schedule services", orchestrator.errors); // for the log, metrics and weft doctor
+    };
     return {
       name: "tasks",
       delayMs: maxSleepMs,
@@ -366,9 +371,9 @@ function depsFor(specs: readonly ServiceSpec[], deps: ServiceDeps): ServiceDeps 
 }
 
 function findIn(reader: StoreReader, reference: string): ServiceRecord {
+  const [named] = serviceTable.find(reader, "name", reference.toLowerCase());
+  if (named?.spec.Name === reference) return named;
   const services = serviceTable.list(reader);
-  const named = services.find(({ spec }) => spec.Name === reference);
-  if (named !== undefined) return named;
   const found = findRecordByPrefix(services, reference);
   if (found !== undefined) return found;
   throw new WeftError(

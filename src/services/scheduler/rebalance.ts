@@ -2,13 +2,14 @@
 //
 // The whole cluster moves one replica at a time: its new task starts on a better node, and `stopReplaced` then
 // stops the old one. A replica moves at most once per request, and a failed move ends its service's turn, so a
-// rebalance always ends. Its state is one record, from which any leader can continue.
+// rebalance always ends. Its state is one record, from which any leader can continue. Only a service's own
+// passes look at it, so that an error in one service can't fail the passes of another.
 
 import { isGlobal, type ReplicaMove } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { groupBy, type Id } from "../../core/index.ts";
 import { acceptsTasks } from "../model/constraints.ts";
-import { isInProgress, type Move } from "../model/rebalance.ts";
+import { isInProgress, type Move, type Rebalance } from "../model/rebalance.ts";
 import {
   hasEnded,
   isStuck,
@@ -43,7 +44,7 @@ export function isMovable(service: ServiceRecord, task: TaskRecord): boolean {
 export function finishMove(board: TaskBoard): void {
   const { services, moves } = board.rebalance;
   const move = moves.at(-1);
-  if (move === undefined || !isInProgress(move)) return;
+  if (move === undefined || !isInProgress(move) || !board.services.includes(move.service)) return;
   const service = serviceTable.get(board.reader, move.service);
   const outcome =
     service && !isUpdating(service) ? checkMove(board.slot(service, move.slot), move) : canceled;
@@ -55,6 +56,19 @@ export function finishMove(board: TaskBoard): void {
 }
 
 const canceled: Outcome = { State: "failed", Message: "did not move: its service or its new task changed" };
+
+/** Ends the turn of a service that can't be scheduled, so that the other services get theirs. */
+export function withoutService({ services, moves }: Rebalance, service: Id, message: string): Rebalance {
+  const failed = { State: "failed", Message: `did not move: ${message}` } as const;
+  return {
+    services: services.filter((id) => id !== service),
+    moves: moves.map((move) =>
+      move.service === service && isInProgress(move)
+        ? { ...move, progress: { ...move.progress, ...failed } }
+        : move,
+    ),
+  };
+}
 
 /** Returns the state of a move. If it has failed while the old task still serves, stops the new one. */
 function checkMove(slot: ServiceSlot, move: Move): Outcome {
@@ -86,6 +100,10 @@ export function startMove(board: TaskBoard): void {
   const { services, moves } = board.rebalance;
   if (services.length === 0 || moves.some(isInProgress)) return;
   for (const [at, id] of services.entries()) {
+    if (!board.services.includes(id) && serviceTable.has(board.reader, id)) {
+      board.rebalance = { services: services.slice(at), moves }; // this queues the service
+      return;
+    }
     const service = serviceTable.get(board.reader, id);
     if (service === undefined || isUpdating(service)) continue; // an update spreads the tasks itself
     const best = bestMove(board, service);

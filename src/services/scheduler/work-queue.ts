@@ -2,6 +2,7 @@ import { isGlobal } from "../../api/index.ts";
 import { fabricTable } from "../../cluster/index.ts";
 import { groupBy, Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
 import type { Store } from "../../core/store/index.ts";
+import { blockedTable, readableService } from "../model/blocked.ts";
 import { latestRebalance, rebalanceTable } from "../model/rebalance.ts";
 import {
   hasEnded,
@@ -50,7 +51,7 @@ interface Timer {
  * - Unschedulable tasks are queued when nodes, load, volume locations or volume sharing change.
  * - Tasks that are stuck on a node are also queued when any node accepts a task.
  * - The start or end of a volume move, or of a pause in deploys, queues every slot.
- * - A request to rebalance queues its first service. Every pass advances a rebalance.
+ * - A request to rebalance queues its first service. That service's passes advance the rebalance.
  * - An expired timer queues its slot.
  * - Changing the heartbeat timeout queues every slot, because the timers depend on it.
  *
@@ -75,6 +76,8 @@ export class WorkQueue {
   /** Services with a stuck task that no other node could take. */
   readonly #stuck = new Set<Id>();
   readonly #globalServices = new Set<Id>();
+  /** Services that get passes of their own, with the earliest time for the next one. */
+  readonly #isolated = new Map<Id, number>();
 
   /** Watches the store until {@link close}. */
   constructor(store: Store, index: TaskIndex, limits: BatchLimits) {
@@ -120,11 +123,12 @@ export class WorkQueue {
     for (const stop of this.#stops) stop();
   }
 
-  /** Returns when the next pass is due, in Unix ms: `now` if work is queued, or Infinity if idle. */
+  /** Returns when the next pass is due, in Unix ms: at most `now` if work is ready, or Infinity if idle. */
   nextDecision(now: number): number {
     this.#fireTimers(now);
     this.#retryUnplaced();
-    return this.#due.services.length > 0 ? now : (this.#byTime.min?.time ?? Number.POSITIVE_INFINITY);
+    const timer = this.#byTime.min?.time ?? Number.POSITIVE_INFINITY;
+    return this.#due.services.reduce((next, id) => Math.min(next, this.#isolated.get(id) ?? now), timer);
   }
 
   /** Dequeues a batch of slots. Does not read the store, so it is safe to call in a transaction. */
@@ -133,10 +137,10 @@ export class WorkQueue {
     const { slots, nodeVisits } = this.#limits;
     const taken: DueSlots[] = [];
     let remaining = slots;
-    for (const service of this.#due.services.slice(
-      0,
-      Math.ceil(nodeVisits / (this.#index.nodes.all.size + 1)),
-    )) {
+    const ready = this.#due.services.filter((id) => (this.#isolated.get(id) ?? now) <= now);
+    const isolated = ready.find((id) => this.#isolated.has(id));
+    const maxServices = Math.ceil(nodeVisits / (this.#index.nodes.all.size + 1));
+    for (const service of isolated === undefined ? ready.slice(0, maxServices) : [isolated]) {
       if (remaining === 0) break;
       const keys = this.#due.takeFirst(service, remaining);
       remaining -= keys.length;
@@ -148,6 +152,15 @@ export class WorkQueue {
   /** Requeues the slots of a failed pass, which may or may not have been committed. */
   requeue(taken: readonly DueSlots[]): void {
     for (const { service, keys } of taken) for (const key of keys) this.#due.set(service, key, true);
+  }
+
+  /** Gives a service its own passes until {@link rejoin}. They start at `time`, or when the service changes. */
+  isolate(service: Id, time: number): void {
+    this.#isolated.set(service, time);
+  }
+
+  rejoin(service: Id): void {
+    this.#isolated.delete(service);
   }
 
   /** Records a slot's next timer and blocking reason after a committed pass. */
@@ -193,11 +206,8 @@ export class WorkQueue {
   /** Queues every service, including removed ones that still have templates. */
   queueAll(): void {
     const withTemplates = templateTable.list(this.#store).map(({ service }) => service);
-    for (const id of new Set([
-      ...serviceTable.list(this.#store).map((service) => service.id),
-      ...withTemplates,
-    ]))
-      this.#onService(id);
+    const known = [serviceTable, blockedTable].flatMap((table) => table.keys(this.#store).filter(isId));
+    for (const id of new Set([...known, ...withTemplates])) this.#onService(id);
   }
 
   #onTask({ before, after }: TaskChange): void {
@@ -215,7 +225,8 @@ export class WorkQueue {
   }
 
   #onService(id: Id): void {
-    const spec = serviceTable.get(this.#store, id)?.spec;
+    if (this.#isolated.has(id)) this.isolate(id, 0);
+    const spec = readableService(this.#store, id)?.spec;
     if (spec !== undefined && isGlobal(spec)) this.#globalServices.add(id);
     else this.#globalServices.delete(id);
     const wanted =
