@@ -39,16 +39,25 @@ export function backupCommand(
     });
 }
 
-/** Atomically and durably replaces a file with `chunks`, using mode 0600. A failed write keeps the old file. */
+/**
+ * Atomically and durably replaces a file with `chunks`, using mode 0600. A failed or interrupted write keeps the
+ * old file and leaves no other.
+ */
 export async function replaceFile(path: string, chunks: Bytes): Promise<void> {
   const partial = `${path}.part-${process.pid}`;
-  const fd = openSync(partial, "wx", 0o600);
-  try {
-    await pipeline(chunks, createWriteStream(partial, { fd }));
-    renameDurably(partial, path);
-  } finally {
-    rmSync(partial, { force: true });
+  using cleanup = new DisposableStack();
+  const onSignal = (signal: NodeJS.Signals) => {
+    cleanup.dispose();
+    process.kill(process.pid, signal); // without a listener, it terminates the process
+  };
+  for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"] as const) {
+    process.on(signal, onSignal);
+    cleanup.defer(() => process.off(signal, onSignal));
   }
+  const fd = openSync(partial, "wx", 0o600);
+  cleanup.defer(() => rmSync(partial, { force: true }));
+  await pipeline(chunks, createWriteStream(partial, { fd }));
+  renameDurably(partial, path);
 }
 
 function restoreCommand(command: Command, context: CliContext): void {
