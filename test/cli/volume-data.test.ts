@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -20,9 +21,8 @@ const moved: VolumeMoveProgress = {
   To: "b",
 };
 
-function serving(respond: (input: Bytes, connection: Duplex) => Bytes, warnings?: readonly string[]) {
-  const take = (connection: Duplex) =>
-    void serveTransfer(connection, (input) => respond(input, connection), warnings);
+function serving(respond: (input: Bytes, connection: Duplex) => Bytes) {
+  const take = (connection: Duplex) => void serveTransfer(connection, (input) => respond(input, connection));
   const open = async () => ({ peer: "", take });
   return { service: { exportVolume: open, importVolume: open } };
 }
@@ -33,13 +33,13 @@ function tempFile(t: TestContext) {
   return { dir, file: join(dir, "data.tar") };
 }
 
-test("volume export writes the archive to stdout and warnings to stderr", async () => {
+test("volume export writes the archive to stdout", async () => {
   const archive = "x".repeat(200_000);
   const { stdout, stderr } = await weft(
     ["volume", "export", "data"],
-    serving(() => [Buffer.from(archive)], ["in use"]),
+    serving(() => [Buffer.from(archive)]),
   );
-  assert.deepEqual([stdout, stderr], [archive, "weft: warning: in use\n"]);
+  assert.deepEqual([stdout, stderr], [archive, ""]);
 });
 
 for (const [cause, fail, message] of [
@@ -63,6 +63,18 @@ for (const [cause, fail, message] of [
     assert.match((await weft(args, failing)).stderr, message);
     assert.deepEqual([readdirSync(dir), readFileSync(file, "utf8")], [["data.tar"], "previous"]);
   });
+
+test("tar rejects what a failed volume export wrote to stdout", async (t) => {
+  const { dir } = tempFile(t);
+  writeFileSync(join(dir, "file"), "x".repeat(200_000));
+  const failing = serving(function* () {
+    yield execFileSync("tar", ["--format=posix", "-cC", dir, "."]);
+    throw new WeftError("VOLUME_COPY_FAILED", "the files changed");
+  });
+  const { status, stdout, stderr } = await weft(["volume", "export", "data"], failing);
+  assert.deepEqual([status, stderr], [1, "weft: the files changed\n"]);
+  assert.equal(spawnSync("tar", ["-t"], { input: stdout }).status, 2);
+});
 
 test("volume import accepts plain and gzipped input, but not truncated gzip", async (t) => {
   const { file } = tempFile(t);

@@ -10,16 +10,12 @@ import { errorOfResponse } from "./connection.ts";
 
 export type Bytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-const frameTypes = { data: 0, end: 1, error: 2, warning: 3 } as const;
+const frameTypes = { data: 0, end: 1, error: 2 } as const;
 const headerBytes = 5;
 const maxPayloadBytes = 64 * 1024;
 
 /** Sends `input` and yields the response. Throws RESPONSE_LOST, the peer's error, or the error of `input`. */
-export async function* transfer(
-  connection: Duplex,
-  input: Bytes,
-  onWarning?: (warning: string) => Promise<void>,
-): AsyncIterable<Uint8Array> {
+export async function* transfer(connection: Duplex, input: Bytes): AsyncIterable<Uint8Array> {
   let inputError: unknown;
   send(connection, input).catch((error: unknown) => {
     inputError = error;
@@ -28,7 +24,7 @@ export async function* transfer(
   using cleanup = new DisposableStack();
   cleanup.defer(() => connection.destroy());
   try {
-    yield* receive(connection, onWarning);
+    yield* receive(connection);
   } catch (error) {
     throw inputError ?? error;
   }
@@ -38,12 +34,10 @@ export async function* transfer(
 export async function serveTransfer(
   connection: Duplex,
   respond: (input: Bytes, signal: AbortSignal) => Bytes,
-  warnings: readonly string[] = [],
 ): Promise<void> {
   const closed = new AbortController();
   connection.once("close", () => closed.abort());
   try {
-    for (const warning of warnings) await writeFrame(connection, "warning", Buffer.from(warning));
     await send(connection, respond(receive(connection), closed.signal));
   } catch (error) {
     await sendError(connection, error, "VOLUME_COPY_FAILED");
@@ -79,7 +73,7 @@ async function writeFrame(connection: Duplex, type: keyof typeof frameTypes, pay
 }
 
 /** Yields one message, and leaves any later ones unread. Throws RESPONSE_LOST or the peer's error. */
-export async function* receive(connection: Duplex, onWarning?: (warning: string) => Promise<void>) {
+export async function* receive(connection: Duplex) {
   let pending: Buffer = Buffer.alloc(0);
   let missingDataBytes = 0; // data is passed on as it arrives, because reassembling frames would copy it all
   for await (const chunk of chunksOf(connection)) {
@@ -89,7 +83,7 @@ export async function* receive(connection: Duplex, onWarning?: (warning: string)
     pending = pending.length === 0 ? chunk.subarray(data.length) : Buffer.concat([pending, chunk]);
     while (pending.length >= headerBytes) {
       const [type, length] = [pending.readUInt8(), pending.readUInt32BE(1)];
-      if (type > frameTypes.warning || length > maxPayloadBytes)
+      if (type > frameTypes.error || length > maxPayloadBytes)
         throw new WeftError("INVALID_RESPONSE", "received an invalid frame");
       if (type !== frameTypes.data && pending.length < headerBytes + length) break;
       const payload = pending.subarray(headerBytes, headerBytes + length);
@@ -97,8 +91,7 @@ export async function* receive(connection: Duplex, onWarning?: (warning: string)
       pending = pending.subarray(headerBytes + length);
       if (type === frameTypes.end) return connection.unshift(pending);
       if (type === frameTypes.error) throw errorOfResponse(500, payload.toString());
-      if (type === frameTypes.warning) await onWarning?.(payload.toString());
-      else yield payload;
+      yield payload;
     }
   }
 }

@@ -7,6 +7,7 @@ import type { Command } from "commander";
 import { type Bytes, transfer, WeftClient } from "../../api/client/index.ts";
 import type { Service, VolumeMoveProgress } from "../../api/index.ts";
 import { byteSizeText, isWeftError, messageOf, readText } from "../../core/index.ts";
+import { withheldEnd } from "../backup/withheld-end.ts";
 import { waitForServices } from "../deploy/wait-for-services.ts";
 import type { CliContext } from "../framework/context.ts";
 import { ExitError, signalExitCode, UsageError } from "../messages/failures.ts";
@@ -31,10 +32,10 @@ export function exportCommand(command: Command, context: CliContext): void {
       if (isStdout && environment.terminals().stdout)
         throw new UsageError("refusing to write an archive to a terminal. Use -o or redirect stdout");
       const connection = await client.exportVolume(name, { node });
-      const archive = transfer(connection, [], (warning) => context.printWarnings([warning]));
+      const archive = transfer(connection, []);
       using cleanup = new DisposableStack();
       cleanup.defer(() => connection.destroy());
-      if (isStdout) await pipeline(archive, environment.stdout, { end: false });
+      if (isStdout) await pipeline(withheldEnd(archive), environment.stdout, { end: false });
       else await writeAtomically(resolve(environment.cwd(), output), archive);
     });
 }
@@ -42,7 +43,7 @@ export function exportCommand(command: Command, context: CliContext): void {
 async function writeAtomically(path: string, chunks: Bytes): Promise<void> {
   // Renaming would replace a device or pipe, such as /dev/null, or a symlink instead of its target.
   if (fs.statSync(path, { throwIfNoEntry: false })?.isFile() === false)
-    return pipeline(chunks, fs.createWriteStream(path));
+    return pipeline(withheldEnd(chunks), fs.createWriteStream(path));
   if (fs.lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink())
     return writeAtomically(resolve(fs.realpathSync(dirname(path)), fs.readlinkSync(path)), chunks);
   await replaceFile(path, chunks);

@@ -2,6 +2,7 @@
 // runs confined to the one directory, without network access.
 
 import { execFile } from "node:child_process";
+import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { chmodSync, mkdirSync, mkdtempDisposableSync, renameSync, rmSync, statfsSync } from "node:fs";
 import { join } from "node:path";
@@ -12,6 +13,7 @@ import { ConfinedProcess } from "../runtime/index.ts";
 
 /** ACLs travel as extended attributes. `--acls` would store user names, which differ between hosts. */
 const xattrOptions = ["--xattrs", "--xattrs-include=*"];
+const archiveOptions = ["--format=posix", "--sparse", ...xattrOptions, "."];
 /** tar reads and writes one record at a time, and the default of 10 KiB makes a copy CPU-bound. */
 const recordSizeOption = "--record-size=64K";
 /** The kernel hides `trusted.*` attributes from processes without SYS_ADMIN. */
@@ -19,8 +21,11 @@ const capabilities = {
   create: ["DAC_OVERRIDE", "SYS_ADMIN"],
   extract: ["DAC_OVERRIDE", "SYS_ADMIN", "CHOWN", "FOWNER", "FSETID", "MKNOD", "SETFCAP"],
 } as const;
+type Mode = keyof typeof capabilities;
 /** tar's exit code if a file changed while it was read. */
 const changedExitCode = 1;
+/** TMPFS_MAGIC in statfs(2). */
+const tmpfsMagic = 0x01021994;
 const idleTimeoutMs = 600_000;
 const maxReasonLength = 300;
 /** A tar archive ends with two blocks of zeros. */
@@ -36,8 +41,9 @@ export class VolumeFiles {
     rmSync(runDir, { recursive: true, force: true });
   }
 
-  /** Checks that a suitable tar can run on this host. */
+  /** Checks that this host has find and can run a suitable tar. */
   async check(signal: AbortSignal): Promise<void> {
+    requireBinary("find");
     const options = [...xattrOptions, "--hole-detection=seek", "--version"];
     await readText(this.#tar("create", this.#runDir, options, signal), 4096);
   }
@@ -53,14 +59,29 @@ export class VolumeFiles {
     );
   }
 
-  /** Reads a directory, seeking past holes. Unless `mayChange`, fails if a file changes while it is read. */
-  archive(
-    dir: string,
-    { mayChange }: { readonly mayChange: boolean },
-    signal: AbortSignal,
-  ): AsyncIterable<Uint8Array> {
-    const options = ["--format=posix", "--sparse", ...xattrOptions, "."];
-    return this.#tar("create", dir, options, signal, { mayChange });
+  /** Reads a directory, seeking past holes. Fails at the end if anything in it has changed since the start. */
+  async *archive(dir: string, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    const before = await this.#fingerprint(dir, signal);
+    // A write through mmap(2) updates a file's timestamps only if the page is clean, so clean all pages.
+    await syncFilesystem(dir);
+    const code = yield* this.#tar("create", dir, archiveOptions, signal);
+    if (code === changedExitCode || before !== (await this.#fingerprint(dir, signal)))
+      throw new WeftError(
+        "VOLUME_COPY_FAILED",
+        "the volume's files changed while they were being copied. Stop the service that writes to them and try again, or back up a running database with a dump",
+      );
+  }
+
+  /** Returns a hash that changes whenever something in `dir` is written, created, renamed or deleted. */
+  async #fingerprint(dir: string, signal: AbortSignal): Promise<string> {
+    // tmpfs never cleans a page, so only the contents reveal a write through mmap(2).
+    const listing =
+      statfsSync(dir).type === tmpfsMagic
+        ? this.#tar("create", dir, [...archiveOptions, "--pax-option=delete=atime"], signal)
+        : this.#run("find", "create", dir, [dir, "-ignore_readdir_race", "-printf", "%i %C@ %s\n"], signal);
+    const hash = createHash("sha256");
+    for await (const chunk of listing) hash.update(chunk);
+    return hash.digest("hex");
   }
 
   /** Creates `dir` from an archive and flushes it to disk. */
@@ -68,7 +89,7 @@ export class VolumeFiles {
     mkdirSync(dir);
     chmodSync(dir, 0o755); // in case the archive has no entry for its root
     const options = [...xattrOptions, "--delay-directory-restore", "--warning=xattr-write"];
-    await readText(this.#tar("extract", dir, options, signal, { input: rejectTruncated(archive) }), 0);
+    await readText(this.#tar("extract", dir, options, signal, rejectTruncated(archive)), 0);
     await syncFilesystem(dir);
   }
 
@@ -78,26 +99,24 @@ export class VolumeFiles {
     await syncFilesystem(to);
   }
 
-  /** Runs tar in `dir` and yields its output. */
-  async *#tar(
-    mode: keyof typeof capabilities,
+  #tar(mode: Mode, dir: string, options: readonly string[], signal: AbortSignal, input?: Bytes) {
+    const common = ["--file=-", `--directory=${dir}`, "--numeric-owner", "--warning=none", recordSizeOption];
+    return this.#run("tar", mode, dir, [`--${mode}`, ...common, ...options], signal, input);
+  }
+
+  /** Runs a program that can reach only `dir`. Yields its output and returns its exit code. */
+  async *#run(
+    program: string,
+    mode: Mode,
     dir: string,
-    options: readonly string[],
+    args: readonly string[],
     signal: AbortSignal,
-    { input = [], mayChange = false }: { readonly input?: Bytes; readonly mayChange?: boolean } = {},
-  ): AsyncIterable<Uint8Array> {
+    input: Bytes = [],
+  ): AsyncGenerator<Uint8Array, number> {
     signal.throwIfAborted();
     const confinement = {
-      binary: requireBinary("tar"),
-      args: [
-        `--${mode}`,
-        "--file=-",
-        `--directory=${dir}`,
-        "--numeric-owner",
-        "--warning=none",
-        recordSizeOption,
-        ...options,
-      ],
+      binary: requireBinary(program),
+      args,
       environment: {},
       readable: mode === "create" ? [dir] : [],
       writable: mode === "extract" ? [dir] : [],
@@ -106,9 +125,7 @@ export class VolumeFiles {
     };
     mkdirSync(this.#runDir, { recursive: true, mode: 0o700 });
     using bundle = mkdtempDisposableSync(join(this.#runDir, "tar-"));
-    const code = yield* outputOf(new ConfinedProcess(confinement, bundle.path), input, signal);
-    if (code === changedExitCode && !mayChange)
-      throw new WeftError("VOLUME_COPY_FAILED", "a file changed while it was being copied");
+    return yield* outputOf(new ConfinedProcess(confinement, bundle.path), input, signal);
   }
 }
 

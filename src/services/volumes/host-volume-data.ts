@@ -32,7 +32,7 @@ import {
 import { reservedVolumes } from "../scheduler/volume-placement.ts";
 import { abandonMove } from "./move-job.ts";
 import { engineOf, planMove, replicasUsing } from "./plan-move.ts";
-import { callOn, inspectOn, inspectRpc, runOn, usersOf } from "./protocol.ts";
+import { callOn, inspectOn, inspectRpc, runOn } from "./protocol.ts";
 
 const pollMs = 200;
 
@@ -49,10 +49,9 @@ export class HostVolumeData implements VolumeDataOperations {
   async exportVolume(name: string, reference: string | undefined): Promise<UpgradeHandler> {
     const { nodeRpc } = this.#node;
     const { node, volume } = await this.#locate(name, reference);
-    const users = usersOf(await inspectOn(nodeRpc, node, volume)).slice(0, 3);
-    const warning = `volume ${name} is in use by ${users.join(", ")}, so the archive may be inconsistent`;
-    const read: Responder = (_, signal) => runOn(nodeRpc, node, { ...volume, operation: "read" }, signal);
-    return this.#relay(node, name, read, users.length > 0 ? [warning] : []);
+    return this.#relay(node, name, (_, signal) =>
+      runOn(nodeRpc, node, { ...volume, operation: "read" }, signal),
+    );
   }
 
   async importVolume(name: string, reference: string | undefined): Promise<UpgradeHandler> {
@@ -234,10 +233,10 @@ export class HostVolumeData implements VolumeDataOperations {
     );
   }
 
-  #relay(node: Id, name: string, respond: Responder, warnings: readonly string[] = []): UpgradeHandler {
+  #relay(node: Id, name: string, respond: Responder): UpgradeHandler {
     return {
       peer: `volume ${name} on ${this.#node.nodeRpc.hostnameOf(node)}`,
-      take: (client) => void serveTransfer(client, respond, warnings),
+      take: (client) => void serveTransfer(client, respond),
     };
   }
 }

@@ -95,9 +95,8 @@ export class LocalVolumes {
         await files.check(signal);
         return yield Buffer.from(String(await files.usedBytes(await directoryOf(owner, name), signal)));
       case "read": {
-        const isExport = request.move === undefined;
-        const archive = files.archive(await directoryOf(owner, name), { mayChange: isExport }, signal);
-        return yield* isExport ? archive : appendChecksum(archive);
+        const archive = files.archive(await directoryOf(owner, name), signal);
+        return yield* request.move === undefined ? archive : appendChecksum(archive);
       }
       case "check-write":
       case "write":

@@ -55,7 +55,7 @@ labTest("moves a volume intact when any daemon is killed during the copy", async
   }
 
   const file = join(lab.dir, "data.tar");
-  assert.match((await manager.weft("volume", "export", "data", "-o", file)).stderr, /warning.*in use by db/);
+  await manager.ok("volume", "export", "data", "-o", file); // db has it mounted, but isn't writing
   assert.equal(
     await second.ok("volume", "import", "restored", file),
     `Imported volume restored on ${second.name}`,

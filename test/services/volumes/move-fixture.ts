@@ -56,8 +56,7 @@ export async function moveFixture(t: TestContext, { managers = 1 } = {}) {
     const files: LocalVolumesInit["files"] = {
       check: () => reach("check"),
       usedBytes: async () => sizes.bytes,
-      async *archive(dir, { mayChange }, signal) {
-        assert.equal(mayChange, false);
+      async *archive(dir, signal) {
         assert.deepEqual(fixture.counts(), [0, 0, 0]);
         yield readFileSync(join(dir, "file"));
         await reach("archive", signal);
