@@ -67,10 +67,12 @@ export function drained(stream: Writable): Promise<void> {
 
 /**
  * Pipes a stream with backpressure, ending `target` only if `source` ended cleanly. An HTTP/2 stream also
- * emits `end` when its connection drops, and the reader must not mistake truncated input for complete input.
+ * emits `end` when its connection drops or its peer resets it, even with NO_ERROR, and the reader must not mistake
+ * truncated input for complete input.
  */
 export function copyStream(source: Readable, target: Writable): void {
-  const end = () => void (source.destroyed || target.end());
+  const isCutOff = () => source.destroyed || ("aborted" in source && source.aborted === true);
+  const end = () => void (isCutOff() || target.end());
   if (source.readableEnded) end();
   else source.once("end", end).pipe(target, { end: false });
 }

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect, performServerHandshake, type ServerHttp2Stream } from "node:http2";
-import type { Socket } from "node:net";
+import { createConnection, createServer, type Socket } from "node:net";
+import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -9,6 +10,7 @@ import { Channel } from "../../../src/api/client/channel.ts";
 import { channelOptions } from "../../../src/api/index.ts";
 import { type AttachedProcess, systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
 import type { ChannelTarget } from "../../../src/services/exec/serve-channel.ts";
+import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { until } from "../../e2e/until.ts";
 import { streamPair } from "../../support/stream-pair.ts";
 import { channelTo, FakeProcess, serverFor } from "./fake-target.ts";
@@ -76,6 +78,21 @@ test("a dropped client connection does not send EOF to the process's stdin", asy
   conn.destroy();
   const lost = { code: "RESPONSE_LOST", message: /lost connection to task web.1 on east/ };
   await assert.rejects(outputOf(process).then(process.exitStatus), lost);
+  await until("the daemon detaches from the process", () => fake.events.includes("leave"));
+  assert.equal(fake.input.writableEnded, false);
+});
+
+test("a client that closes its channel does not send EOF to the process's stdin", async (t) => {
+  const path = join(temporaryDir(t), "socket"); // an in-memory stream would drop the client's last frames
+  const fake = new FakeProcess();
+  const server = createServer(channelTo({ exec: async () => fake }).take);
+  t.after(() => server.close());
+  await once(server.listen(path), "listening");
+  const channel = new Channel(createConnection(path), "task web.1 on east");
+  channel.exec(shell).input.write("half");
+  await once(fake.input, "data");
+  await nextTurn();
+  channel.close();
   await until("the daemon detaches from the process", () => fake.events.includes("leave"));
   assert.equal(fake.input.writableEnded, false);
 });
