@@ -34,6 +34,7 @@ import {
 } from "../text/listing.ts";
 import { failWithLocations, withLocation } from "../text/locations.ts";
 import { serviceListing } from "./service.ts";
+import { printKeptVolumes, removeWithVolumes } from "./stack-volumes.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, taskListing } from "./tasks.ts";
 
@@ -264,19 +265,31 @@ async function printStackItems<Item>(
   );
 }
 
+interface RemoveOptions extends WaitOptions {
+  readonly volumes?: boolean;
+  readonly force?: boolean;
+}
+
 function removeCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove stacks and their services, networks, secrets and configs (volumes are kept)")
+    .description("Remove stacks and their services, networks, secrets and configs")
     .argument("<stack...>", "Names")
+    .option("-v, --volumes", "Also delete the stack's volumes and their data, on all nodes")
+    .option("-f, --force", "Do not ask for confirmation")
     .addOption(new Option("-d, --detach").hideHelp()) // accepts --detach=false for Docker compatibility
-    .action((names: readonly string[], { detach }: WaitOptions) => {
+    .action((names: readonly string[], { detach, volumes = false, force = false }: RemoveOptions) => {
       if (detach === true)
         throw new UsageError(
           "--detach is not supported: weft stack rm always waits for tasks to stop before removing networks",
         );
-      return context.forEach(names, async (name) =>
-        printChanges(context, await context.client.removeStack(name)),
-      );
+      if (volumes && !force && !context.environment.terminals().stdin)
+        throw new UsageError("cannot confirm without a terminal. To delete the volumes, add --force");
+      return context.forEach(names, async (name) => {
+        const remove = async () => printChanges(context, await context.client.removeStack(name));
+        if (volumes) return removeWithVolumes(context, name, force, remove);
+        await remove();
+        await printKeptVolumes(context, name);
+      });
     });
 }
 
