@@ -16,7 +16,7 @@ const libraryEntries = {
 const programs = {
   "check-program": "src/core/store/check-program.ts",
   "dns-worker": "src/network/dns/dns-worker.ts",
-  "guard-program": "src/services/agent/guard-program.ts",
+  "guard-program": "src/containers/runtime/guard-program.ts",
   "monitor-worker": "src/linux/kernel/netlink/monitor-worker.ts",
   "node-program": "src/cli/lab/node-program.ts",
   "proxy-worker": "src/network/ports/proxy-worker.ts",

@@ -12,10 +12,21 @@ export interface TerminalSize {
   readonly rows: number;
 }
 
+/** The connection to a local process that sees EOF when the connection closes. @internal */
+export interface PipedInput {
+  readonly descriptor: number | Duplex;
+  /** Whether a disconnect can still lose input after the stream has finished. */
+  readonly isBuffered: boolean;
+  /** Resolves with the host PID of the process or its parent, or undefined if it has exited. */
+  pid(): Promise<number | undefined>;
+}
+
 /** A client's handle to a process in a container. */
 export interface AttachedProcess {
   /** The process's stdin. */
   readonly input: Writable;
+  /** Set if the process needs `guardInput`. @internal */
+  readonly pipedInput?: PipedInput | undefined;
   /** Yields output until the process exits. Must be consumed exactly once. */
   output(): AsyncIterable<OutputChunk>;
   /** Resolves with the exit code, or null if unknown. Rejects if the process cannot start. */
@@ -23,7 +34,7 @@ export interface AttachedProcess {
   /** Only applies to a process with a TTY. */
   resize(size: TerminalSize): Promise<void> | void;
   kill(signal: NodeJS.Signals): Promise<void> | void;
-  /** Detaches. The main process keeps running, but an exec process is stopped. Always safe to call. */
+  /** Detaches. An exec process is stopped, as is any whose piped input is cut off. Always safe to call. */
   detach(): Promise<void> | void;
 }
 

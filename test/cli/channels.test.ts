@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type ListenOptions, Server, type Socket } from "node:net";
-import type { Writable } from "node:stream";
+import { PassThrough, type Writable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import type { UpgradeHandler } from "../../src/api/index.ts";
 import { ForwardTarget } from "../../src/cli/foreground/forward-target.ts";
 import { CliContext } from "../../src/cli/framework/context.ts";
+import { runCli } from "../../src/cli/program.ts";
 import { type ErrorCode, WeftError } from "../../src/core/index.ts";
 import { sampleTask } from "../api/fake-service.ts";
 import { until } from "../e2e/until.ts";
@@ -338,4 +339,25 @@ test("port-forward listens on the same port on 127.0.0.1 and ::1 when IPv6 is av
   assert.match(await printed(`${attempts[1]?.port}:web:80`), /^Forwarding 127\.0\.0\.1:\d+ to/);
   await printed("[::]:0:web:80");
   assert.deepEqual(attempts.at(-1), { host: "::", port: 0, ipv6Only: true });
+});
+
+test("exec doesn't pass on an EOF that follows Ctrl-C, which may have stopped the producer", async () => {
+  const fake = new FakeProcess();
+  const stdin = new PassThrough();
+  const timeout = new AbortController();
+  const exec = async () => {
+    stdin.end("half");
+    process.emit("SIGINT", "SIGINT");
+    return fake;
+  };
+  const startTimeout = () => {
+    setImmediate(() => timeout.abort());
+    return timeout.signal;
+  };
+  fake.input.resume().once("end", () => fake.exit(0));
+  const { status } = await weft(["service", "exec", "-i", "db", "psql"], {
+    service: { taskStream: async () => channelTo({ exec }) },
+    run: (argv, environment) => runCli(argv, { ...environment, stdin, timeout: startTimeout }),
+  });
+  assert.deepEqual([status, fake.input.writableEnded], [130, false]);
 });

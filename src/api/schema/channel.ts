@@ -8,6 +8,7 @@ const Size = z.strictObject({ columns: Characters, rows: Characters });
 
 /** The first message of POST /exec. `Size` is the terminal size, if a TTY is allocated. */
 export const ChannelExec = z.strictObject({ Program: ExecCreate, Size });
+export type ChannelExec = z.infer<typeof ChannelExec>;
 export type ChannelExecInput = z.input<typeof ChannelExec>;
 
 /** The first message of POST /attach. With `Start`, the daemon attaches, then starts the container. */

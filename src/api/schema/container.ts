@@ -347,6 +347,10 @@ export const ContainerConsole = z
     }),
     Tty: z.boolean(),
     OpenStdin: z.boolean(),
+    PipedPid: z.int().optional().meta({
+      description:
+        "The container's host PID, if disconnecting closes its stdin. Kill it first if the input is incomplete.",
+    }),
   })
   .meta({ id: "Attachment" }); // its name in the OpenAPI file
 export type ContainerConsole = z.infer<typeof ContainerConsole>;

@@ -100,7 +100,8 @@ Examples:
   weft service exec web.2 cat /etc/hosts
 
 For a service, weft uses the running task with the lowest slot number. If the connection is lost,
-the command receives SIGHUP, then SIGKILL two seconds later.
+the command receives SIGHUP, then SIGKILL two seconds later. It is killed immediately if that cuts
+off its piped input.
 
 ${exitCodeHelp}`;
 

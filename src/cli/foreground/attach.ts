@@ -45,7 +45,8 @@ export async function attach(context: CliContext, name: string, options: AttachO
 
 /**
  * Implements foreground `weft run`: creates a container, attaches before it starts, and exits with its exit
- * code. The daemon owns the container and keeps managing it if the CLI is killed.
+ * code. The daemon owns the container and keeps managing it if the CLI is killed, unless that cuts off its
+ * piped input.
  */
 export async function runInForeground(
   context: CliContext,
@@ -104,8 +105,9 @@ async function followContainer(
   signals: SignalForwarder,
   { input, detachKeys, start }: CommandOptions,
 ): Promise<void> {
-  const { Id, Tty, OpenStdin } = containerConsole;
-  const options = { input: input && OpenStdin, hasTerminal: Tty, detachKeys, ownsProcess: start };
+  const { Id, Tty, OpenStdin, PipedPid } = containerConsole;
+  const keys = PipedPid === undefined && { detachKeys }; // detaching would kill it
+  const options = { input: input && OpenStdin, hasTerminal: Tty, ...keys, ownsProcess: start };
   if (!context.isRemote)
     return followProcess(context, await localConnector(context, containerConsole, start), signals, options);
   const channel = await context.client.containerStream(Id);
@@ -123,7 +125,8 @@ async function localConnector(
   requireHost("attaching to a local container");
   // Loaded lazily, because it pulls in a native library that other commands don't need.
   const { ContainerStreams, resizeTerminal } = await import("../../containers/runtime/container-streams.ts");
-  const { Id, Tty, Socket, Control } = containerConsole;
+  const { guardInput } = await import("../../containers/runtime/input-guard.ts");
+  const { Id, Tty, Socket, Control, PipedPid } = containerConsole;
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   return (size) => {
     const streams = new ContainerStreams(Socket);
@@ -132,7 +135,7 @@ async function localConnector(
     const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
     const exitStatus = exitStatusOf(waitingClient, containerConsole, start);
     exitStatus.catch(() => {}); // never awaited if the user detaches
-    return {
+    const command: AttachedProcess = {
       input: streams.input,
       output: () => streams.output(),
       exitStatus: () => exitStatus,
@@ -143,6 +146,9 @@ async function localConnector(
         streams.leave();
       },
     };
+    const { ready, detach } = guardInput(command, streams.pipedInput(PipedPid));
+    ready.catch(detach); // ends the output, after which exitStatus() reports the error
+    return { ...command, detach, exitStatus: () => ready.then(() => exitStatus) };
   };
 }
 

@@ -1,8 +1,12 @@
+import { setImmediate } from "node:timers/promises";
 import { type AttachedProcess, systemCodeOf, type TerminalSize } from "../../core/index.ts";
 import { type CliContext, write } from "../framework/context.ts";
 import { ExitError, signalExitCode } from "../messages/failures.ts";
 import { forwardInput } from "./input-forwarder.ts";
 import type { SignalForwarder } from "./signal-forwarder.ts";
+
+/** How long a process has to exit after a signal that also ended its piped input. */
+const interruptedGraceMs = 10_000;
 
 export interface FollowOptions {
   /** Whether to forward stdin. */
@@ -27,13 +31,24 @@ export async function followProcess(
   signals: SignalForwarder,
   { input, hasTerminal, detachKeys, ownsProcess, exitsOnDetach }: FollowOptions,
 ): Promise<void> {
-  const { stdin, stdout, stderr, terminals } = context.environment;
+  const { stdin, stdout, stderr, terminals, timeout } = context.environment;
   let isDetached = false;
+  let interruption: NodeJS.Signals | undefined;
   const onDetach = () => {
     isDetached = true;
     void process.detach();
   };
+  // Ctrl-C also stops the command that writes to the pipe, so an EOF after a signal may be premature.
+  const onEnd = async () => {
+    await setImmediate().then(() => setImmediate()); // Node can report the signal one iteration after the EOF
+    if (interruption === undefined) process.input.end();
+    else timeout(interruptedGraceMs).addEventListener("abort", onDetach);
+  };
+  const failIfInterrupted = () => {
+    if (interruption !== undefined) throw new ExitError(signalExitCode(interruption));
+  };
   signals.forwardTo((signal) => {
+    if (input && ownsProcess && !terminals().stdin && !signal.startsWith("SIGUSR")) interruption = signal;
     if (hasTerminal && !ownsProcess) return onDetach();
     Promise.resolve(process.kill(signal)).catch((error) => context.printError(error));
   });
@@ -45,15 +60,16 @@ export async function followProcess(
   // before exiting.
   if (ownsProcess) stdout.removeAllListeners("error").on("error", () => {});
   try {
-    if (input) stopInput = forwardInput(stdin, process.input, { detachKeys, onDetach, isRaw: hasTerminal });
+    if (input)
+      stopInput = forwardInput(stdin, process.input, { detachKeys, onDetach, onEnd, isRaw: hasTerminal });
     for await (const { stream, text } of process.output())
       await write(stream === "stderr" ? stderr : stdout, text);
-    if (isDetached) return;
+    if (isDetached) return failIfInterrupted();
     const status = await process.exitStatus();
     if (status === null) throw new ExitError(125, "the process exited with an unknown exit code");
     if (status !== 0) throw new ExitError(status);
   } catch (error) {
-    if (isDetached) return;
+    if (isDetached) return failIfInterrupted();
     if (!ownsProcess || systemCodeOf(error) !== "EPIPE") throw error;
     if (exitsOnDetach) throw new ExitError(signalExitCode("SIGPIPE")); // many programs ignore the signal
     await process.kill("SIGPIPE");

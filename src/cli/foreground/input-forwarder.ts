@@ -8,6 +8,8 @@ export interface InputOptions {
   readonly detachKeys: Uint8Array | undefined;
   /** Called when the user types the detach keys or the terminal hangs up. */
   readonly onDetach: () => void;
+  /** Called at the end of stdin, to end the process's input. */
+  readonly onEnd: () => void;
   /** Puts the local terminal in raw mode. Set when the container has a TTY. */
   readonly isRaw: boolean;
 }
@@ -17,11 +19,10 @@ export interface InputOptions {
  * forwarding and restores the terminal mode.
  */
 export function forwardInput(stdin: Readable, target: Writable, options: InputOptions): () => void {
-  const { detachKeys, onDetach, isRaw } = options;
+  const { detachKeys, onDetach, onEnd, isRaw } = options;
   const terminal = stdin instanceof ReadStream ? stdin : undefined;
   const filter = terminal && detachKeys && new DetachFilter(detachKeys);
   let isStopped = false;
-  const onEnd = () => target.end();
   const onData = async (chunk: Uint8Array) => {
     const { input, isDetached } = filter?.read(chunk) ?? { input: chunk, isDetached: false };
     stdin.pause();

@@ -32,7 +32,7 @@ export interface ExecProcess extends AttachedProcess {
 }
 
 /** The OCI runtime process and the streams through which it relays the exec process's stdio. */
-type Runtime = Pick<AttachedProcess, "input" | "output" | "resize"> & {
+type Runtime = Pick<AttachedProcess, "input" | "pipedInput" | "output" | "resize"> & {
   readonly child: ChildProcess;
   readonly outputPipes: readonly Socket[];
 };
@@ -114,7 +114,15 @@ function withPipes(program: string, argv: readonly string[]): Runtime {
   try {
     const child = spawn(program, argv, { cwd: "/", detached: true, stdio });
     child.once("close", () => input.destroy());
-    return { child, outputPipes: [stdout, stderr], input, output: () => output, resize: () => {} };
+    const pipedInput = { descriptor: pipes.stdin.write, isBuffered: false, pid: async () => child.pid };
+    return {
+      child,
+      outputPipes: [stdout, stderr],
+      input,
+      pipedInput,
+      output: () => output,
+      resize: () => {},
+    };
   } catch (error) {
     input.destroy();
     throw error;
@@ -139,7 +147,7 @@ function withTerminal(program: string, argv: readonly string[], size: TerminalSi
   return {
     child,
     outputPipes: [],
-    input: writerOf(file, terminalBytes, () => {}), // terminal input cannot be closed
+    input: writerOf(file, terminalBytes, async () => {}), // terminal input cannot be closed
     async *output() {
       using cleanup = new DisposableStack();
       cleanup.defer(() => file.close());
@@ -178,7 +186,7 @@ function withConsoleSocket(program: string, argv: readonly string[], socket: str
   return {
     child,
     outputPipes: [],
-    input: writerOf({ write }, terminalBytes, () => {}),
+    input: writerOf({ write }, terminalBytes, async () => {}),
     async *output() {
       const file = (await terminal)?.file;
       using cleanup = new DisposableStack();

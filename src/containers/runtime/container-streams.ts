@@ -1,7 +1,13 @@
 import { writeFileSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import type { Writable } from "node:stream";
-import { type Clock, type OutputChunk, systemCodeOf } from "../../core/index.ts";
+import {
+  type Clock,
+  type OutputChunk,
+  type PipedInput,
+  systemClock,
+  systemCodeOf,
+} from "../../core/index.ts";
 import { sys, unixAddress } from "../../linux/kernel/index.ts";
 import { blockingFile, type OpenFile, PolledFile, writerOf } from "./open-file.ts";
 
@@ -11,11 +17,11 @@ const stderrMark = 3;
 const maxInputBytes = 8192;
 /** Fits a conmon message: a prefix byte plus up to 8 KiB of output (src/config.h, STDIO_BUF_SIZE). */
 const maxMessageBytes = 2 * maxInputBytes;
+const unreadPollMs = 20;
 
 /** A running container's stdio, via conmon's attach socket. Earlier output is not replayed. */
 export class ContainerStreams {
-  /** The attach socket. Valid until {@link output} ends. */
-  readonly fd: number;
+  readonly #fd: number;
   readonly #file: OpenFile;
   #isClosed = false;
   /** The container's stdin. Ending this stream closes stdin unless it is configured to stay open. */
@@ -26,9 +32,14 @@ export class ContainerStreams {
    * thread. Throws KernelError (ENOENT or ECONNREFUSED) if the container has exited.
    */
   constructor(socketPath: string, clock?: Clock) {
-    this.fd = connectTo(socketPath, clock === undefined ? 0 : sys.SOCK_NONBLOCK);
-    this.#file = clock === undefined ? blockingFile(this.fd) : new PolledFile(this.fd, clock);
-    this.input = writerOf(this.#file, maxInputBytes, () => this.#shutDown(sys.SHUT_WR));
+    this.#fd = connectTo(socketPath, clock === undefined ? 0 : sys.SOCK_NONBLOCK);
+    this.#file = clock === undefined ? blockingFile(this.#fd) : new PolledFile(this.#fd, clock);
+    this.input = writerOf(this.#file, maxInputBytes, () => this.#endInput(clock ?? systemClock));
+  }
+
+  /** Describes the connection, given the `PipedPid` of the container's console. */
+  pipedInput(pid: number | undefined): PipedInput | undefined {
+    return pid === undefined ? undefined : { descriptor: this.#fd, isBuffered: false, pid: async () => pid };
   }
 
   /** Yields output until the container exits or {@link leave} is called. Can be iterated only once. */
@@ -59,9 +70,20 @@ export class ContainerStreams {
     this.#shutDown(sys.SHUT_RDWR);
   }
 
+  /** Sends EOF, and waits until conmon has read the input. It would drop the rest if the socket were reset. */
+  async #endInput(clock: Clock): Promise<void> {
+    this.#shutDown(sys.SHUT_WR);
+    const unread = Buffer.alloc(4);
+    while (!this.#isClosed) {
+      sys.terminalIoctl(this.#fd, "TIOCOUTQ", unread); // also known as SIOCOUTQ
+      if (unread.readInt32LE() === 0) return;
+      await clock.sleep(unreadPollMs);
+    }
+  }
+
   #shutDown(how: number): void {
     try {
-      if (!this.#isClosed) sys.shutdown(this.fd, how); // the fd may have been reused
+      if (!this.#isClosed) sys.shutdown(this.#fd, how); // the fd may have been reused
     } catch {
       // The container has exited.
     }

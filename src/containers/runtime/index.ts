@@ -16,8 +16,10 @@ export type {
 export { ContainerStreams, resizeTerminal } from "./container-streams.ts";
 export type { ExecCall, ExecInit } from "./exec-process.ts";
 export { hangUp } from "./hang-up.ts";
+export { guardInput } from "./input-guard.ts";
 export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
 export { type LogOptions, readLog } from "./log-reader.ts";
+export { closesStdin } from "./monitor.ts";
 export { isReservedPath } from "./mount-targets.ts";
 export { checkContainer } from "./oci-config.ts";
 export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";

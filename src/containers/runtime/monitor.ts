@@ -108,6 +108,12 @@ export function hasMonitor(dir: string): boolean {
   }
 }
 
+/** Whether conmon closes the container's stdin when any client disconnects. */
+export function closesStdin(dir: string): boolean {
+  const args = readOrEmpty(`/proc/${Number(readOrEmpty(join(dir, "conmon.pid")))}/cmdline`).split("\0");
+  return args.includes("--stdin") && !args.includes("--leave-stdin-open");
+}
+
 /** Kills a container's conmon process if it is still running. */
 export function killMonitor(dir: string): void {
   const pid = Number(readOrEmpty(join(dir, "conmon.pid")));

@@ -87,15 +87,16 @@ export class PolledFile implements OpenFile {
 }
 
 /** Returns a stream that writes in chunks of up to `maxBytes` and calls `onEnd` when finished. */
-export function writerOf(file: Pick<OpenFile, "write">, maxBytes: number, onEnd: () => void): Writable {
+export function writerOf(
+  file: Pick<OpenFile, "write">,
+  maxBytes: number,
+  onEnd: () => Promise<void>,
+): Writable {
   const writeAll = async (chunk: Buffer) => {
     for (let at = 0; at < chunk.length;) at += await file.write(chunk.subarray(at, at + maxBytes));
   };
   return new Writable({
     write: (chunk: Buffer, _encoding, done) => void writeAll(chunk).then(() => done(), done),
-    final: (done) => {
-      onEnd();
-      done();
-    },
+    final: (done) => void onEnd().then(() => done(), done),
   });
 }

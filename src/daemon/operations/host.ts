@@ -39,7 +39,7 @@ import {
   statusOf,
   summaryView,
 } from "../../containers/index.ts";
-import { type Launcher, readLog } from "../../containers/runtime/index.ts";
+import { closesStdin, type Launcher, readLog } from "../../containers/runtime/index.ts";
 import {
   type Clock,
   type Dirs,
@@ -74,7 +74,7 @@ export interface HostInit {
   readonly config: DaemonConfig;
   readonly clock: Clock;
   readonly version: string;
-  readonly launcher: Pick<Launcher, "exec" | "exitFile" | "dirOf" | "logPath" | "processes">;
+  readonly launcher: Pick<Launcher, "exec" | "exitFile" | "dirOf" | "logPath" | "pidOf" | "processes">;
   readonly health: Pick<HealthWatch, "statusOf">;
   readonly plan: (request: PlanRequest) => Promise<Plan>;
   readonly capacity: () => Promise<Capacity>;
@@ -178,15 +178,23 @@ export class Host implements HostOperations {
 
   async attachContainer(reference: string): Promise<ContainerConsole> {
     const { manager, launcher } = this.#init;
-    const { id, config } = await manager.attach(reference);
+    const { id, name, config, process } = await manager.attach(reference);
     const dir = launcher.dirOf(id);
+    const OpenStdin = config.Command?.OpenStdin === true;
+    const isPiped = OpenStdin && closesStdin(dir);
+    if (isPiped && process !== undefined)
+      throw new WeftError(
+        "INVALID_REQUEST",
+        `cannot attach to ${name}, because detaching would cut off its input from weft run -i. Use weft logs -f ${name}`,
+      );
     return {
       Id: id,
       Socket: join(dir, "attach"),
       Control: join(dir, "ctl"),
       ExitFile: launcher.exitFile(id),
       Tty: config.Command?.Tty === true,
-      OpenStdin: config.Command?.OpenStdin === true,
+      OpenStdin,
+      ...(isPiped && { PipedPid: launcher.pidOf(id) }),
     };
   }
 

@@ -2,10 +2,16 @@ import { type Duplex, Writable } from "node:stream";
 import { z } from "zod";
 import type { ExecCreate } from "../../api/index.ts";
 import { type ExecProcess, hangUp } from "../../containers/runtime/index.ts";
-import { type Clock, type OutputChunk, systemClock, type TerminalSize, waitUntil } from "../../core/index.ts";
+import {
+  type Clock,
+  type OutputChunk,
+  type PipedInput,
+  systemClock,
+  type TerminalSize,
+  waitUntil,
+} from "../../core/index.ts";
 import type { EngineApi } from "../../engines/index.ts";
 import { outputChunks } from "./engine-messages.ts";
-import { guardInput } from "./input-guard.ts";
 
 const Created = z.object({ Id: z.string() });
 const State = z.object({ Running: z.boolean(), Pid: z.number(), ExitCode: z.number().nullable() });
@@ -15,6 +21,7 @@ type Inspected = z.infer<typeof Inspected>;
 
 /** How long to wait for the engine to report that an exec process has started or exited. */
 const stateTimeoutMs = 5000;
+const startPollMs = 10;
 
 /** Starts an exec process through Docker or Podman, with a TTY if `terminal` is set. Throws ENGINE. */
 export async function engineExec(
@@ -56,6 +63,7 @@ interface EngineExecDeps {
 /** A process under Docker or Podman. The engine API cannot signal an exec, so weft signals the PID directly. */
 class EngineExec implements ExecProcess {
   readonly input: Writable;
+  readonly pipedInput: PipedInput | undefined;
   readonly #deps: EngineExecDeps;
   readonly #status: Promise<number | null>;
   #hasExited = false;
@@ -74,6 +82,8 @@ class EngineExec implements ExecProcess {
         done();
       },
     });
+    if (!hasTerminal)
+      this.pipedInput = { descriptor: connection, isBuffered: true, pid: () => this.#startedPid() };
     this.#status = this.#waitForExit();
     this.#status.catch(() => {}); // a disconnected client never awaits this
   }
@@ -112,11 +122,14 @@ class EngineExec implements ExecProcess {
     return (await api.get(`${path}/json`, Inspected)).Pid || undefined;
   }
 
-  /** Guards the input of a started container, unless it has already exited. See input-guard.ts. */
-  async guardInput(): Promise<void> {
-    const { connection } = this.#deps;
-    const pid = await this.pid();
-    if (pid !== undefined && !connection.destroyed) await guardInput(this, connection, pid);
+  /** Waits for the process to start, however long that takes. Returns undefined if its connection has closed. */
+  async #startedPid(): Promise<number | undefined> {
+    const { connection, clock } = this.#deps;
+    for (; !connection.readableEnded && !connection.destroyed; await clock.sleep(startPollMs)) {
+      const pid = await this.pid();
+      if (pid !== undefined && !connection.destroyed) return pid;
+    }
+    return undefined;
   }
 
   async close(): Promise<void> {

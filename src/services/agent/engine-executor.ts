@@ -135,9 +135,7 @@ export class EngineExecutor implements TaskExecutor {
   async startAttached(task: FilledTask, size: TerminalSize): Promise<AttachedProcess> {
     const { Tty } = task.container.Command;
     const process = await this.#start(task, (api, path) => engineAttach(api, path, Tty));
-    if (Tty)
-      Promise.resolve(process.resize(size)).catch(() => {}); // it may have exited already
-    else await process.guardInput();
+    if (Tty) Promise.resolve(process.resize(size)).catch(() => {}); // it may have exited already
     return process;
   }
 

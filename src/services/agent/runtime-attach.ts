@@ -14,16 +14,16 @@ export async function attachProcess(
   { host, manager, clock }: AttachDeps,
   id: string,
   { Start, Size }: ChannelAttach,
-): Promise<AttachedProcess & { readonly fd: number }> {
-  const { Socket, Control, Tty } = await host.attachContainer(id);
+): Promise<AttachedProcess> {
+  const { Socket, Control, Tty, PipedPid } = await host.attachContainer(id);
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   if (Tty) resize(Size);
   const streams = new ContainerStreams(Socket, clock);
   const detached = new AbortController();
   const exited = host.waitContainer(id, { start: Start, signal: detached.signal });
   return {
-    fd: streams.fd,
     input: streams.input,
+    pipedInput: streams.pipedInput(PipedPid),
     output: () => streams.output(),
     exitStatus: async () => (await exited).StatusCode,
     resize,

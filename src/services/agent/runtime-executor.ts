@@ -22,7 +22,6 @@ import { compact, parseAddress, taskLabel, unlessError } from "../../core/index.
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig } from "../model/protocol.ts";
 import type { ExecutorContainer, StoredVolume, TaskExecutor } from "./executor.ts";
-import { guardInput } from "./input-guard.ts";
 import { type AttachDeps, attachProcess } from "./runtime-attach.ts";
 
 export interface RuntimeExecutorInit extends AttachDeps {
@@ -89,7 +88,7 @@ export class RuntimeExecutor implements TaskExecutor {
   async startAttached(task: FilledTask, Size: TerminalSize): Promise<AttachedProcess> {
     const { Id } = await this.#init.manager.createContainer(containerRequest(task), { start: false });
     const process = await attachProcess(this.#init, Id, { Start: true, Size });
-    // Stop the command before disconnecting, since it would mistake the disconnect for EOF on stdin.
+    // Like an exec process, the command stops when its client leaves.
     const detach = async () => {
       try {
         const pid = (await this.find(task.id))?.pid;
@@ -98,11 +97,7 @@ export class RuntimeExecutor implements TaskExecutor {
         await process.detach();
       }
     };
-    const command = { ...process, detach };
-    const { launcher, registry } = this.#init;
-    if (!task.container.Command.Tty)
-      await guardInput(command, process.fd, launcher.pidOf(registry.find(Id).id));
-    return command;
+    return { ...process, detach };
   }
 
   async volumes(): Promise<readonly StoredVolume[]> {

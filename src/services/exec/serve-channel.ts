@@ -14,6 +14,7 @@ import {
   statusOf,
   widenWindow,
 } from "../../api/index.ts";
+import { guardInput } from "../../containers/runtime/index.ts";
 import {
   type AttachedProcess,
   type Clock,
@@ -95,7 +96,7 @@ async function handleStream(
 }
 
 /** Starts the process described by the first message, relays its stdio, and sends its exit code. */
-async function runProcess<Request>(
+async function runProcess<Request extends ChannelExec | ChannelAttach>(
   control: ServerHttp2Stream,
   streams: ProcessStreams,
   schema: z.ZodType<Request>,
@@ -108,16 +109,20 @@ async function runProcess<Request>(
   const disconnected = new Promise<void>((resolve) => control.once("close", resolve));
   const messages = linesOf(limited(control));
   try {
-    const process = await start(parse(schema, (await messages.next()).value ?? ""));
+    const request = parse(schema, (await messages.next()).value ?? "");
+    const process = await start(request);
+    const hasInput = !("Program" in request) || request.Program.OpenStdin;
+    const guard = guardInput(process, hasInput ? process.pipedInput : undefined);
     const done = Promise.all([process.exitStatus(), sendOutput(process, { stdout, stderr })]);
     process.input.on("error", () => stdout.resume()); // stdin is closed, so discard input instead of blocking the client
-    copyStream(stdout, process.input);
     forwardControl(process, messages).catch((error: unknown) =>
       finish(control, statusOf(error), errorBody(error)),
     );
     void Promise.race([disconnected, done])
-      .finally(() => process.detach())
+      .finally(() => guard.detach())
       .catch(() => {}); // `done` is awaited below; other errors occur after the client has left
+    await guard.ready;
+    copyStream(stdout, process.input);
     const [StatusCode] = await done;
     finish(control, 200, { StatusCode });
   } finally {

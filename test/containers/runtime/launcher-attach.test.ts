@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { statSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
+import { finished } from "node:stream/promises";
 import { suite, test } from "node:test";
 import { ContainerStreams } from "../../../src/containers/runtime/index.ts";
 import { systemClock } from "../../../src/core/index.ts";
@@ -39,6 +40,25 @@ suite("a client attached to a container", () => {
       streams.input.end(text);
       assert.equal((await output).stdout, text);
       assert.equal(await container.exited, 0);
+    }));
+
+  test("input counts as finished only when conmon has read all of it", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["wc", "-c"], input: "attached" });
+      const polled = Promise.withResolvers<void>();
+      const sleep = (ms: number, signal?: AbortSignal) => {
+        if (signal === undefined) polled.resolve(); // reads and writes pass one
+        return systemClock.sleep(ms, signal);
+      };
+      const socket = join(fixture.launcher.dirOf(container.id), "attach");
+      const streams = new ContainerStreams(socket, { ...systemClock, sleep });
+      const output = outputOf(streams);
+      const sent = finished(streams.input.end(Buffer.alloc(120_000))); // more than the container's pipe holds
+      await Promise.race([polled.promise, sent]);
+      assert.equal(streams.input.writableFinished, false);
+      await container.start();
+      await sent;
+      assert.equal((await output).stdout.trim(), "120000");
     }));
 
   test("idle attached clients do not exhaust the Node.js thread pool", () =>

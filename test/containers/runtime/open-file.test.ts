@@ -73,7 +73,7 @@ test("a file stream writes the remaining bytes after a partial write", async () 
     read: () => assert.fail(),
     close: () => assert.fail(),
   };
-  const write = (text: string) => finished(writerOf(file, 3, () => events.push("end")).end(text));
+  const write = (text: string) => finished(writerOf(file, 3, async () => void events.push("end")).end(text));
   await write("abcde");
   await assert.rejects(write("!"), /broken/);
   assert.deepEqual(events, ["abc", "cde", "e", "end"]);

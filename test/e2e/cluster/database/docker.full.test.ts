@@ -2,6 +2,7 @@ import { addDocker, shell, startDocker } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
 import { runDatabaseScenario } from "./database-scenario.ts";
 import { runManagerOutage } from "./manager-outage.ts";
+import { runTornCopies } from "./torn-copies.ts";
 
 const test = clusterTests();
 
@@ -15,3 +16,5 @@ test("PostgreSQL loses no commits with Docker", async (fixture) => {
 
 // The previous test has set up Docker.
 test("PostgreSQL restarts without a manager with Docker", runManagerOutage);
+
+test("PostgreSQL's imports and exports are all or nothing with Docker", runTornCopies);

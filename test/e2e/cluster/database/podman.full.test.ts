@@ -2,6 +2,7 @@ import { addPodman, podman5Release, startPodmanApi } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
 import { runDatabaseScenario } from "./database-scenario.ts";
 import { runManagerOutage } from "./manager-outage.ts";
+import { runTornCopies } from "./torn-copies.ts";
 
 const test = clusterTests();
 
@@ -18,3 +19,5 @@ test("PostgreSQL loses no commits with Podman", async (fixture) => {
 
 // The previous test has set up Podman.
 test("PostgreSQL restarts without a manager with Podman", runManagerOutage);
+
+test("PostgreSQL's imports and exports are all or nothing with Podman", runTornCopies);
