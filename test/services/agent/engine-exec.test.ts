@@ -7,6 +7,7 @@ import type { Duplex } from "node:stream";
 import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { ExecCreate } from "../../../src/api/index.ts";
+import { guardInput } from "../../../src/containers/runtime/index.ts";
 import { EngineApi } from "../../../src/engines/index.ts";
 import { engineExec } from "../../../src/services/agent/engine-exec.ts";
 import { collectAll } from "../../api/fake-service.ts";
@@ -99,4 +100,25 @@ test("forwards terminal resizes and signals to an interactive exec process", asy
   for await (const { text } of process.output()) if (String(text) === "usr1\n") break;
   await process.detach();
   assert.equal(child.signalCode, "SIGHUP");
+});
+
+test("guards the input of an exec process once the engine reports its PID", async (t) => {
+  const child = spawn("cat", { detached: true });
+  t.after(() => child.kill("SIGKILL"));
+  const state = { Running: true, Pid: 0, ExitCode: null };
+  const { api } = await engineWith(t, state, (connection) => {
+    connection.pipe(child.stdin);
+    child.stdout.on("data", (text) => connection.write(frame(1, String(text))));
+  });
+  const process = await engineExec(api, "c1", execConfig, undefined);
+  const echo = process.output()[Symbol.asyncIterator]().next(); // reading starts before the guard does
+  const guard = guardInput(process, process.pipedInput);
+  state.Pid = child.pid ?? assert.fail();
+  await guard.ready;
+  process.input.write("half");
+  assert.equal(String((await echo).value.text), "half");
+  const exit = once(child, "exit");
+  await guard.detach();
+  state.Running = false;
+  assert.deepEqual(await exit, [null, "SIGKILL"]);
 });
