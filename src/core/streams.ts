@@ -12,10 +12,21 @@ export interface TerminalSize {
   readonly rows: number;
 }
 
+/** The connection to a local process that sees EOF when the connection closes. @internal */
+export interface PipedInput {
+  readonly descriptor: number | Duplex;
+  /** Whether a disconnect can still lose input after the stream has finished. */
+  readonly isBuffered: boolean;
+  /** Resolves with the host PID of the process or its parent, or undefined if it has exited. */
+  pid(): Promise<number | undefined>;
+}
+
 /** A client's handle to a process in a container. */
 export interface AttachedProcess {
   /** The process's stdin. */
   readonly input: Writable;
+  /** Set if the process needs `guardInput`. @internal */
+  readonly pipedInput?: PipedInput | undefined;
   /** Yields output until the process exits. Must be consumed exactly once. */
   output(): AsyncIterable<OutputChunk>;
   /** Resolves with the exit code, or null if unknown. Rejects if the process cannot start. */
@@ -23,7 +34,7 @@ export interface AttachedProcess {
   /** Only applies to a process with a TTY. */
   resize(size: TerminalSize): Promise<void> | void;
   kill(signal: NodeJS.Signals): Promise<void> | void;
-  /** Detaches. The main process keeps running, but an exec process is stopped. Always safe to call. */
+  /** Detaches. An exec process is stopped, as is any whose piped input is cut off. Always safe to call. */
   detach(): Promise<void> | void;
 }
 
@@ -67,10 +78,12 @@ export function drained(stream: Writable): Promise<void> {
 
 /**
  * Pipes a stream with backpressure, ending `target` only if `source` ended cleanly. An HTTP/2 stream also
- * emits `end` when its connection drops, and the reader must not mistake truncated input for complete input.
+ * emits `end` when its connection drops or its peer resets it, even with NO_ERROR, and the reader must not mistake
+ * truncated input for complete input.
  */
 export function copyStream(source: Readable, target: Writable): void {
-  const end = () => void (source.destroyed || target.end());
+  const isCutOff = () => source.destroyed || ("aborted" in source && source.aborted === true);
+  const end = () => void (isCutOff() || target.end());
   if (source.readableEnded) end();
   else source.once("end", end).pipe(target, { end: false });
 }

@@ -31,6 +31,7 @@ import {
   deepEqual,
   type Id,
   inSlices,
+  messageOf,
   parseTime,
   timeText,
   WeftError,
@@ -48,6 +49,7 @@ import { followChanges } from "./manager/follow-changes.ts";
 import { resolveMounts, withMountQuestions } from "./manager/relative-mounts.ts";
 import { serviceLogs } from "./manager/service-logs.ts";
 import { loginFor } from "./manager/service-secrets.ts";
+import type { ServiceStatus } from "./manager/service-status.ts";
 import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
@@ -60,7 +62,7 @@ import { prunePolicies, removeStack } from "./remove-stack.ts";
 import { runOneOff } from "./run-one-off.ts";
 import { missingData } from "./scheduler/storage-placement.ts";
 import { loginTable } from "./secrets/index.ts";
-import { boundNodes, viewOf } from "./storage/pins.ts";
+import { boundNodes, type StorageView, viewOf } from "./storage/pins.ts";
 import type { StorageRequest } from "./storage/request.ts";
 import { askNodes } from "./storage/survey.ts";
 import { type ImageAccess, surveyFor, withImages } from "./survey-storage.ts";
@@ -445,17 +447,16 @@ export class HostServices implements ServiceOperations {
       Converged: service.isSettled,
       Stable: service.isStable,
       Warnings: [...service.warnings],
-      BoundNodes: boundNodes(storage, service),
       ...compact({
         Completed: service.completed,
         ScheduleStatus: service.runs,
         FailedTask: service.failedTask,
         AllReplicasOn: service.crowding?.node,
         RebalanceTo: service.crowding?.rebalanceTo,
-        MissingData: missingData(manager.store, storage, service),
       }),
       ClosedPorts: [...service.closedPorts],
       Problems: [...service.problems],
+      ...storageOf(manager.store, storage, service),
       ...(update && {
         UpdateStatus: {
           State: update.state,
@@ -494,4 +495,16 @@ const defaultAccess = RegistryAccess.parse({});
 
 function sharedLogins({ AuthConfigs, WithRegistryAuth }: RegistryAccess) {
   return WithRegistryAuth ? AuthConfigs : [];
+}
+
+/** Describes where a service's data is. An error becomes one of its problems, so that a listing still works. */
+function storageOf(reader: StoreReader, view: StorageView, service: Omit<ServiceStatus, "update">) {
+  try {
+    return {
+      BoundNodes: boundNodes(view, service),
+      ...compact({ MissingData: missingData(reader, view, service) }),
+    };
+  } catch (error) {
+    return { BoundNodes: {}, Problems: [...service.problems, `cannot locate its data: ${messageOf(error)}`] };
+  }
 }
