@@ -47,7 +47,7 @@ export async function moveVolume(
     if (systemCodeOf(error) !== "EXDEV") throw error;
     const partial = `${to}.partial`;
     await removeTree(partial);
-    await files.extract(partial, files.archive(from, { mayChange: false }, signal), signal);
+    await files.extract(partial, files.archive(from, signal), signal);
     await files.publish(partial, to);
     renameSync(from, `${from}.copied`);
     syncDir(dirname(from));
