@@ -1,6 +1,7 @@
 // Format 5 has one record for each copy of each piece of storage, in place of four tables.
 
 import { z } from "zod";
+import { deepEqual } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import type { FormatMigration } from "../migration.ts";
 import { AnyRecord, recordsIn, rewrite } from "../records.ts";
@@ -9,11 +10,16 @@ import { Binding, migrateStorage, ReplicaData, recordsFrom, systemDirectory } fr
 const Mount = z.looseObject({ Source: z.string(), Target: z.string() });
 const Spec = z.looseObject({
   Name: z.string(),
+  Labels: z.record(z.string(), z.string()),
   Mode: z.string(),
+  Replicas: z.number(),
+  Update: z.looseObject({ Order: z.string().optional() }),
   Failover: z.string().optional(),
   Container: z.looseObject({ Command: z.looseObject({ Mounts: z.array(Mount) }) }),
 });
-const Service = z.looseObject({ id: z.string(), spec: Spec });
+const WithSpec = z.looseObject({ spec: Spec });
+const Service = WithSpec.extend({ id: z.string(), previous: WithSpec.optional() });
+const LastDeploy = z.looseObject({ services: z.array(z.looseObject({ before: Spec.optional() })) });
 const Task = z.looseObject({ service: z.string(), spec: AnyRecord, status: AnyRecord });
 
 export const from4: FormatMigration = {
@@ -31,16 +37,14 @@ export const from4: FormatMigration = {
     const unpinned = services.filter(({ spec }) => spec.Failover === "auto").map(({ spec }) => spec.Name);
     migrateStorage(transaction, { unpinned });
     migrateTasks(transaction, new Map(services.map(({ id, spec }) => [id, spec])));
-    rewrite(transaction, "services/", Service, (service) => ({
-      ...service,
-      spec: withAnonymous(service.spec),
-    }));
+    migrateSpecs(transaction);
   },
 
   replica(transaction) {
-    // A node has only its own tasks, and now gets only its own storage records.
+    // A node now gets only its own storage records. Its tasks say which node it is. Without any, it keeps all records
+    // until a manager sends its own, because it saves those to correct a restored backup.
     const [task] = recordsIn(transaction, "tasks/", z.object({ node: z.string() })).values();
-    migrateStorage(transaction, { onlyNode: task?.node ?? "" });
+    migrateStorage(transaction, { onlyNode: task?.node });
     migrateTasks(transaction, new Map());
   },
 };
@@ -68,18 +72,36 @@ function migrateTasks(transaction: Transaction, specs: ReadonlyMap<string, z.inf
   });
 }
 
+/** Migrates every stored spec, including those that a rollback or an unfinished deploy would apply. */
+function migrateSpecs(transaction: Transaction): void {
+  const migrated = (record: z.infer<typeof WithSpec>) => ({ ...record, spec: withAnonymous(record.spec) });
+  rewrite(transaction, "services/", Service, (service) => ({
+    ...migrated(service),
+    ...(service.previous && { previous: migrated(service.previous) }),
+  }));
+  rewrite(transaction, "pending-services/", WithSpec, migrated);
+  rewrite(transaction, "last-deploys/", LastDeploy, (deploy) => ({
+    ...deploy,
+    services: deploy.services.map((one) =>
+      one.before ? { ...one, before: withAnonymous(one.before) } : one,
+    ),
+  }));
+}
+
 /**
- * The Compose loader used to name anonymous volumes. The node now derives the same name, so an unchanged file must
- * not look like a change.
+ * The Compose loader used to name a single replica's anonymous volumes. The node now derives the same name, so an
+ * unchanged file must not look like a change. A volume keeps its name if a task would otherwise start without it: once
+ * several tasks share it, or in a system directory.
  */
 function withAnonymous(spec: z.infer<typeof Spec>): z.infer<typeof Spec> {
-  const { Name, Container } = spec;
+  const { Name, Labels, Mode, Replicas, Update, Container } = spec;
+  if (Mode !== "replicated" || Replicas > 1 || Update.Order === "start-first") return spec;
+  const loaderSettings = { Options: {}, Labels: { "weft.stack": Labels["weft.stack"] } };
   const Mounts = Container.Command.Mounts.map((mount) => {
+    const { Volume, ...anonymous } = mount;
     const path = mount.Target.slice(1).replace(/[^\w.]/g, (char) => (char === "/" ? "-" : "--"));
-    const isNamed = mount.Source === `${Name}.anonymous.${path}` && !mount.Target.endsWith("/");
-    if (!isNamed || systemDirectory.test(mount.Target)) return mount;
-    const { Volume: _, ...anonymous } = mount;
-    return { ...anonymous, Source: "" };
+    const isNamed = mount.Source === `${Name}.anonymous.${path}` && deepEqual(Volume, loaderSettings);
+    return isNamed && !systemDirectory.test(mount.Target) ? { ...anonymous, Source: "" } : mount;
   });
   return { ...spec, Container: { ...Container, Command: { ...Container.Command, Mounts } } };
 }

@@ -4,8 +4,8 @@
 import { resolve } from "node:path";
 import { z } from "zod";
 import { compact } from "../../core/index.ts";
-import { Table, type Transaction } from "../../core/store/index.ts";
-import { AnyRecord, recordsIn } from "../records.ts";
+import { encodeKey, type Transaction } from "../../core/store/index.ts";
+import { type AnyRecord, recordsIn } from "../records.ts";
 
 const Holder = z.object({ id: z.string(), hostname: z.string() });
 type Holder = z.infer<typeof Holder>;
@@ -55,7 +55,10 @@ const oldTables = [
 /** `unpinned` names the services whose host directories aren't storage. */
 export function migrateStorage(
   transaction: Transaction,
-  { unpinned = [], onlyNode }: { readonly unpinned?: readonly string[]; readonly onlyNode?: string },
+  {
+    unpinned = [],
+    onlyNode,
+  }: { readonly unpinned?: readonly string[]; readonly onlyNode?: string | undefined },
 ): void {
   const data = [...recordsIn(transaction, "replica-data/", ReplicaData).values()].filter(
     ({ service, source, isShared }) => !source.startsWith("/") || isShared || !unpinned.includes(service),
@@ -66,14 +69,16 @@ export function migrateStorage(
   const nodes = recordsIn(transaction, "nodes/", Holder);
   for (const [key, claims] of recordsIn(transaction, "volume-claims/", Claims)) {
     const source = key.slice("volume-claims/".length);
-    const isBound = bindings.some(({ volume }) => volume === source);
+    const bound = bindings.filter(({ volume }) => volume === source);
+    // A released copy must not look older than its node's saved record, which a restore would then prefer.
+    const changed = Math.max(0, ...bound.map((binding) => binding.changed));
     for (const { node: id, content, created } of claims) {
       const node = nodes.get(`nodes/${id}`);
       if (node === undefined || records.has(`${id}/${source}`)) continue;
-      const record = { source, node, users: [], changed: 0 };
+      const record = { source, node, users: [], changed };
       if (content === "released")
         records.set(`${id}/${source}`, { ...record, state: content, ...compact({ created }) });
-      else if (!isBound && (content === "data" || content === "network"))
+      else if (bound.length === 0 && (content === "data" || content === "network"))
         records.set(`${id}/${source}`, {
           ...record,
           state: "planned",
@@ -84,9 +89,9 @@ export function migrateStorage(
 
   for (const prefix of oldTables)
     for (const { key } of [...transaction.range(prefix)]) transaction.delete(key);
-  const table = new Table("storage", AnyRecord);
   for (const [key, record] of records)
-    if (onlyNode === undefined || record.node.id === onlyNode) table.put(transaction, key, record);
+    if (onlyNode === undefined || record.node.id === onlyNode)
+      transaction.put(`storage/${encodeKey(key)}`, record);
 }
 
 /** Returns the records by key. */
