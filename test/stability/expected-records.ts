@@ -10,9 +10,9 @@ import { DirStore, type Store, type StoreReader } from "../../src/core/store/ind
 import { Tables } from "../../src/network/cnm/records/tables.ts";
 import { policyTable } from "../../src/policy/cluster-policies.ts";
 import { serviceTable, taskTable } from "../../src/services/model/records.ts";
-import { dataTable, sharingTable, volumeBindingTable } from "../../src/services/model/storage.ts";
 import { templateOf } from "../../src/services/scheduler/task-template.ts";
 import { dataTable as secretDataTable, secretTable } from "../../src/services/secrets/records.ts";
+import { storageTable } from "../../src/services/storage/record.ts";
 
 function hostTables(store: StoreReader): Tables {
   const tables = new Tables();
@@ -46,19 +46,13 @@ function secretsIn(store: StoreReader): Record<string, string> {
   );
 }
 
-function bindingsIn(store: StoreReader): readonly string[] {
-  return volumeBindingTable.list(store).map(({ volume }) => {
-    const [{ service, slot, node } = assert.fail()] = volumeBindingTable.find(store, "volume", volume);
-    return `${service}.${slot} ${volume} ${node.hostname}`;
+/** Returns a line for each copy, such as `data on node1, current: db.1:/mnt`. */
+function storageIn(store: StoreReader): readonly string[] {
+  const lines = storageTable.list(store).map(({ source, node, state, users }) => {
+    const uses = users.map(({ service, slot, target }) => ` ${service}.${slot}:${target}`);
+    return `${source} on ${node.hostname}, ${state}:${uses.join("")}`;
   });
-}
-
-function dataIn(store: StoreReader): readonly string[] {
-  return dataTable
-    .list(store)
-    .map(
-      ({ service, slot, source, target, node }) => `${service}.${slot} ${source}:${target} ${node.hostname}`,
-    );
+  return lines.sort();
 }
 
 /** A running task whose template differs from its service's would be replaced by the next deploy. */
@@ -81,8 +75,7 @@ function assertSmallCluster(store: StoreReader): void {
   assert.deepEqual(policyTable.get(store, "db")?.policy.ingress, [
     { from: [{ service: "api" }], ports: [5432] },
   ]);
-  assert.deepEqual(bindingsIn(store), ["db.1 data node1"]);
-  assert.deepEqual(dataIn(store), ["db.1 data:/mnt node1"]);
+  assert.deepEqual(storageIn(store), ["data on node1, current: db.1:/mnt"]);
 }
 
 function assertLabCluster(store: StoreReader): void {
@@ -100,22 +93,15 @@ function assertLabCluster(store: StoreReader): void {
   assert.deepEqual(policyTable.get(store, "db")?.policy.ingress, [
     { from: [{ service: "app_web" }], ports: [5432] },
   ]);
-  assert.deepEqual(bindingsIn(store), [
-    "app_db.1 app_data node2",
-    "idle.1 archive node2",
-    "shards.1 shard1 node1",
-    "shards.2 shard2 node2",
+  assert.deepEqual(storageIn(store), [
+    "/var/lib/cache on node1, current: app_web.1:/cache app_web.2:/cache",
+    "/var/lib/uploads on node2, current: app_files.1:/uploads",
+    "app_data on node2, current: app_db.1:/data",
+    "archive on node1, released:",
+    "archive on node2, current: idle.1:/data",
+    "shard1 on node1, current: shards.1:/data",
+    "shard2 on node2, current: shards.2:/data",
   ]);
-  assert.deepEqual(dataIn(store), [
-    "app_db.1 app_data:/data node2",
-    "app_files.1 /var/lib/uploads:/uploads node2",
-    "app_web.1 /var/lib/cache:/cache node1",
-    "app_web.2 /var/lib/cache:/cache node1",
-    "idle.1 archive:/data node2",
-    "shards.1 shard1:/data node1",
-    "shards.2 shard2:/data node2",
-  ]);
-  assert.deepEqual([...sharingTable.entries(store)], [["/var/lib/cache", ["replicas"]]]);
   assertTasksAreCurrent(store);
 }
 
